@@ -36,6 +36,9 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>Of EXPLAIN ANALYZE; null: nobody counts.</summary>
     public StatementProfile? Profile { get; set; }
 
+    /// <summary>The source row that an insert is building or checking, so that COPY can name the line of an error.</summary>
+    public SqlValue[]? InsertedRow { get; set; }
+
     public StatementMemory Memory { get; init; } = new(long.MaxValue);
 
     /// <summary>The same statement over another view of the store.</summary>

@@ -13,7 +13,10 @@ internal sealed class SqlException(string sqlState, string message, int position
 
     public string? Detail { get; init; }
 
-    public string? Hint { get; init; }
+    public string? Hint { get; set; }
+
+    /// <summary>What was being done, such as the line and column of COPY. Clients show it as CONTEXT.</summary>
+    public string? Where { get; set; }
 
     public string? SchemaName { get; init; }
 
@@ -33,6 +36,7 @@ internal sealed class SqlException(string sqlState, string message, int position
     {
         Detail = Detail,
         Hint = Hint,
+        Where = Where,
         SchemaName = SchemaName,
         TableName = TableName,
         ColumnName = ColumnName,

@@ -14,6 +14,9 @@ internal sealed class InsertPlanner(PlanContext plan)
 {
     private readonly ChangePlanner _changes = new(plan);
 
+    /// <summary>The rows of COPY, in place of a source in the statement.</summary>
+    public QueryPlan? CopiedRows { get; init; }
+
     public QueryPlan Plan(Insert insert, Scope? outer = null)
     {
         Scope around = _changes.CreateScope(insert.With, outer);
@@ -141,15 +144,16 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     private PlanNode BindQuery(Table table, int[] ordinals, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
     {
-        if (insert.Source is null)
+        if (insert.Source is null && CopiedRows is null)
             return new SingleRowNode();
-        QueryPlan query = plan.Queries.Plan(insert.Source, around, keepsLiterals: true);
-        CheckCount(query.Columns.Count, ordinals, insert, insert.Source.Position);
+        QueryPlan query = CopiedRows ?? plan.Queries.Plan(insert.Source!, around, keepsLiterals: true);
+        int position = insert.Source?.Position ?? 0;
+        CheckCount(query.Columns.Count, ordinals, insert, position);
         for (int i = 0; i < query.Columns.Count; i++)
         {
             CheckIdentity(table.Columns[ordinals[i]], insert);
             isGiven[ordinals[i]] = true;
-            values[ordinals[i]] = _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, insert.Source.Position);
+            values[ordinals[i]] = _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, position);
         }
 
         return query.Node;

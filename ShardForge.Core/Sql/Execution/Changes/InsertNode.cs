@@ -57,6 +57,7 @@ internal sealed class InsertNode : PlanNode
 
     private async ValueTask<SqlValue[]> BuildAsync(SqlValue[] source, StatementRun run)
     {
+        run.InsertedRow = source;
         SqlValue[] row = new SqlValue[Values.Length];
         for (int i = 0; i < row.Length; i++)
         {
@@ -78,6 +79,7 @@ internal sealed class InsertNode : PlanNode
     private async ValueTask<bool> WriteAsync(TableWriter writer, SqlValue[] row, SqlValue[] shown, HashSet<byte[]> touched,
         StatementRun run)
     {
+        run.InsertedRow = shown;
         Rules.Show(row, shown);
         Rules.Check(row, shown, run);
         if (writer.FindConflict(row, ownKey: null) is not { } conflict)
