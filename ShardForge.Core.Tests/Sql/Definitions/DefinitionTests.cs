@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Sql.Definitions;
 public sealed class DefinitionTests
 {
     [Test]
-    public async Task Definitions_give_what_PostgreSQL_gives([Values("References.txt", "Tables.txt")] string file)
+    public async Task Definitions_give_what_PostgreSQL_gives([Values("Indexes.txt", "References.txt", "Tables.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -34,6 +34,7 @@ internal sealed class CatalogImage
         {
             _tables.Add((table.Schema, table.Name), table);
             _tablesById.Add(table.Id, table);
+            table.Catalog ??= this;
             foreach (TableIndex index in table.Indexes)
             {
                 if (!index.IsHidden)

@@ -96,6 +96,7 @@ internal sealed class CatalogReader
         {
             Id = row[0].Integer,
             StorageId = row[6].Integer,
+            Options = [.. row[7].Array.Elements.Select(static option => option.Text)],
             Schema = row[1].Text,
             Name = row[2].Text,
             NextPartId = (int)row[3].Integer,
@@ -106,6 +107,7 @@ internal sealed class CatalogReader
             Checks = [.. checks.Select(static check => new CheckRule((int)check[1].Integer, check[2].Text, check[3].Text)
             {
                 Oid = check[4].Integer,
+                IsValidated = check[5].Boolean,
             })],
         };
 
@@ -138,7 +140,19 @@ internal sealed class CatalogReader
             IsConstraint = row[4].Boolean,
             Oid = row[6].Integer,
             Columns = [.. Enumerable.Range(0, numbers.Length / 2).Select(i => new IndexColumn(
-                (int)numbers[2 * i].Integer, (numbers[(2 * i) + 1].Integer & 1) != 0, (numbers[(2 * i) + 1].Integer & 2) != 0))],
+                (int)numbers[2 * i].Integer, (numbers[(2 * i) + 1].Integer & 1) != 0, (numbers[(2 * i) + 1].Integer & 2) != 0)
+            {
+                Expression = row[8].Array.Elements[i] is { IsNull: false } expression ? expression.Text : null,
+                OperatorClass = row[9].Array.Elements[i] is { IsNull: false } operators ? operators.Text : null,
+            })],
+            StorageId = row[7].Integer,
+            Included = Numbers(row[10]),
+            Condition = row[11].IsNull ? null : row[11].Text,
+            PlacedBy = Numbers(row[12]),
+            Timing = (ConstraintTiming)row[13].Integer,
+            IsNullsNotDistinct = row[14].Boolean,
+            IsHash = row[15].Boolean,
+            Options = [.. row[16].Array.Elements.Select(static option => option.Text)],
         };
     }
 
@@ -184,5 +198,8 @@ internal sealed class CatalogReader
         IsCycle = row[7].Boolean,
         OwnerTable = row[8].Integer,
         StateId = row[9].Integer,
+        OwnerColumn = (int)row[10].Integer,
+        Type = SqlTypes.TryGet((uint)row[11].Integer, out SqlType? type) ? type : SqlTypes.Int8,
+        Cache = row[12].Integer,
     };
 }

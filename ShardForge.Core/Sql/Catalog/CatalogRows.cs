@@ -10,7 +10,7 @@ internal static class CatalogRows
         SqlValue id = SqlValue.From(table.Id);
         yield return Row(SystemTables.Tables, id, Text(table.Schema), Text(table.Name), SqlValue.From((long)table.NextPartId),
             table.Epoch is { } epoch ? SqlValue.From(epoch) : SqlValue.Null, SqlValue.From(table.Oid),
-            SqlValue.From(table.StorageId));
+            SqlValue.From(table.StorageId), Texts(table.Options));
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];
@@ -28,13 +28,16 @@ internal static class CatalogRows
             yield return Row(
                 SystemTables.Indexes, id, SqlValue.From((long)index.Id), Text(index.Name), SqlValue.From(index.IsUnique),
                     SqlValue.From(index.IsConstraint),
-                SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])), SqlValue.From(index.Oid));
+                SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])), SqlValue.From(index.Oid), SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
+                Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
+                Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
+                SqlValue.From(index.IsHash), Texts(index.Options));
         }
 
         foreach (CheckRule check in table.Checks)
         {
             yield return Row(SystemTables.Constraints, id, SqlValue.From((long)check.Id), Text(check.Name), Text(check.Condition),
-                SqlValue.From(check.Oid));
+                SqlValue.From(check.Oid), SqlValue.From(check.IsValidated));
         }
 
         foreach (ForeignKey key in table.ForeignKeys)
@@ -57,7 +60,8 @@ internal static class CatalogRows
     public static StoredEntry Of(Sequence sequence) => Row(
         SystemTables.Sequences, SqlValue.From(sequence.Id), Text(sequence.Schema), Text(sequence.Name), SqlValue.From(sequence.Start),
         SqlValue.From(sequence.Increment), SqlValue.From(sequence.Min), SqlValue.From(sequence.Max), SqlValue.From(sequence.IsCycle),
-        SqlValue.From(sequence.OwnerTable), SqlValue.From(sequence.StateId));
+        SqlValue.From(sequence.OwnerTable), SqlValue.From(sequence.StateId), SqlValue.From((long)sequence.OwnerColumn),
+        SqlValue.From((long)sequence.Type.Oid), SqlValue.From(sequence.Cache));
 
     public static StoredEntry Of(View view) => Row(
         SystemTables.Views, SqlValue.From(view.Id), Text(view.Schema), Text(view.Name), Text(view.Text),
@@ -65,8 +69,8 @@ internal static class CatalogRows
         Numbers(SqlTypes.Int8, view.Columns.Select(static column => (long)column.Type.Oid)),
         Numbers(SqlTypes.Int4, view.Columns.Select(static column => (long)column.Modifier)), Numbers(SqlTypes.Int8, view.Sources));
 
-    private static SqlValue Texts(IEnumerable<string> texts) =>
-        SqlValue.From(SqlArray.Of(SqlTypes.Text, [.. texts.Select(SqlValue.From)]));
+    private static SqlValue Texts(IEnumerable<string?> texts) =>
+        SqlValue.From(SqlArray.Of(SqlTypes.Text, [.. texts.Select(Text)]));
 
     private static SqlValue Numbers(SqlType type, IEnumerable<long> numbers) =>
         SqlValue.From(SqlArray.Of(type, [.. numbers.Select(static number => SqlValue.From(number))]));

@@ -32,7 +32,8 @@ internal static class ExpressionText
                 AppendString(text, literal.Value);
                 break;
             case ColumnReference column:
-                text.AppendJoin('.', column.Parts.Select(Identifiers.Quote));
+                // Without the name of the table, which may change.
+                text.Append(Identifiers.Quote(column.Name));
                 break;
             case SessionValue value:
                 text.Append(NameOf(value.Kind));

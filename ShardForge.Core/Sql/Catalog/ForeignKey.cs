@@ -53,7 +53,7 @@ internal sealed record ForeignKey
     {
         HashSet<int> columns = [.. ReferencedColumns];
         return referenced.Indexes.First(
-            index => index.IsUnique && index.Columns.Count == columns.Count && index.Columns.All(column => columns.Contains(column.ColumnId)));
+            index => index.IsKey && index.Columns.Count == columns.Count && index.Columns.All(column => columns.Contains(column.ColumnId)));
     }
 }
 

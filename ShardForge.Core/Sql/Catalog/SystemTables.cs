@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Catalog;
 /// 2 schemas       (name)            oid
 /// 3 tables        (id)              schema, name, next part id, epoch, oid, storage
 /// 4 columns       (table, id)       position, name, type, modifier, flags, default, missing, sequence, generated
-/// 5 indexes       (table, id)       name, flags, columns, oid
+/// 5 indexes       (table, id)       name, flags, columns, oid, storage, expressions, included columns, condition, placement
 /// 6 constraints   (table, id)       name, condition, oid
 /// 7 sequences     (id)              schema, name, start, increment, min, max, cycle, owner, state
 /// 8 references    (table, id)       name, columns, target, target columns, flags, actions, oid
@@ -35,7 +35,7 @@ internal static class SystemTables
 
     public static readonly Table Tables = Define(
         3, "tables", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("next_part_id", SqlTypes.Int4),
-        ("epoch", SqlTypes.Uuid), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8));
+        ("epoch", SqlTypes.Uuid), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8), ("options", SqlTypes.Text.Array));
 
     public static readonly Table Columns = Define(
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),
@@ -45,16 +45,20 @@ internal static class SystemTables
 
     public static readonly Table Indexes = Define(
         5, "indexes", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("is_unique", SqlTypes.Boolean),
-        ("is_constraint", SqlTypes.Boolean), ("columns", SqlTypes.Int4.Array), ("oid", SqlTypes.Int8));
+        ("is_constraint", SqlTypes.Boolean), ("columns", SqlTypes.Int4.Array), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8),
+        ("expressions", SqlTypes.Text.Array), ("classes", SqlTypes.Text.Array), ("included", SqlTypes.Int4.Array),
+        ("condition", SqlTypes.Text), ("placed_by", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2),
+        ("is_nulls_not_distinct", SqlTypes.Boolean), ("is_hash", SqlTypes.Boolean), ("options", SqlTypes.Text.Array));
 
     public static readonly Table Constraints = Define(
         6, "constraints", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("condition", SqlTypes.Text),
-        ("oid", SqlTypes.Int8));
+        ("oid", SqlTypes.Int8), ("is_validated", SqlTypes.Boolean));
 
     public static readonly Table Sequences = Define(
         7, "sequences", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("start", SqlTypes.Int8),
         ("increment", SqlTypes.Int8), ("min", SqlTypes.Int8), ("max", SqlTypes.Int8), ("is_cycle", SqlTypes.Boolean),
-            ("owner", SqlTypes.Int8), ("state", SqlTypes.Int8));
+            ("owner", SqlTypes.Int8), ("state", SqlTypes.Int8),
+        ("owner_column", SqlTypes.Int4), ("type", SqlTypes.Oid), ("cache", SqlTypes.Int8));
 
     public static readonly Table References = Define(
         8, "references", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text),

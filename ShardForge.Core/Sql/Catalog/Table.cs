@@ -42,6 +42,12 @@ internal sealed record Table
     /// none.</summary>
     public Guid? Epoch { get; init; }
 
+    /// <summary>What was given behind WITH, each as <c>name=value</c>.</summary>
+    public IReadOnlyList<string> Options { get; init; } = [];
+
+    /// <summary>Where the types and functions of index expressions are looked up. Set by the catalog that holds the table.</summary>
+    public CatalogImage? Catalog { get; set; }
+
     public TableIndex PrimaryKey => Indexes[0];
 
     /// <summary>How its rows are written and read.</summary>
@@ -127,38 +133,12 @@ internal sealed record Column
     public SqlValue MissingValue => Missing is null ? SqlValue.Null : Type.Format.Parse(Missing, EvaluationContext.Default);
 }
 
-/// <summary>An index, or the primary key.</summary>
-internal sealed record TableIndex
-{
-    /// <summary>Of every primary key.</summary>
-    public const int PrimaryId = 1;
-
-    public required int Id { get; init; }
-
-    public required string Name { get; init; }
-
-    /// <summary>See <see cref="Table.Oid"/>.</summary>
-    public long Oid { get; init; }
-
-    public required IReadOnlyList<IndexColumn> Columns { get; init; }
-
-    public bool IsUnique { get; init; }
-
-    /// <summary>Made by PRIMARY KEY or UNIQUE, so it goes with the constraint only.</summary>
-    public bool IsConstraint { get; init; }
-
-    public bool IsPrimary => Id == PrimaryId;
-
-    /// <summary>Nobody asked for it: it finds the rows that refer to another one, or is the key of a table that was given none.</summary>
-    public bool IsHidden => Name.StartsWith('(');
-}
-
-/// <summary><paramref name="IsNullsFirst"/>: in the order of the index.</summary>
-internal readonly record struct IndexColumn(int ColumnId, bool IsDescending, bool IsNullsFirst);
-
 /// <summary>A CHECK constraint. <paramref name="Condition"/>: as it was written.</summary>
 internal sealed record CheckRule(int Id, string Name, string Condition)
 {
+    /// <summary>False: rows that are older than the constraint were not checked.</summary>
+    public bool IsValidated { get; init; } = true;
+
     /// <summary>See <see cref="Table.Oid"/>.</summary>
     public long Oid { get; init; }
 }
@@ -192,4 +172,12 @@ internal sealed record Sequence
 
     /// <summary>It goes with that table; 0: with none.</summary>
     public long OwnerTable { get; init; }
+
+    /// <summary>Id of the column of <see cref="OwnerTable"/> that OWNED BY named; 0: the column that was created with it.</summary>
+    public int OwnerColumn { get; init; }
+
+    public SqlType Type { get; init; } = SqlTypes.Int8;
+
+    /// <summary>A node takes at least so many numbers at once.</summary>
+    public long Cache { get; init; } = 1;
 }

@@ -11,16 +11,14 @@ internal readonly record struct StoredEntry(byte[] Key, byte[]? Value);
 /// the table's columns.</summary>
 /// <remarks><code>
 /// row            table | 1 | primary key | slot of the key                   columns that are not in the key
-/// plain index    table | index | columns | primary key | slot of the row     (nothing)
-/// unique index   table | index | columns | slot of the columns               primary key
-///   with a NULL  table | index | columns | primary key | slot of the columns primary key
+/// index          see IndexLayout
 /// guard          table | -index | columns | slot of the columns            never a value: deleted whenever a row that others refer to
 ///                                                                          gives the columns up
-/// </code>
-/// A plain entry shares the shard of its row, so both are written in one step; a unique one has one place whatever row it names.</remarks>
+/// </code></remarks>
 internal sealed class TableStorage
 {
-    private readonly Layout[] _layouts;
+    private readonly IndexLayout?[] _layouts;
+    private readonly IndexLayout _primary;
     private readonly int[] _keyOrdinals;
     private readonly KeyColumn[] _keyColumns;
     private readonly int[] _storedOrdinals;
@@ -32,9 +30,10 @@ internal sealed class TableStorage
     public TableStorage(Table table)
     {
         Table = table;
-        _layouts = [.. table.Indexes.Select(CreateLayout)];
-        _keyOrdinals = _layouts[0].Ordinals;
-        _keyColumns = _layouts[0].Columns;
+        _layouts = new IndexLayout?[table.Indexes.Count];
+        _primary = new IndexLayout(table, table.PrimaryKey, primary: null);
+        _keyOrdinals = _primary.Ordinals;
+        _keyColumns = _primary.Columns;
         _keyPlaces = new int[table.Columns.Count];
         Array.Fill(_keyPlaces, -1);
         for (int i = 0; i < _keyOrdinals.Length; i++)
@@ -47,33 +46,23 @@ internal sealed class TableStorage
             .OrderBy(ordinal => table.Columns[ordinal].Id)];
         _storedIds = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Id);
         _storedTypes = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Type);
-        _rowPrefix = _layouts[0].Prefix;
+        _rowPrefix = _primary.Prefix;
     }
 
     public Table Table { get; }
 
-    /// <summary>What is needed of an index for every row, computed once.</summary>
-    private sealed record Layout(TableIndex Index, int[] Ordinals, KeyColumn[] Columns, byte[] Prefix);
-
-    private Layout LayoutOf(TableIndex index)
+    /// <summary>Made at the first use, when the catalog that its expressions need is complete.</summary>
+    public IndexLayout LayoutOf(TableIndex index)
     {
-        foreach (Layout layout in _layouts)
+        if (index.IsPrimary)
+            return _primary;
+        for (int i = 1; i < _layouts.Length; i++)
         {
-            if (ReferenceEquals(layout.Index, index))
-                return layout;
+            if (ReferenceEquals(Table.Indexes[i], index))
+                return _layouts[i] ??= new IndexLayout(Table, index, _primary);
         }
 
-        return CreateLayout(index);
-    }
-
-    private Layout CreateLayout(TableIndex index)
-    {
-        int[] ordinals = [.. index.Columns.Select(column => Table.IndexOfColumn(column.ColumnId))];
-        KeyColumn[] columns = [.. index.Columns.Select(
-            (column, i) => new KeyColumn(Table.Columns[ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
-        ArrayBufferWriter<byte> prefix = new(18);
-        TableKey.AppendPrefix(prefix, Table.StorageId, index.Id);
-        return new Layout(index, ordinals, columns, prefix.WrittenSpan.ToArray());
+        return new IndexLayout(Table, index, _primary);
     }
 
     public KeyColumn[] KeyColumnsOf(TableIndex index) => LayoutOf(index).Columns;
@@ -94,24 +83,10 @@ internal sealed class TableStorage
 
     // ---- rows
 
-    public byte[] KeyOf(ReadOnlySpan<SqlValue> row) => KeyOfPrimary(PrimaryBytesOf(row));
+    public byte[] KeyOf(ReadOnlySpan<SqlValue> row) => _primary.KeyOfRow(row);
 
     /// <summary><paramref name="primaryKey"/>: the encoded columns of the key.</summary>
-    public byte[] KeyOfPrimary(ReadOnlySpan<byte> primaryKey)
-    {
-        byte[] bytes = [.. _rowPrefix, .. primaryKey];
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes, SlotOf(primaryKey));
-    }
-
-    private Slot SlotOf(ReadOnlySpan<byte> primaryKey) => Table.IsOfCatalog ? SystemTables.Slot : Slot.OfPartitionKey(primaryKey);
-
-    private byte[] PrimaryBytesOf(ReadOnlySpan<SqlValue> row)
-    {
-        ArrayBufferWriter<byte> key = new(32);
-        for (int i = 0; i < _keyOrdinals.Length; i++)
-            KeyEncoding.Append(key, _keyColumns[i], row[_keyOrdinals[i]]);
-        return key.WrittenSpan.ToArray();
-    }
+    public byte[] KeyOfPrimary(ReadOnlySpan<byte> primaryKey) => _primary.KeyOf(primaryKey);
 
     public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction)
     {
@@ -167,55 +142,25 @@ internal sealed class TableStorage
 
     // ---- entries of indexes
 
-    public StoredEntry EntryOf(TableIndex index, ReadOnlySpan<SqlValue> row)
-    {
-        byte[] primaryKey = PrimaryBytesOf(row);
-        ArrayBufferWriter<byte> columns = new(48);
-        ArrayBufferWriter<byte> placing = new(32);
-        bool hasNull = false;
-        Layout layout = LayoutOf(index);
-        for (int i = 0; i < layout.Ordinals.Length; i++)
-        {
-            SqlValue value = row[layout.Ordinals[i]];
-            hasNull |= value.IsNull;
-            KeyEncoding.Append(columns, layout.Columns[i], value);
-            if (index.IsUnique)
-                KeyEncoding.Append(placing, KeyColumn.Ascending(layout.Columns[i].Type), value);
-        }
-
-        bool carriesKey = !index.IsUnique || hasNull;
-        byte[] bytes = [.. layout.Prefix, .. columns.WrittenSpan, .. carriesKey ? primaryKey : []];
-        Slot slot = index.IsUnique ? Slot.OfPartitionKey(placing.WrittenSpan) : SlotOf(primaryKey);
-        return new StoredEntry(NamespaceKey.Create(KeyNamespace.Tables, bytes, slot), index.IsUnique ? primaryKey : []);
-    }
+    /// <returns>Null: the index is partial, and leaves the row out.</returns>
+    public StoredEntry? EntryOf(TableIndex index, SqlValue[] row) => LayoutOf(index).EntryOf(row);
 
     /// <summary>Where the entry of a value is, if it is there: a unique index has one place for it.</summary>
     /// <remarks><paramref name="columns"/>: all of the index, encoded; none is NULL.</remarks>
-    public byte[] KeyOfUnique(TableIndex index, ReadOnlySpan<byte> columns) =>
-        NamespaceKey.Create(KeyNamespace.Tables, [.. PrefixOf(index), .. columns], Slot.OfPartitionKey(columns));
+    public byte[] KeyOfUnique(TableIndex index, ReadOnlySpan<byte> columns) => LayoutOf(index).KeyOf(columns);
 
     /// <summary>What changes only when the row gives up its values in a unique index: whoever refers to the row has it stay as it is until
     /// the commit, and other changes of the row do not matter.</summary>
     public byte[] GuardKeyOf(TableIndex index, ReadOnlySpan<SqlValue> row)
     {
-        Layout layout = LayoutOf(index);
-        ArrayBufferWriter<byte> columns = new(32);
-        for (int i = 0; i < layout.Ordinals.Length; i++)
-            KeyEncoding.Append(columns, KeyColumn.Ascending(layout.Columns[i].Type), row[layout.Ordinals[i]]);
-        ArrayBufferWriter<byte> bytes = new(columns.WrittenCount + 18);
+        IndexLayout layout = LayoutOf(index);
+        byte[] columns = layout.ColumnsOf(row);
+        ArrayBufferWriter<byte> bytes = new(columns.Length + 18);
         TableKey.AppendPrefix(bytes, Table.StorageId, -index.Id);
-        bytes.Write(columns.WrittenSpan);
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, Slot.OfPartitionKey(columns.WrittenSpan));
+        bytes.Write(columns);
+        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, layout.SlotOf(columns));
     }
 
     /// <summary>The key of the row that an entry names.</summary>
-    public byte[] RowKeyOf(TableIndex index, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
-    {
-        if (index.IsUnique)
-            return KeyOfPrimary(value);
-        ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(key)[PrefixOf(index).Length..];
-        foreach (KeyColumn column in KeyColumnsOf(index))
-            KeyEncoding.Read(ref rest, column);
-        return KeyOfPrimary(rest);
-    }
+    public byte[] RowKeyOf(TableIndex index, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => LayoutOf(index).RowKeyOf(key, value);
 }

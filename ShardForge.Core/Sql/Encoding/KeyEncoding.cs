@@ -100,6 +100,9 @@ internal static class KeyEncoding
         _ => throw NotSupported(type),
     };
 
+    /// <exception cref="SqlException">0A000: values of the type cannot be keys.</exception>
+    public static void RequireKeyType(SqlType type) => KindOf(type);
+
     private static SqlException NotSupported(SqlType type) => SqlException.NotSupported($"A key with a column of type {type}");
 
     private enum KeyKind

@@ -164,7 +164,13 @@ internal sealed class InsertPlanner(PlanContext plan)
     private ConflictAction BindConflict(ConflictClause clause, Joins.TableItem target, Scope scope, RowRules rules)
     {
         Table table = target.Table;
-        List<TableIndex>? indexes = FindIndexes(clause, table);
+        List<TableIndex>? indexes = FindIndexes(clause, target, scope);
+        if ((indexes ?? table.Indexes).Any(static index => index.IsDeferrable))
+        {
+            throw new SqlException(RuntimeState.NotInRequiredState,
+                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters");
+        }
+
         if (clause.Assignments is null)
             return new ConflictAction(indexes, Excluded: null, Update: null);
         if (indexes is null)
@@ -189,30 +195,22 @@ internal sealed class InsertPlanner(PlanContext plan)
     }
 
     /// <returns>Null: the clause names none.</returns>
-    private static List<TableIndex>? FindIndexes(ConflictClause clause, Table table)
+    private List<TableIndex>? FindIndexes(ConflictClause clause, Joins.TableItem target, Scope scope)
     {
+        Table table = target.Table;
         if (clause.Constraint is { } name)
         {
-            return [table.Indexes.FirstOrDefault(index => index.IsUnique && index.Name == name)
+            return [table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == name)
                 ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" for table \"{table.Name}\" does not exist",
                     clause.Position)];
         }
 
         if (clause.Keys.Count == 0)
             return null;
-        HashSet<int> columns = [];
-        foreach (IndexItem item in clause.Keys)
-        {
-            if (item.Value is not ColumnReference column)
-                throw SqlException.NotSupported("An expression in ON CONFLICT", item.Position);
-            int ordinal = table.FindColumn(column.Name);
-            if (ordinal < 0)
-                throw new SqlException(SqlState.UndefinedColumn, $"column \"{column.Name}\" does not exist", item.Position);
-            columns.Add(table.Columns[ordinal].Id);
-        }
-
-        List<TableIndex> found = [
-            .. table.Indexes.Where(index => index.IsUnique && columns.SetEquals(index.Columns.Select(static column => column.ColumnId)))];
+        BoundExpression[] keys = [.. clause.Keys.Select(item => plan.Expressions.BindValue(item.Value, scope))];
+        BoundExpression[] known = clause.Where is null ? [] : [plan.Expressions.BindCondition(clause.Where, scope, "WHERE")];
+        List<TableIndex> found = [.. table.Indexes.Where(index => (index.IsUnique || index.IsDeferrable)
+            && new Joins.IndexMatch(target, index) is var match && match.HasColumns(keys) && match.HoldsAllRowsOf(known))];
         return found.Count > 0
             ? found
             : throw new SqlException(

@@ -72,6 +72,8 @@ internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Rela
 
     public ForeignKey? ForeignKey { get; init; }
 
+    public ConstraintTiming Timing => ForeignKey?.Timing ?? Index?.Index!.Timing ?? ConstraintTiming.Immediate;
+
     /// <summary>What a foreign key leads to: a table, and numbers of its columns. <see cref="Index"/> is of that table then.</summary>
     public RelationEntry? Referenced { get; init; }
 
@@ -243,14 +245,15 @@ internal sealed class CatalogObjects
                 Owner = entry,
                 Role = entry.Role,
             };
-            ColumnEntry[] columns = [.. index.Columns.Select(part => entry.FindColumn(part.ColumnId)!)];
-            indexEntry.Columns = [.. columns.Select(
-                (column, i) => new ColumnEntry(indexEntry, i + 1, column.Name, column.Type, column.Modifier, IsNotNull: false))];
+            ColumnEntry?[] columns = [.. index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(entry.FindColumn)];
+            indexEntry.Columns = [.. IndexText.ColumnNamesOf(table, index).Select((name, i) => new ColumnEntry(indexEntry, i + 1, name,
+                columns[i]?.Type ?? table.Storage.KeyColumnsOf(index)[i].Type, columns[i]?.Modifier ?? TypeModifier.None,
+                IsNotNull: false))];
             Add(indexEntry);
             if (index.IsPrimary || index.IsConstraint)
             {
                 _constraints.Add(new ConstraintEntry(indexEntry.Oid, index.Name, entry, index.IsPrimary ? 'p' : 'u',
-                    new Lazy<IReadOnlyList<int>>([.. columns.Select(static column => column.Number)]))
+                    new Lazy<IReadOnlyList<int>>([.. columns.Take(index.Columns.Count).Select(static column => column!.Number)]))
                 { Index = indexEntry });
             }
         }

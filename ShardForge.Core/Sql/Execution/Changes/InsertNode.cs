@@ -82,7 +82,10 @@ internal sealed class InsertNode : PlanNode
         run.InsertedRow = shown;
         Rules.Show(row, shown);
         Rules.Check(row, shown, run);
-        if (writer.FindConflict(row, ownKey: null) is not { } conflict)
+
+        // A conflict that the clause names comes before any other.
+        RowConflict? named = OnConflict?.Indexes is { } indexes ? writer.FindConflict(row, ownKey: null, indexes) : null;
+        if ((named ?? writer.FindConflict(row, ownKey: null)) is not { } conflict)
         {
             writer.Insert(row);
             if (OnConflict is not null)

@@ -41,8 +41,14 @@ internal sealed class DeleteNode(PlanNode source, Table table, int keySlot, int 
     {
         List<SqlValue[]> found = await FoundRows.ReadAsync(source, keySlot, valueSlot, run, seed).ConfigureAwait(false);
         TableWriter writer = new(table, run);
-        foreach (SqlValue[] row in found)
-            writer.Delete(row[keySlot].Bytes, table.Storage.Read(row[keySlot].Bytes, row[valueSlot].Bytes));
+        foreach (SqlValue[][] shown in found.Chunk(BatchRowsMax))
+        {
+            SqlValue[][] rows = Array.ConvertAll(shown, row => table.Storage.Read(row[keySlot].Bytes, row[valueSlot].Bytes));
+            await writer.PrepareDeletesAsync(rows).ConfigureAwait(false);
+            for (int i = 0; i < rows.Length; i++)
+                writer.Delete(shown[i][keySlot].Bytes, rows[i]);
+        }
+
         if (found.Count > 0)
             yield return found;
     }

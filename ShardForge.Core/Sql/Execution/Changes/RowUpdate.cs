@@ -21,7 +21,7 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
         if (Condition is not null && !FilterNode.Holds([Condition], shown, run))
             return false;
         SqlValue[] row = Compute(old, shown, run);
-        await writer.PrepareAsync([row]).ConfigureAwait(false);
+        await writer.PrepareChangesAsync([old], [row]).ConfigureAwait(false);
         Write(writer, key, old, row);
         return true;
     }

@@ -19,31 +19,59 @@ internal sealed class TableWriter(Table table, StatementRun run)
     private TableStorage Storage => table.Storage;
 
     /// <summary>Reads, and locks where that is wanted, every key that the rows will need.</summary>
-    public async ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows)
+    public ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows)
     {
         List<ReadOnlyMemory<byte>> asked = [];
         foreach (SqlValue[] row in rows)
         {
-            Ask(Storage.KeyOf(row));
+            Ask(asked, Storage.KeyOf(row));
             foreach (TableIndex index in _unique)
-                Ask(Storage.EntryOf(index, row).Key);
+                Ask(asked, Storage.EntryOf(index, row)?.Key);
         }
 
-        await ReadAsync(asked).ConfigureAwait(false);
-
-        void Ask(byte[] key)
-        {
-            if (_known.TryAdd(key, null))
-                asked.Add(key);
-        }
+        return ReadAsync(asked);
     }
 
-    /// <summary>The same for rows that take the places of others: only keys that are new need a look.</summary>
-    public ValueTask PrepareChangesAsync(IReadOnlyList<SqlValue[]> olds, IReadOnlyList<SqlValue[]> rows) =>
-        PrepareAsync([.. rows.Where((row, i) => HasNewKeys(olds[i], row))]);
+    /// <summary>The same for rows that take the places of others: only keys that change need a look.</summary>
+    public ValueTask PrepareChangesAsync(IReadOnlyList<SqlValue[]> olds, IReadOnlyList<SqlValue[]> rows)
+    {
+        List<ReadOnlyMemory<byte>> asked = [];
+        for (int i = 0; i < rows.Count; i++)
+        {
+            if (Storage.KeyOf(rows[i]) is var key && !IsSame(key, Storage.KeyOf(olds[i])))
+                Ask(asked, key);
+            foreach (TableIndex index in _unique)
+            {
+                StoredEntry? before = Storage.EntryOf(index, olds[i]), after = Storage.EntryOf(index, rows[i]);
+                if (IsSame(before?.Key, after?.Key) && IsSame(before?.Value, after?.Value))
+                    continue;
+                Ask(asked, after?.Key);
+                if (run.Store.LocksRows)
+                    Ask(asked, before?.Key);
+            }
+        }
 
-    private bool HasNewKeys(SqlValue[] old, SqlValue[] row) => !IsSame(Storage.KeyOf(old), Storage.KeyOf(row))
-        || Array.Exists(_unique, index => !IsSame(Storage.EntryOf(index, old).Key, Storage.EntryOf(index, row).Key));
+        return ReadAsync(asked);
+    }
+
+    /// <summary>Locks the unique entries that rows give up, so that whoever wants their values waits for the outcome (R52).</summary>
+    public ValueTask PrepareDeletesAsync(IReadOnlyList<SqlValue[]> rows)
+    {
+        List<ReadOnlyMemory<byte>> asked = [];
+        foreach (TableIndex index in run.Store.LocksRows ? _unique : [])
+        {
+            foreach (SqlValue[] row in rows)
+                Ask(asked, Storage.EntryOf(index, row)?.Key);
+        }
+
+        return ReadAsync(asked);
+    }
+
+    private void Ask(List<ReadOnlyMemory<byte>> asked, byte[]? key)
+    {
+        if (key is not null && _known.TryAdd(key, null))
+            asked.Add(key);
+    }
 
     private async ValueTask ReadAsync(List<ReadOnlyMemory<byte>> asked)
     {
@@ -57,16 +85,22 @@ internal sealed class TableWriter(Table table, StatementRun run)
     /// <summary>The row is prepared, unless it has the keys of the row in whose place it comes.</summary>
     /// <param name="row">To be written.</param>
     /// <param name="ownKey">Of the row in whose place it comes; null: it is new.</param>
-    public RowConflict? FindConflict(SqlValue[] row, byte[]? ownKey)
+    /// <param name="among">The indexes to look in; null: all unique ones.</param>
+    public RowConflict? FindConflict(SqlValue[] row, byte[]? ownKey, IReadOnlyList<TableIndex>? among = null)
     {
         byte[] key = Storage.KeyOf(row);
-        if (!IsSame(key, ownKey) && _known[key] is not null)
+        if (among?.Contains(table.PrimaryKey) != false && !IsSame(key, ownKey) && _known[key] is not null)
             return new RowConflict(table.PrimaryKey, key);
         foreach (TableIndex index in _unique)
         {
-            if (!_known.TryGetValue(Storage.EntryOf(index, row).Key, out byte[]? primaryKey) || primaryKey is null)
+            if (among?.Contains(index) == false || Storage.EntryOf(index, row) is not { } entry
+                || _known.GetValueOrDefault(entry.Key) is not { } value)
                 continue;
-            byte[] other = Storage.KeyOfPrimary(primaryKey);
+
+            // An entry with a NULL has the primary key in its key: it is there because that row is, and is no duplicate itself.
+            if (!index.IsNullsNotDistinct && HasNull(index, row))
+                continue;
+            byte[] other = Storage.RowKeyOf(index, entry.Key, value);
             if (!IsSame(other, ownKey))
                 return new RowConflict(index, other);
         }
@@ -74,7 +108,10 @@ internal sealed class TableWriter(Table table, StatementRun run)
         return null;
     }
 
-    private static bool IsSame(byte[] key, byte[]? other) => other is not null && key.AsSpan().SequenceEqual(other);
+    private bool HasNull(TableIndex index, SqlValue[] row) =>
+        Enumerable.Range(0, index.Columns.Count).Any(i => Storage.LayoutOf(index).ValueOf(i, row).IsNull);
+
+    private static bool IsSame(byte[]? key, byte[]? other) => key is not null && other is not null && key.AsSpan().SequenceEqual(other);
 
     /// <summary>The row that is in the way, as it is now.</summary>
     public async ValueTask<(byte[] Value, SqlValue[] Row)> ReadRowAsync(byte[] key)
@@ -91,21 +128,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
             : (value, Storage.Read(key, value));
     }
 
-    public SqlException Duplicate(TableIndex index, SqlValue[] row)
-    {
-        string[] names = [.. index.Columns.Select(column => table.Columns[table.IndexOfColumn(column.ColumnId)].Name)];
-        string[] values = [.. index.Columns.Select(column => Show(table.IndexOfColumn(column.ColumnId), row))];
-        return new SqlException(RuntimeState.UniqueViolation, $"duplicate key value violates unique constraint \"{index.Name}\"")
-        {
-            Detail = $"Key ({string.Join(", ", names)})=({string.Join(", ", values)}) already exists.",
-            SchemaName = table.Schema,
-            TableName = table.Name,
-            ConstraintName = index.Name,
-        };
-    }
-
-    private string Show(int ordinal, SqlValue[] row) =>
-        row[ordinal].IsNull ? "null" : table.Columns[ordinal].Type.Format.Format(row[ordinal], run.Context);
+    public SqlException Duplicate(TableIndex index, SqlValue[] row) => DuplicateKey.OfNewRow(table, index, row, run.Context);
 
     // ---- writes
 
@@ -121,8 +144,8 @@ internal sealed class TableWriter(Table table, StatementRun run)
         PutRow(Storage.KeyOf(row), Storage.ValueOf(row, run.TransactionId));
         foreach (TableIndex index in table.Indexes)
         {
-            if (!index.IsPrimary)
-                Put(Storage.EntryOf(index, row));
+            if (!index.IsPrimary && Storage.EntryOf(index, row) is { } entry)
+                Put(entry);
         }
     }
 
@@ -132,8 +155,8 @@ internal sealed class TableWriter(Table table, StatementRun run)
         PutRow(key, null);
         foreach (TableIndex index in table.Indexes)
         {
-            if (!index.IsPrimary)
-                Put(Storage.EntryOf(index, row).Key, null);
+            if (!index.IsPrimary && Storage.EntryOf(index, row) is { } entry)
+                Put(entry.Key, null);
         }
     }
 
@@ -149,14 +172,14 @@ internal sealed class TableWriter(Table table, StatementRun run)
         {
             if (index.IsPrimary)
                 continue;
-            StoredEntry before = Storage.EntryOf(index, old);
-            StoredEntry after = Storage.EntryOf(index, row);
-            bool isSame = IsSame(before.Key, after.Key);
-            if (isSame && IsSame(before.Value!, after.Value))
+            StoredEntry? before = Storage.EntryOf(index, old), after = Storage.EntryOf(index, row);
+            bool isSame = IsSame(before?.Key, after?.Key);
+            if (isSame && IsSame(before?.Value, after?.Value))
                 continue;
-            if (!isSame)
-                Put(before.Key, null);
-            Put(after);
+            if (!isSame && before is { } gone)
+                Put(gone.Key, null);
+            if (after is { } entry)
+                Put(entry);
         }
     }
 

@@ -20,6 +20,13 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
     public abstract SqlValue Evaluate(SqlValue[] row, StatementRun run);
 
     /// <summary>Whether both give the same value for every row. GROUP BY asks.</summary>
+    /// <remarks><paramref name="slotInOther"/>: for expressions over two kinds of row, where a slot of this one is there.</remarks>
+    public bool Matches(BoundExpression other, Func<int, int> slotInOther) => this is SlotValue slot
+        ? other is SlotValue theirs && slotInOther(slot.Slot) == theirs.Slot
+        : GetType() == other.GetType() && Type == other.Type && Operands.Count == other.Operands.Count && HasSameData(other)
+            && Operands.Zip(other.Operands).All(pair => pair.First.Matches(pair.Second, slotInOther));
+
+    /// <summary>The same for expressions over one row.</summary>
     public bool Matches(BoundExpression other)
     {
         if (GetType() != other.GetType() || Type != other.Type || Operands.Count != other.Operands.Count || !HasSameData(other))

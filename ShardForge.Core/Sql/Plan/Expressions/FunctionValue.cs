@@ -78,6 +78,8 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
     /// <summary>The value stays as it is: both types have one form.</summary>
     public bool IsRelabelling => cast.Body is null && Modifier < 0;
 
+    public bool IsImmutable => cast.Volatility == Volatility.Immutable;
+
     public override IReadOnlyList<BoundExpression> Operands => _operands;
 
     public override bool IsConstant => cast.Volatility == Volatility.Immutable && base.IsConstant;

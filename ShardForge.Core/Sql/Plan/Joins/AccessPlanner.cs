@@ -12,18 +12,14 @@ internal static class AccessPlanner
 {
     public static Access Choose(TableItem item, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
-        List<ColumnCondition> usable = [];
-        foreach (BoundExpression condition in conditions)
-        {
-            if (ColumnCondition.Find(item, condition) is { } found)
-                usable.Add(found);
-        }
-
         Candidate? best = null;
         foreach (TableIndex index in item.Table.Indexes)
         {
-            Candidate candidate = Consider(item, index, usable, order);
-            if (best is null || candidate.Cost < best.Cost || (candidate.Cost == best.Cost && candidate.IsOrdered && !best.IsOrdered))
+            IndexMatch match = new(item, index);
+            if (!match.HoldsAllRowsOf(conditions))
+                continue;
+            Candidate candidate = Consider(item, match, conditions, order);
+            if ((!index.IsHash || candidate.Range.IsExact) && (best is null || candidate.Rank.CompareTo(best.Rank) < 0))
                 best = candidate;
         }
 
@@ -40,19 +36,27 @@ internal static class AccessPlanner
     }
 
     private sealed record Candidate(IndexRange Range, AccessCost Cost, bool IsOrdered, bool IsReverse,
-        IReadOnlyList<BoundExpression> Covered);
-
-    private static Candidate Consider(TableItem item, TableIndex index, List<ColumnCondition> usable, IReadOnlyList<SortKey> order)
+        IReadOnlyList<BoundExpression> Covered, bool IsInOneShard)
     {
+        /// <summary>Lower is better.</summary>
+        public (AccessCost, int, bool, int, bool) Rank =>
+            Cost == AccessCost.OneRow ? default : (Cost, -Range.Conditions.Count, !IsOrdered, -Covered.Count, !IsInOneShard);
+    }
+
+    private static Candidate Consider(
+        TableItem item, IndexMatch match, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
+        TableIndex index = match.Layout.Index;
         List<KeyCondition> equal = [];
-        List<BoundExpression> covered = [];
+        List<BoundExpression> covered = [.. conditions.Where(match.Guarantees)];
         bool isSingle = true;
         KeyBound? low = null;
         KeyBound? high = null;
         foreach (IndexColumn column in index.Columns)
         {
-            int ordinal = item.Table.IndexOfColumn(column.ColumnId);
-            if (usable.Find(condition => condition.Ordinal == ordinal && condition.Equal is not null) is { } equality)
+            List<ColumnCondition> usable =
+                [.. conditions.Select(condition => ColumnCondition.Find(item, match, equal.Count, condition)).OfType<ColumnCondition>()];
+            if (usable.Find(static condition => condition.Equal is not null) is { } equality)
             {
                 equal.Add(equality.Equal!);
                 covered.Add(equality.Source);
@@ -60,42 +64,41 @@ internal static class AccessPlanner
                 continue;
             }
 
-            ColumnCondition? from = usable.Find(condition => condition.Ordinal == ordinal && condition.Low is not null);
-            ColumnCondition? to = usable.Find(condition => condition.Ordinal == ordinal && condition.High is not null);
+            ColumnCondition? from = usable.Find(static condition => condition.Low is not null);
+            ColumnCondition? to = usable.Find(static condition => condition.High is not null);
             (low, high) = (from?.Low, to?.High);
 
             // Where NULLs come first, they may be within the range.
-            if (item.Table.Columns[ordinal].IsNotNull || !column.IsNullsFirst)
+            if (match.IsNotNull(equal.Count) || !column.IsNullsFirst)
                 covered.AddRange(new[] { from, to }.OfType<ColumnCondition>().Select(static condition => condition.Source));
             break;
         }
 
         IndexRange range = new(index, equal, low, high);
         AccessCost cost = range.IsExact && index.IsUnique && isSingle ? AccessCost.OneRow
-            : equal.Count > 0 ? AccessCost.SomeRows : low is not null || high is not null ? AccessCost.Range : AccessCost.Everything;
+            : equal.Count > 0 ? AccessCost.SomeRows : low is not null || high is not null || index.Condition is not null
+            ? AccessCost.Range : AccessCost.Everything;
         bool isReverse = false;
-        bool isOrdered = order.Count > 0 && isSingle && IsInOrder(item, index, equal.Count, order, out isReverse);
+        bool isOrdered = order.Count > 0 && isSingle && IsInOrder(match, equal.Count, order, out isReverse);
 
-        return new Candidate(range, cost, isOrdered, isOrdered && isReverse, covered);
+        return new Candidate(range, cost, isOrdered, isOrdered && isReverse, covered, match.Layout.IsPlacedWithin(equal.Count));
     }
 
     /// <summary>Whether the columns of the index behind those with one value are what is wanted, all of them the same way round.</summary>
-    private static bool IsInOrder(TableItem item, TableIndex index, int fixedCount, IReadOnlyList<SortKey> order, out bool isReverse)
+    private static bool IsInOrder(IndexMatch match, int fixedCount, IReadOnlyList<SortKey> order, out bool isReverse)
     {
         isReverse = false;
-        int at = fixedCount;
-        for (int i = 0; i < order.Count; i++)
+        TableIndex index = match.Layout.Index;
+        for (int i = 0, at = fixedCount; i < order.Count; i++, at++)
         {
-            if (order[i].Value is not SlotValue slot)
-                return false;
+            // Rows with a NULL are alike in a unique index, too.
             if (at == index.Columns.Count)
-                return index.IsUnique && i > 0;
-            IndexColumn column = index.Columns[at++];
-            int ordinal = item.Table.IndexOfColumn(column.ColumnId);
-            if (item.Names.Columns[ordinal].UsedSlot != slot.Slot)
+                return index.IsUnique && i > 0 && Enumerable.Range(fixedCount, i).All(match.IsNotNull);
+            IndexColumn column = index.Columns[at];
+            if (!match.IsColumn(at, order[i].Value) || !ColumnCondition.HaveSameKeys(match.Layout.Columns[at].Type, order[i].Value.Type))
                 return false;
             bool isOpposite = order[i].IsDescending != column.IsDescending;
-            bool areNullsRight = item.Table.Columns[ordinal].IsNotNull || order[i].IsNullsFirst == (column.IsNullsFirst != isOpposite);
+            bool areNullsRight = match.IsNotNull(at) || order[i].IsNullsFirst == (column.IsNullsFirst != isOpposite);
             if (!areNullsRight || (i > 0 && isOpposite != isReverse))
                 return false;
             isReverse = isOpposite;
@@ -105,82 +108,45 @@ internal static class AccessPlanner
     }
 }
 
-/// <summary>What a condition says about one column of a table.</summary>
+/// <summary>What a condition says about one column of an index.</summary>
 /// <remarks><paramref name="Source"/>: as it was written.</remarks>
-internal sealed record ColumnCondition(BoundExpression Source, int Ordinal, KeyCondition? Equal, KeyBound? Low, KeyBound? High)
+internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equal, KeyBound? Low, KeyBound? High)
 {
     /// <returns>Null: nothing that a key could be made of.</returns>
-    public static ColumnCondition? Find(TableItem item, BoundExpression condition)
+    public static ColumnCondition? Find(TableItem item, IndexMatch match, int position, BoundExpression condition)
     {
         switch (condition)
         {
-            case FunctionValue { Operands.Count: 2 } comparison:
-                return FromComparison(item, condition, comparison);
-            case ArrayComparisonValue { IsMembership: true } membership
-                when OrdinalOf(item, membership.Operands[0]) is >= 0 and int ordinal && IsFree(item, membership.Operands[1])
-                && HaveSameKeys(item.Table.Columns[ordinal].Type, membership.Operands[1].Type.Element!):
-                return new ColumnCondition(condition, ordinal, new KeyCondition([], membership.Operands[1]), null, null);
-            case LogicValue { IsAnd: false } choice:
-                return FromChoice(item, choice);
+            case FunctionValue { Function.Name: ("=" or "<" or "<=" or ">" or ">=") and var symbol, Operands: [var left, var right] }:
+                return IsKey(left, right, right.Type) ? FromComparison(condition, symbol, right, isReversed: false)
+                    : IsKey(right, left, left.Type) ? FromComparison(condition, symbol, left, isReversed: true) : null;
+            case ArrayComparisonValue { IsMembership: true, Operands: [var left, var array] } when IsKey(left, array, array.Type.Element!):
+                return new ColumnCondition(condition, new KeyCondition([], array), null, null);
+            case LogicValue { IsAnd: false }:
+                // a = 1 or a = 2, which is also what IN stands for.
+                List<BoundExpression> values = [];
+                foreach (BoundExpression operand in condition.Operands)
+                {
+                    if (Find(item, match, position, operand) is not { Equal: { ArrayOfValues: null } equal })
+                        return null;
+                    values.AddRange(equal.Values);
+                }
+
+                return new ColumnCondition(condition, new KeyCondition(values, null), null, null);
             default:
                 return null;
         }
+
+        bool IsKey(BoundExpression column, BoundExpression value, SqlType type) =>
+            match.IsColumn(position, column) && IsFree(item, value) && HaveSameKeys(match.Layout.Columns[position].Type, type);
     }
 
-    /// <summary><c>a = 1 or a = 2</c>, which is also what IN stands for.</summary>
-    private static ColumnCondition? FromChoice(TableItem item, LogicValue choice)
+    private static ColumnCondition FromComparison(BoundExpression source, string symbol, BoundExpression value, bool isReversed)
     {
-        List<BoundExpression> values = [];
-        int ordinal = -1;
-        foreach (BoundExpression operand in choice.Operands)
-        {
-            if (Find(item, operand) is not { Equal: { ArrayOfValues: null } equal } found || (ordinal >= 0 && found.Ordinal != ordinal))
-                return null;
-            ordinal = found.Ordinal;
-            values.AddRange(equal.Values);
-        }
-
-        return new ColumnCondition(choice, ordinal, new KeyCondition(values, null), null, null);
-    }
-
-    private static ColumnCondition? FromComparison(TableItem item, BoundExpression source, FunctionValue comparison)
-    {
-        string symbol = comparison.Function.Name;
-        if (symbol is not ("=" or "<" or "<=" or ">" or ">="))
-            return null;
-        BoundExpression value = comparison.Operands[1];
-        int ordinal = OrdinalOf(item, comparison.Operands[0]);
-        if (ordinal < 0)
-        {
-            ordinal = OrdinalOf(item, comparison.Operands[1]);
-            value = comparison.Operands[0];
-            symbol = symbol switch { "<" => ">", "<=" => ">=", ">" => "<", ">=" => "<=", _ => symbol };
-        }
-
-        if (ordinal < 0 || !IsFree(item, value) || !HaveSameKeys(item.Table.Columns[ordinal].Type, value.Type))
-            return null;
-        KeyBound bound = new(value, symbol.Length == 2);
-        return symbol[0] switch
-        {
-            '=' => new ColumnCondition(source, ordinal, new KeyCondition([value], null), null, null),
-            '>' => new ColumnCondition(source, ordinal, null, bound, null),
-            _ => new ColumnCondition(source, ordinal, null, null, bound),
-        };
-    }
-
-    private static int OrdinalOf(TableItem item, BoundExpression expression)
-    {
-        while (expression is CastValue { IsRelabelling: true } cast)
-            expression = cast.Operand;
-        if (expression is not SlotValue slot)
-            return -1;
-        for (int i = 0; i < item.Names.Columns.Count; i++)
-        {
-            if (item.Names.Columns[i].UsedSlot == slot.Slot)
-                return i;
-        }
-
-        return -1;
+        KeyBound bound = new(value, IsInclusive: symbol.Length == 2);
+        return symbol == "=" ? new ColumnCondition(source, new KeyCondition([value], null), null, null)
+            : symbol[0] == (isReversed ? '<' : '>') ? new ColumnCondition(source, null, bound, null)
+            : new ColumnCondition(source, null, null, bound);
     }
 
     /// <summary>Known before a row of the table is read.</summary>

@@ -178,7 +178,7 @@ internal sealed class AlterRunner(DefinitionContext context)
             return table;
         int ordinal = Find(table, drop.Column, drop.Position);
         int id = table.Columns[ordinal].Id;
-        if (table.PrimaryKey.Columns.Any(column => column.ColumnId == id))
+        if (table.PrimaryKey.DependsOn(table.Columns[ordinal]))
             throw SqlException.NotSupported("DROP COLUMN of a primary key", drop.Position);
 
         View[] views = [.. new ViewBuilder(context).FindUsers(table.Id, drop.Column)];
@@ -193,7 +193,7 @@ internal sealed class AlterRunner(DefinitionContext context)
             throw SqlException.NotSupported("DROP COLUMN of a column that a generated one is computed from", drop.Position);
 
         // What needs the column goes with it; only foreign keys of others have to be asked for.
-        TableIndex[] gone = [.. table.Indexes.Where(index => index.Columns.Any(column => column.ColumnId == id))];
+        TableIndex[] gone = [.. table.Indexes.Where(index => index.DependsOn(table.Columns[ordinal]))];
         table = Constraints.DropReferences(table, gone, drop.IsCascade, $"column {drop.Column} of table {table.Name}",
             $"column {drop.Column} of table {table.Name}");
         Table changed = Constraints.WithoutReferences(table, key => key.Columns.Contains(id));
@@ -221,6 +221,12 @@ internal sealed class AlterRunner(DefinitionContext context)
         Table renamed = With(table, ordinal, table.Columns[ordinal] with { Name = rename.NewName });
         return Replace(table, renamed with
         {
+            Options = StorageOptions.RenameColumn(table.Options, rename.Column, rename.NewName),
+            Indexes = [.. table.Indexes.Select(index =>
+                index.WithExpressions(text => ExpressionColumns.Rename(text, rename.Column, rename.NewName)) with
+                {
+                    Options = StorageOptions.RenameColumn(index.Options, rename.Column, rename.NewName),
+                })],
             Columns = [.. renamed.Columns.Select(column => column.Generated is null ? column
                 : column with { Generated = ExpressionColumns.Rename(column.Generated, rename.Column, rename.NewName) })],
             Checks = [.. table.Checks.Select(

@@ -50,7 +50,8 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
 
         if (column.Default is not null)
             new ChangePlanner(context.CreatePlan()).BindDefault(changed);
-        if (set.Using is null && column.Missing is null && IsWider(column, changed))
+        bool isInExpression = table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
+        if (set.Using is null && column.Missing is null && !isInExpression && IsWider(column, changed))
             return change.Replace(table, after);
         StatementRun run = new()
         {

@@ -22,7 +22,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
                 return await AddCheckAsync(table, check, columnName).ConfigureAwait(false);
             case KeyConstraint { UsingIndex: { } index } key:
                 return UseIndex(table, key, index);
-            case KeyConstraint { Include.Count: 0, IsNullsNotDistinct: false } key:
+            case KeyConstraint key:
                 return await AddKeyAsync(table, key.Columns.Count > 0 ? key : key with { Columns = [columnName!] }).ConfigureAwait(false);
             case ForeignKeyConstraint key:
                 Table changed = _references.Add(table, key, columnName);
@@ -64,23 +64,15 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
 
     private async ValueTask<Table> AddKeyAsync(Table table, KeyConstraint key)
     {
-        int[] ordinals = [.. key.Columns.Select(column => FindKeyColumn(table, column, key.Position))];
+        TableIndex index = new IndexBuilder(context).Build(table, key, table.NextPartId);
+        int[] ordinals = [.. key.Columns.Select(table.FindColumn)];
         if (key.IsPrimary && !table.PrimaryKey.IsHidden)
             throw MultiplePrimaryKeys(table, key.Position);
-        string name = key.Name ?? context.ChooseName(table.Schema,
-            key.IsPrimary ? [table.Name, "pkey"] : [table.Name, .. key.Columns, "key"], ForeignKeyBuilder.NamesOf(table));
-        if (context.Catalog.IsTaken(table.Schema, name))
-            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{name}\" already exists");
-        TableIndex index = new()
-        {
-            Id = key.IsPrimary ? TableIndex.PrimaryId : table.NextPartId,
-            Name = name,
-            IsUnique = true,
-            IsConstraint = true,
-            Columns = [.. ordinals.Select(ordinal => new IndexColumn(table.Columns[ordinal].Id, IsDescending: false, IsNullsFirst: false))],
-        };
+        if (context.Catalog.IsTaken(table.Schema, index.Name) || table.Indexes.Any(other => other.Name == index.Name))
+            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{index.Name}\" already exists");
         if (!key.IsPrimary)
         {
+            index = StorageOptions.Place(table, index);
             return await change.RebuildAsync(
                 table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 }, convert: null)
                     .ConfigureAwait(false);
@@ -93,15 +85,8 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
                 ? column with { IsNotNull = true } : column)],
             Indexes = [index, .. table.Indexes.Skip(1)],
         };
+        changed = StorageOptions.Place(changed, context.Change.GetCurrent);
         return await change.RebuildAsync(table, changed, static (row, _) => row[..^1]).ConfigureAwait(false);
-    }
-
-    private static int FindKeyColumn(Table table, string column, int position)
-    {
-        int ordinal = table.FindColumn(column);
-        return ordinal >= 0
-            ? ordinal
-            : throw new SqlException(SqlState.UndefinedColumn, $"column \"{column}\" named in key does not exist", position);
     }
 
     private static SqlException MultiplePrimaryKeys(Table table, int position) => new(RuntimeState.InvalidTableDefinition,
@@ -120,6 +105,16 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
 
         if (!index.IsUnique)
             throw new SqlException(RuntimeState.WrongObjectType, $"\"{indexName}\" is not a unique index", key.Position);
+        if (!index.IsKey)
+        {
+            throw new SqlException(RuntimeState.WrongObjectType,
+                index.Condition is null ? $"index \"{indexName}\" contains expressions" : $"\"{indexName}\" is a partial index",
+                key.Position)
+            {
+                Detail = "Cannot create a primary key or unique constraint using such an index.",
+            };
+        }
+
         if (key.IsPrimary)
             throw SqlException.NotSupported("PRIMARY KEY USING INDEX", key.Position);
         TableIndex used = index with { Name = key.Name ?? indexName, IsConstraint = true };

@@ -62,12 +62,6 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         string schema = context.SchemaOf(create.Name);
         if (create.Persistence == TablePersistence.Temporary)
             throw SqlException.NotSupported("A temporary table", create.Position);
-        foreach (OptionItem option in create.Options)
-        {
-            // Hints for PostgreSQL's own storage.
-            if (option.Name is not ("fillfactor" or "autovacuum_enabled" or "toast_tuple_target" or "parallel_workers"))
-                throw SqlException.NotSupported($"Table option {option.Name}", option.Position);
-        }
 
         if (context.Catalog.IsTaken(schema, create.Name.Name))
         {

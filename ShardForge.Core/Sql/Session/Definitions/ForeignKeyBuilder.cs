@@ -108,7 +108,7 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
         }
 
         int[] columns = [.. constraint.ReferencedColumns.Select(column => Find(target, column, constraint.Position))];
-        bool isUnique = columns.Distinct().Count() == columns.Length && target.Indexes.Any(index => index.IsUnique
+        bool isUnique = columns.Distinct().Count() == columns.Length && target.Indexes.Any(index => index.IsKey
             && index.Columns.Count == columns.Length && index.Columns.All(column => columns.Contains(column.ColumnId)));
         return isUnique
             ? columns

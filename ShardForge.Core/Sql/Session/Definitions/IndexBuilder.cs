@@ -1,11 +1,13 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.SystemCatalog.Texts;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>CREATE INDEX.</summary>
+/// <summary>Makes indexes: for CREATE INDEX, and for the constraints that have one.</summary>
 internal sealed class IndexBuilder(DefinitionContext context)
 {
     public async ValueTask CreateAsync(CreateIndex create)
@@ -19,32 +21,30 @@ internal sealed class IndexBuilder(DefinitionContext context)
             throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{given}\" already exists");
         }
 
-        List<IndexColumn> columns = [];
-        List<string> names = [];
-        foreach (IndexItem item in create.Items)
-        {
-            if (item.Value is not ColumnReference { Parts: [var name] })
-                throw SqlException.NotSupported("An index on an expression", item.Position);
-            int ordinal = table.FindColumn(name);
-            if (ordinal < 0)
-                throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" does not exist", item.Position);
-            names.Add(name);
-            columns.Add(new IndexColumn(table.Columns[ordinal].Id, item.IsDescending, item.IsNullsFirst ?? item.IsDescending));
-        }
-
         TableIndex index = new()
         {
             Id = table.NextPartId,
-            Name = create.Name ?? context.ChooseName(table.Schema, [table.Name, .. names, "idx"], []),
+            Name = "",
             IsUnique = create.IsUnique,
-            Columns = columns,
+            IsHash = create.Method == "hash",
+            IsNullsNotDistinct = create.IsNullsNotDistinct,
+            Columns = [.. create.Items.Select(item => ToColumn(table, item))],
+            Included = [.. create.Include.Select(name => Find(table, name, position: 0))],
+            Condition = create.Where is null ? null : ExpressionText.Write(create.Where),
+            Options = StorageOptions.Read(create.Options),
         };
+        index = StorageOptions.Place(table, index with
+        {
+            Name = create.Name ?? context.ChooseName(table.Schema, [table.Name, .. IndexText.ColumnNamesOf(table, index), "idx"], []),
+        });
+        Verify(table, index);
         if (FindHidden(table, index) is { } hidden)
         {
             // Foreign keys have it already; now it has a name.
+            TableIndex named = hidden with { Name = index.Name, Options = index.Options };
             context.Change.Replace(table, table with
             {
-                Indexes = [.. table.Indexes.Select(each => each == hidden ? hidden with { Name = index.Name } : each)],
+                Indexes = [.. table.Indexes.Select(each => each == hidden ? named : each)],
             });
             context.Change.Finish();
             return;
@@ -56,21 +56,83 @@ internal sealed class IndexBuilder(DefinitionContext context)
         context.Change.Finish();
     }
 
-    private static TableIndex? FindHidden(Table table, TableIndex index) => index.IsUnique ? null : table.Indexes.FirstOrDefault(
-        each => each is { IsHidden: true, IsPrimary: false } && each.Columns.SequenceEqual(index.Columns));
+    /// <summary>The index of PRIMARY KEY or UNIQUE, not placed yet. Of <paramref name="table"/> only names and columns are used.</summary>
+    public TableIndex Build(Table table, KeyConstraint key, int id)
+    {
+        if (key is { IsPrimary: true, IsDeferrable: true })
+            throw SqlException.NotSupported("A deferrable primary key", key.Position);
+        if (key.Columns.CountBy(static name => name).FirstOrDefault(static name => name.Value > 1).Key is { } twice)
+        {
+            throw new SqlException(SqlState.DuplicateColumn,
+                $"column \"{twice}\" appears twice in {(key.IsPrimary ? "primary key" : "unique")} constraint", key.Position);
+        }
+
+        ConstraintTiming timing = key.IsInitiallyDeferred ? ConstraintTiming.Deferred
+            : key.IsDeferrable ? ConstraintTiming.Deferrable : ConstraintTiming.Immediate;
+        string[] parts = key.IsPrimary ? [table.Name, "pkey"] : [table.Name, .. key.Columns, .. key.Include, "key"];
+        return new TableIndex
+        {
+            Id = key.IsPrimary ? TableIndex.PrimaryId : id,
+            Name = key.Name ?? context.ChooseName(table.Schema, parts, ForeignKeyBuilder.NamesOf(table)),
+            IsUnique = timing == ConstraintTiming.Immediate,
+            Timing = timing,
+            IsConstraint = true,
+            IsNullsNotDistinct = key.IsNullsNotDistinct,
+            Columns = [.. key.Columns.Select(name => new IndexColumn { ColumnId = Find(table, name, key.Position, " named in key") })],
+            Included = [.. key.Include.Select(name => Find(table, name, key.Position, " named in key"))],
+            Options = StorageOptions.Read(key.Options),
+        };
+    }
+
+    /// <summary>Expressions and types must make sense now, not when the first row comes.</summary>
+    public static void Verify(Table table, TableIndex index)
+    {
+        foreach (KeyColumn column in table.Storage.KeyColumnsOf(index))
+        {
+            if (!column.Type.Format.HasOrder)
+            {
+                throw new SqlException(SqlState.UndefinedObject,
+                    $"data type {column.Type} has no default operator class for access method \"{(index.IsHash ? "hash" : "btree")}\"");
+            }
+
+            KeyEncoding.RequireKeyType(column.Type);
+        }
+    }
+
+    private static IndexColumn ToColumn(Table table, IndexItem item) => new(
+        item.Value is ColumnReference column ? Find(table, column.Name, item.Position) : 0, item.IsDescending,
+        item.IsNullsFirst ?? item.IsDescending)
+    {
+        Expression = item.Value is ColumnReference ? null : ExpressionText.Write(item.Value),
+        OperatorClass = item.OperatorClass?.Name is { } name && name.EndsWith("_pattern_ops", StringComparison.Ordinal) ? name : null,
+    };
+
+    private static int Find(Table table, string name, int position, string where = "") => table.FindColumn(name) is >= 0 and int ordinal
+        ? table.Columns[ordinal].Id
+        : throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\"{where} does not exist", position);
+
+    private static TableIndex? FindHidden(Table table, TableIndex index) =>
+        index is not { IsUnique: false, Condition: null, Included: [], PlacedBy: [] } ? null : table.Indexes.FirstOrDefault(each =>
+            each is { IsHidden: true, IsPrimary: false, Included: [], PlacedBy: [] } && each.Columns.SequenceEqual(index.Columns));
 
     private static void RefuseWhatIsMissing(CreateIndex create)
     {
+        if (create.Method is "gin" or "gist" or "spgist" or "brin")
+            throw SqlException.NotSupported($"Index method {create.Method}", create.Position);
+        if (create.Method is not (null or "btree" or "hash"))
+            throw new SqlException(SqlState.UndefinedObject, $"access method \"{create.Method}\" does not exist");
         string? missing = create switch
         {
-            { Method: not (null or "btree") } => $"Index method {create.Method}",
-            { Where: not null } => "A partial index",
-            { Include.Count: > 0 } => "INCLUDE",
-            { IsNullsNotDistinct: true } => "NULLS NOT DISTINCT",
+            { Method: not "hash" } => null,
+            { IsUnique: true } => "unique indexes",
+            { Include.Count: > 0 } => "included columns",
+            { Items.Count: > 1 } => "multicolumn indexes",
+            { Items: [{ IsDescending: true }] } => "ASC/DESC options",
+            { Items: [{ IsNullsFirst: not null }] } => "NULLS FIRST/LAST options",
             _ => null,
         };
         if (missing is not null)
-            throw SqlException.NotSupported(missing, create.Position);
+            throw new SqlException(SqlState.FeatureNotSupported, $"access method \"hash\" does not support {missing}");
         foreach (IndexItem item in create.Items)
         {
             if (item.OperatorClass is { } operators && !operators.Name.EndsWith("_ops", StringComparison.Ordinal))

@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
@@ -61,8 +62,10 @@ internal sealed class TableBuilder
             Indexes = [.. _indexes.OrderBy(static index => index.Id)],
             Checks = _checks,
             NextPartId = _nextPartId,
+            Options = StorageOptions.Read(create.Options),
+            Catalog = _context.Catalog,
         };
-        table = AddForeignKeys(table, create);
+        table = StorageOptions.Place(AddForeignKeys(table, create), _context.Change.GetCurrent);
         Verify(table);
         return table;
     }
@@ -92,7 +95,8 @@ internal sealed class TableBuilder
         ScopeTable names = new(table.Name,
             [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]);
         changes.BindRules(table, names);
-        _ = table.Storage;
+        foreach (TableIndex index in table.Indexes)
+            IndexBuilder.Verify(table, index);
     }
 
     /// <summary>Generated columns are computed side by side, so none may need another.</summary>
@@ -152,14 +156,16 @@ internal sealed class TableBuilder
             return;
         foreach (TableIndex index in source.Indexes.Where(static index => !index.IsHidden))
         {
-            string[] names = [.. index.Columns.Select(column => source.Columns[source.IndexOfColumn(column.ColumnId)].Name)];
+            List<string> names = IndexText.ColumnNamesOf(source, index);
             string[] parts = index.IsPrimary ? [_table, "pkey"] : [_table, .. names, index.IsConstraint ? "key" : "idx"];
             _indexes.Add(index with
             {
                 Id = index.IsPrimary ? TableIndex.PrimaryId : _nextPartId++,
                 Name = _context.ChooseName(_schema, parts, _indexes.Select(static other => other.Name)),
                 Oid = 0,
-                Columns = [.. index.Columns.Select(column => column with { ColumnId = ids[column.ColumnId] })],
+                Columns = [.. index.Columns.Select(column => column with { ColumnId = ids.GetValueOrDefault(column.ColumnId) })],
+                Included = [.. index.Included.Select(id => ids[id])],
+                StorageId = 0,
             });
         }
     }
@@ -286,42 +292,15 @@ internal sealed class TableBuilder
 
     private void AddKey(KeyConstraint key, IReadOnlyList<string> names)
     {
-        if (key.Include.Count > 0)
-            throw SqlException.NotSupported("INCLUDE", key.Position);
-        if (key.IsNullsNotDistinct)
-            throw SqlException.NotSupported("NULLS NOT DISTINCT", key.Position);
         if (key.IsPrimary && _indexes.Exists(static index => index.IsPrimary))
         {
             throw new SqlException(RuntimeState.InvalidTableDefinition, $"multiple primary keys for table \"{_table}\" are not allowed",
                 key.Position);
         }
 
-        List<IndexColumn> columns = [];
-        foreach (string name in names)
-        {
-            int ordinal = _columns.FindIndex(column => column.Name == name);
-            if (ordinal < 0)
-                throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" named in key does not exist", key.Position);
-            if (key.IsPrimary)
-                _columns[ordinal] = _columns[ordinal] with { IsNotNull = true };
-            if (columns.Exists(column => column.ColumnId == _columns[ordinal].Id))
-            {
-                throw new SqlException(
-                    SqlState.DuplicateColumn,
-                    $"column \"{name}\" appears twice in {(key.IsPrimary ? "primary key" : "unique")} constraint", key.Position);
-            }
-
-            columns.Add(new IndexColumn(_columns[ordinal].Id, IsDescending: false, IsNullsFirst: false));
-        }
-
-        IEnumerable<string> taken = _indexes.Select(static index => index.Name);
-        _indexes.Add(new TableIndex
-        {
-            Id = key.IsPrimary ? TableIndex.PrimaryId : _nextPartId++,
-            Name = key.Name ?? _context.ChooseName(_schema, key.IsPrimary ? [_table, "pkey"] : [_table, .. names, "key"], taken),
-            IsUnique = true,
-            IsConstraint = true,
-            Columns = columns,
-        });
+        Table soFar = new() { Id = _id, Schema = _schema, Name = _table, Columns = _columns, Indexes = _indexes };
+        _indexes.Add(new IndexBuilder(_context).Build(soFar, key with { Columns = names }, key.IsPrimary ? 0 : _nextPartId++));
+        foreach (int ordinal in key.IsPrimary ? names.Select(soFar.FindColumn) : [])
+            _columns[ordinal] = _columns[ordinal] with { IsNotNull = true };
     }
 }

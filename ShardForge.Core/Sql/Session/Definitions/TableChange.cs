@@ -27,6 +27,8 @@ internal sealed class TableChange(DefinitionContext context)
     public async ValueTask<Table> RebuildAsync(Table old, Table table, Func<SqlValue[], StatementRun, SqlValue[]>? convert)
     {
         table = Replace(old, table with { Epoch = context.Store.NextRowId() });
+        foreach (TableIndex index in table.Indexes)
+            IndexBuilder.Verify(table, index);
         (RowRules rules, StatementRun run) = CreateRules(table);
         HashSet<byte[]> unique = new(ByteOrder.Instance);
         List<KeyValuePair<byte[], byte[]>> rows = [];
@@ -97,19 +99,22 @@ internal sealed class TableChange(DefinitionContext context)
         Dictionary<byte[], byte[]?> changes = new(ByteOrder.Instance);
         foreach (TableIndex index in old.Indexes)
         {
-            if (!isSameRow || !table.Indexes.Contains(index))
-                changes[index.IsPrimary ? old.Storage.KeyOf(before) : old.Storage.EntryOf(index, before).Key] = null;
+            if ((!isSameRow || !table.Indexes.Contains(index))
+                && (index.IsPrimary ? old.Storage.KeyOf(before) : old.Storage.EntryOf(index, before)?.Key) is { } gone)
+                changes[gone] = null;
         }
 
         foreach (TableIndex index in table.Indexes)
         {
             if (isSameRow && old.Indexes.Contains(index))
                 continue;
-            StoredEntry entry = index.IsPrimary
+            StoredEntry? found = index.IsPrimary
                 ? new StoredEntry(table.Storage.KeyOf(after), table.Storage.ValueOf(after, run.TransactionId))
                     : table.Storage.EntryOf(index, after);
+            if (found is not { } entry)
+                continue;
             if (index.IsUnique && !unique.Add(entry.Key))
-                throw Duplicate(table, index, after, run);
+                throw DuplicateKey.OfNewIndex(table, index, after, run.Context);
             changes[entry.Key] = entry.Value;
         }
 
@@ -119,17 +124,5 @@ internal sealed class TableChange(DefinitionContext context)
             if (value is not null || !unique.Contains(key))
                 run.Store.Put(key, value);
         }
-    }
-
-    private static SqlException Duplicate(Table table, TableIndex index, SqlValue[] row, StatementRun run)
-    {
-        SqlException error = new TableWriter(table, run).Duplicate(index, row);
-        return new SqlException(error.SqlState, $"could not create unique index \"{index.Name}\"")
-        {
-            Detail = error.Detail!.Replace("already exists", "is duplicated", StringComparison.Ordinal),
-            SchemaName = table.Schema,
-            TableName = table.Name,
-            ConstraintName = index.Name,
-        };
     }
 }

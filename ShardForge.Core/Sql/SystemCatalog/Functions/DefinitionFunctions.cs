@@ -45,9 +45,12 @@ internal static class DefinitionFunctions
         if (!server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? index) || index.Index is null)
             return SqlValue.Null;
         long column = arguments.Length > 1 ? arguments[1].Integer : 0;
+        bool isPretty = FlagOf(arguments, 2);
+        if (column > 0 && column <= index.Index.Columns.Count)
+            return Text(IndexText.OfColumn(index.Table!, index.Index.Columns[(int)column - 1], isPretty, context));
         if (column > 0)
             return Text(column <= index.Columns.Count ? Identifiers.Quote(index.Columns[(int)column - 1].Name) : "");
-        return Text(DefinitionText.OfIndex(index, FlagOf(arguments, 2) && server.Names.IsVisible(index.Owner!, context)));
+        return Text(IndexText.Of(index, isPretty && server.Names.IsVisible(index.Owner!, context), isPretty, context));
     }
 
     private static SqlValue GetSequence(SqlValue[] arguments, ServerView server, EvaluationContext context)
@@ -72,7 +75,6 @@ internal static class DefinitionFunctions
             ? (function.GivesRows ? "SETOF " : "") + BuiltInFunction.TypeNameOf(function.Result) : null), Volatility.Stable);
     }
 
-    /// <summary>All indexes are B-trees.</summary>
     private static void AddProperties(FunctionCatalog catalog)
     {
         catalog.Add("pg_indexam_has_property(oid, text) bool", static (arguments, _) => arguments[1].Text switch
@@ -90,7 +92,7 @@ internal static class DefinitionFunctions
         Add(catalog, "pg_index_column_has_property(regclass, int4, text) bool", static (arguments, server, _) =>
         {
             if (!server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? index) || index.Index is null
-                || arguments[1].Integer < 1 || arguments[1].Integer > index.Columns.Count)
+                || arguments[1].Integer < 1 || arguments[1].Integer > index.Index.Columns.Count)
                 return SqlValue.Null;
             Catalog.IndexColumn column = index.Index.Columns[(int)arguments[1].Integer - 1];
             return arguments[2].Text switch

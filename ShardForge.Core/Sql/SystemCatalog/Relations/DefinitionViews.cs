@@ -27,7 +27,7 @@ internal static class DefinitionViews
             ["schemaname"] = static index => Text(index.Schema.Name),
             ["tablename"] = static index => Text(index.Owner!.Name),
             ["indexname"] = static index => Text(index.Name),
-            ["indexdef"] = static index => Text(DefinitionText.OfIndex(index)),
+            ["indexdef"] = static index => Text(IndexText.Of(index, hidesSchema: false, isPretty: false, EvaluationContext.Default)),
         },
         ["pg_sequences"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)
         {

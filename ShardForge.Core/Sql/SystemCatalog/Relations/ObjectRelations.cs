@@ -9,6 +9,7 @@ namespace ShardForge.Sql.SystemCatalog.Relations;
 internal static class ObjectRelations
 {
     private const int HeapMethod = 2;
+    private const int HashMethod = 405;
     public const int BtreeMethod = 403;
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
@@ -30,7 +31,11 @@ internal static class ObjectRelations
             ["relnamespace"] = static relation => Number(relation.Schema.Oid),
             ["relowner"] = static relation => Number(relation.Role),
             ["relacl"] = static relation => Access(relation.Access),
-            ["relam"] = static relation => Number(relation.Kind switch { 'r' => HeapMethod, 'i' => BtreeMethod, _ => 0 }),
+            ["relam"] = static relation => Number(
+                relation.Index is { } index ? index.IsHash ? HashMethod : BtreeMethod : relation.Table is not null || relation.Kind == 'r'
+                    ? HeapMethod : 0),
+            ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options) is { Count: > 0 } options
+                ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
             ["relfilenode"] = static relation => Number(relation.Kind == 'v' ? 0 : relation.Oid),
             ["reltuples"] = static relation => SqlValue.From(relation.Kind == 'r' ? -1.0 : 0.0),
             ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
@@ -85,19 +90,25 @@ internal static class ObjectRelations
             ["indexrelid"] = static index => Number(index.Oid),
             ["indrelid"] = static index => Number(index.Owner!.Oid),
             ["indnatts"] = static index => Number(index.Columns.Count),
-            ["indnkeyatts"] = static index => Number(index.Columns.Count),
-            ["indisunique"] = static index => Flag(index.Index!.IsUnique),
+            ["indnkeyatts"] = static index => Number(index.Index!.Columns.Count),
+            ["indisunique"] = static index => Flag(index.Index!.IsUnique || index.Index.IsDeferrable),
+            ["indnullsnotdistinct"] = static index => Flag(index.Index!.IsNullsNotDistinct),
+            ["indpred"] = static index => Text(index.Index!.Condition),
+            ["indexprs"] = static index => Text(
+                string.Join(", ", index.Index!.Columns.Select(static part => part.Expression).OfType<string>()) is [_, ..] list
+                    ? $"ROW({list})" : null),
             ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
-            ["indimmediate"] = static _ => Flag(true),
+            ["indimmediate"] = static index => Flag(!index.Index!.IsDeferrable),
             ["indisvalid"] = static _ => Flag(true),
             ["indisready"] = static _ => Flag(true),
             ["indislive"] = static _ => Flag(true),
             ["indkey"] = static index => Vector(SqlTypes.Int2,
-                index.Index!.Columns.Select(part => Number(index.Owner!.FindColumn(part.ColumnId)!.Number))),
+                index.Index!.Columns.Select(static part => part.ColumnId).Concat(index.Index.Included)
+                    .Select(id => Number(index.Owner!.FindColumn(id)?.Number ?? 0))),
             ["indcollation"] = static index => Vector(SqlTypes.Oid,
-                index.Columns.Select(static column => Number(BaseType.Of(column.Type).Collation))),
+                index.Columns.Take(index.Index!.Columns.Count).Select(static column => Number(BaseType.Of(column.Type).Collation))),
             ["indclass"] = static index => Vector(SqlTypes.Oid,
-                index.Columns.Select(static column => Number(BaseType.Of(column.Type).OperatorClass))),
+                index.Columns.Take(index.Index!.Columns.Count).Select(static column => Number(BaseType.Of(column.Type).OperatorClass))),
             ["indoption"] = static index => Vector(SqlTypes.Int2,
                 index.Index!.Columns.Select(static part => Number((part.IsDescending ? 1 : 0) + (part.IsNullsFirst ? 2 : 0)))),
         },
@@ -108,9 +119,9 @@ internal static class ObjectRelations
             ["conname"] = static constraint => Text(constraint.Name),
             ["connamespace"] = static constraint => Number(constraint.Relation.Schema.Oid),
             ["contype"] = static constraint => Letter(constraint.Kind),
-            ["condeferrable"] = static constraint => Flag(constraint.ForeignKey is { Timing: not ConstraintTiming.Immediate }),
-            ["condeferred"] = static constraint => Flag(constraint.ForeignKey is { Timing: ConstraintTiming.Deferred }),
-            ["convalidated"] = static constraint => Flag(constraint.ForeignKey?.IsValidated != false),
+            ["condeferrable"] = static constraint => Flag(constraint.Timing != ConstraintTiming.Immediate),
+            ["condeferred"] = static constraint => Flag(constraint.Timing == ConstraintTiming.Deferred),
+            ["convalidated"] = static constraint => Flag(constraint.ForeignKey?.IsValidated ?? constraint.Check?.IsValidated ?? true),
             ["conrelid"] = static constraint => Number(constraint.Relation.Oid),
             ["conindid"] = static constraint => Number(constraint.Index?.Oid ?? 0),
             ["confrelid"] = static constraint => Number(constraint.Referenced?.Oid ?? 0),

@@ -8,35 +8,17 @@ namespace ShardForge.Sql.SystemCatalog.Texts;
 /// <summary>Definitions as the statements that would make them: <c>pg_get_indexdef</c> and its kin.</summary>
 internal static class DefinitionText
 {
-    /// <summary><paramref name="hidesSchema"/>: the name of the table is enough.</summary>
-    public static string OfIndex(RelationEntry index, bool hidesSchema = false)
-    {
-        string unique = index.Index!.IsUnique ? "UNIQUE " : "";
-        string columns = string.Join(
-            ", ", index.Columns.Select((column, i) => Identifiers.Quote(column.Name) + OrderOf(index.Index.Columns[i])));
-        string table = hidesSchema ? Identifiers.Quote(index.Owner!.Name) : NameOf(index.Owner!);
-        return $"CREATE {unique}INDEX {Identifiers.Quote(index.Name)} ON {table} USING btree ({columns})";
-    }
-
-    private static string OrderOf(IndexColumn column) => (column.IsDescending, column.IsNullsFirst) switch
-    {
-        (true, true) => " DESC",
-        (true, false) => " DESC NULLS LAST",
-        (false, true) => " NULLS FIRST",
-        _ => "",
-    };
-
     /// <summary>With its schema.</summary>
     public static string NameOf(RelationEntry relation) => $"{Identifiers.Quote(relation.Schema.Name)}.{Identifiers.Quote(relation.Name)}";
 
     public static string OfConstraint(ConstraintEntry constraint, bool isPretty, EvaluationContext context)
     {
         if (constraint.Check is { } check)
-            return $"CHECK ({OfExpression(check.Condition, constraint.Relation, isPretty, context)})";
+            return $"CHECK ({OfExpression(check.Condition, constraint.Relation, isPretty, context)}){(check.IsValidated ? "" : " NOT VALID")}";
 
         string columns = ListOf(constraint.Relation, constraint.Columns);
         return constraint.ForeignKey is { } key ? OfForeignKey(constraint, key, columns, context)
-            : $"{(constraint.Kind == 'p' ? "PRIMARY KEY" : "UNIQUE")} ({columns})";
+            : IndexText.OfConstraint(constraint.Relation.Table!, constraint.Index!.Index!, columns);
     }
 
     private static string ListOf(RelationEntry table, IEnumerable<int> numbers) =>
@@ -68,6 +50,9 @@ internal static class DefinitionText
     /// <summary><paramref name="text"/>: a condition, or a default as <see cref="ColumnEntry.Default"/> has it.</summary>
     public static string OfExpression(string text, RelationEntry relation, bool isPretty, EvaluationContext context)
     {
+        // The expressions of an index are kept as the fields of a row.
+        if (SqlParser.ParseExpression(text) is RowConstructor list)
+            return string.Join(", ", list.Fields.Select(field => OfExpression(ExpressionText.Write(field), relation, isPretty, context)));
         if (SqlParser.ParseExpression(text) is FunctionCall { Name.Name: "nextval", Arguments: [{ Value: var sequence }] })
         {
             while (sequence is CastExpression cast)

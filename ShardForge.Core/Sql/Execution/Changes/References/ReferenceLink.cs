@@ -60,7 +60,7 @@ internal sealed class ReferenceLink
     public static TableIndex? FindIndex(Table table, IReadOnlyList<int> columns)
     {
         HashSet<int> wanted = [.. columns];
-        return table.Indexes.FirstOrDefault(index => index.Columns.Count >= wanted.Count
+        return table.Indexes.FirstOrDefault(index => index.Condition is null && index.Columns.Count >= wanted.Count
             && wanted.SetEquals(index.Columns.Take(wanted.Count).Select(static column => column.ColumnId)));
     }
 
@@ -103,7 +103,7 @@ internal sealed class ReferenceLink
 
     /// <summary>Where something is as long as the row is there that has these values.</summary>
     public byte[] EntryKeyOf(SqlValue[] target) =>
-        _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target).Key;
+        _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target)!.Value.Key;
 
     /// <summary>See <see cref="TableStorage.GuardKeyOf"/>.</summary>
     public byte[] GuardKeyOf(SqlValue[] target) => Target.Storage.GuardKeyOf(_target, target);
@@ -130,7 +130,9 @@ internal sealed class ReferenceLink
         KeyColumn[] columns = Table.Storage.KeyColumnsOf(_finder);
         for (int i = 0; i < values.Length; i++)
             KeyEncoding.Append(prefix, columns[i], values[IndexOf(_finder.Columns[i].ColumnId)]);
-        return new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan), SlotRange.All);
+        IndexLayout layout = Table.Storage.LayoutOf(_finder);
+        return new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan),
+            layout.SlotsOf(prefix.WrittenSpan[layout.Prefix.Length..], values.Length));
     }
 
     private int IndexOf(int column)

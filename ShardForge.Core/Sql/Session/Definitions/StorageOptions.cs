@@ -1,0 +1,83 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+
+namespace ShardForge.Sql.Session.Definitions;
+
+/// <summary>The options behind WITH of a table or an index, and the placement that follows from them.</summary>
+/// <remarks>PostgreSQL's own options tune pages and vacuuming and change no answer. They are kept, so that a dump shows them.</remarks>
+internal static class StorageOptions
+{
+    public const string PlacedBy = "placed_by";
+
+    public static List<string> Read(IEnumerable<OptionItem> options) => [.. options.Select(static option =>
+        option.Name is PlacedBy or "fillfactor" or "deduplicate_items" or "toast_tuple_target" or "parallel_workers" or "vacuum_truncate"
+        || option.Name.StartsWith("autovacuum_", StringComparison.Ordinal) || option.Name.StartsWith("toast.", StringComparison.Ordinal)
+            ? $"{option.Name}={option.Value ?? "true"}"
+            : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter \"{option.Name}\""))];
+
+    public static List<string> RenameColumn(IReadOnlyList<string> options, string column, string newName) =>
+    [
+        .. options.Select(option => NamesOf([option]) is { } names
+            ? $"{PlacedBy}={string.Join(", ", names.Select(name => Identifiers.Quote(name == column ? newName : name)))}" : option),
+    ];
+
+    /// <summary>Decides the placement of the rows and entries of a table that has no rows yet, or whose rows are written anew.</summary>
+    public static Table Place(Table table, Func<long, Table> getTable)
+    {
+        TableIndex key = table.PrimaryKey;
+        key = key with { PlacedBy = FindNamed(table, key, [.. table.Options, .. key.Options]) ?? FindParent(table, getTable) };
+        Table placed = table with { Indexes = [key] };
+        return table with { Indexes = [key, .. table.Indexes.Skip(1).Select(index => Place(placed, index))] };
+    }
+
+    /// <summary>A unique index that begins with the placing columns of the rows stays with them.</summary>
+    public static TableIndex Place(Table table, TableIndex index)
+    {
+        int[] withRows = index.IsUnique || index.IsDeferrable ? FindLeading(index, PlacingColumnsOf(table)) : [];
+        return index with { PlacedBy = FindNamed(table, index, index.Options) ?? (index.IsHash ? [0] : withRows) };
+    }
+
+    /// <summary>A key that begins with a foreign key puts its row into the slot of the parent row.</summary>
+    private static int[] FindParent(Table table, Func<long, Table> getTable)
+    {
+        foreach (ForeignKey key in table.ForeignKeys.Where(key => key.ReferencedTable != table.Id))
+        {
+            Dictionary<int, int> own = key.ReferencedColumns.Zip(key.Columns).ToDictionary();
+            int[] columns = Array.ConvertAll(PlacingColumnsOf(getTable(key.ReferencedTable)), id => own.GetValueOrDefault(id));
+            if (FindLeading(table.PrimaryKey, columns) is [_, ..] positions)
+                return positions;
+        }
+
+        return [];
+    }
+
+    private static int[] PlacingColumnsOf(Table table) => table.PrimaryKey.PlacedBy.Count == 0
+        ? [.. table.PrimaryKey.Columns.Select(static column => column.ColumnId)]
+        : [.. table.PrimaryKey.PlacedBy.Select(position => table.PrimaryKey.Columns[position].ColumnId)];
+
+    /// <returns>The positions of the columns in the index; empty: it does not begin with them.</returns>
+    private static int[] FindLeading(TableIndex index, int[] columns)
+    {
+        List<int> leading = [.. index.Columns.Take(columns.Length).Select(static column => column.ColumnId)];
+        return Array.TrueForAll(columns, leading.Contains) ? Array.ConvertAll(columns, leading.IndexOf) : [];
+    }
+
+    /// <returns>Null: the options name no columns, or the table has no key yet for them to apply to.</returns>
+    private static int[]? FindNamed(Table table, TableIndex index, IReadOnlyList<string> options)
+    {
+        List<int> ids = [.. index.Columns.Select(static column => column.ColumnId)];
+        if (NamesOf(options) is not { } names)
+            return null;
+        int[] positions = Array.ConvertAll(names, name => table.FindColumn(name) is >= 0 and int ordinal
+            ? ids.IndexOf(table.Columns[ordinal].Id)
+            : throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" named in {PlacedBy} does not exist"));
+        return index.IsHidden ? null : !positions.Contains(-1) ? positions : throw new SqlException(
+            SqlState.InvalidParameterValue, $"{PlacedBy} must name key columns of \"{index.Name}\"");
+    }
+
+    private static string[]? NamesOf(IReadOnlyList<string> options) =>
+        options.LastOrDefault(static option => option.StartsWith(PlacedBy + "=", StringComparison.Ordinal)) is not { } list ? null
+        : [.. list[(PlacedBy.Length + 1)..].Split(',').Select(static name => SqlParser.ParseExpression(name) is ColumnReference column
+            ? column.Name : throw new SqlException(SqlState.InvalidParameterValue, $"{PlacedBy} must be a list of columns"))];
+}
