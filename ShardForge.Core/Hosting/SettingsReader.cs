@@ -32,6 +32,8 @@ internal static class SettingsReader
         [nameof(ShardForge.Limits.PeerRequestsMax)] = static (limits, value) => limits with { PeerRequestsMax = value.Number<int>() },
         [nameof(ShardForge.Limits.PeerQueueBytesMax)] = static (limits, value) => limits with { PeerQueueBytesMax = value.Number<long>() },
         [nameof(ShardForge.Limits.StatementBytesMax)] = static (limits, value) => limits with { StatementBytesMax = value.Number<long>() },
+        [nameof(ShardForge.Limits.AllStatementsBytesMax)] =
+            static (limits, value) => limits with { AllStatementsBytesMax = value.Number<long>() },
     };
 
     internal static readonly Dictionary<string, Setter<StorageResourceOptions>> Resources = new(StringComparer.OrdinalIgnoreCase)

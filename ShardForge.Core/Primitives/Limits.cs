@@ -43,9 +43,12 @@ public sealed record Limits
     /// 256 MiB.</summary>
     public long PeerQueueBytesMax { get; init; } = 256L * 1024 * 1024;
 
-    /// <summary>Rows that one SQL statement keeps in memory to sort, group or join them, in bytes, as an estimate. Over it: SQLSTATE 53200.
-    /// Default 1 GiB.</summary>
+    /// <summary>Rows that the SQL statements and cursors of one session keep in memory, in bytes, as an estimate. Sorts, joins and groups
+    /// move rows to temporary files well before. Over it: SQLSTATE 53200. Default 1 GiB.</summary>
     public long StatementBytesMax { get; init; } = 1024L * 1024 * 1024;
+
+    /// <summary>The same as <see cref="StatementBytesMax"/> for all sessions of a node together. Default 2 GiB.</summary>
+    public long AllStatementsBytesMax { get; init; } = 2048L * 1024 * 1024;
 
     /// <exception cref="LimitExceededException">The key is longer than <see cref="KeyBytesMax"/>.</exception>
     internal void CheckKey(ReadOnlySpan<byte> key)

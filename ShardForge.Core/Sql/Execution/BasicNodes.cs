@@ -63,6 +63,7 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
     /// <summary>Unknown is not true.</summary>
     public static bool Holds(IReadOnlyList<BoundExpression> conditions, SqlValue[] row, StatementRun run)
     {
+        run.Cancellation.ThrowIfCancellationRequested();
         for (int i = 0; i < conditions.Count; i++)
         {
             SqlValue holds = conditions[i].Evaluate(row, run);
@@ -93,21 +94,6 @@ internal sealed class ProjectNode(PlanNode input, IReadOnlyList<BoundExpression>
 
             yield return rows;
         }
-    }
-}
-
-internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys) : PlanNode
-{
-    public override IReadOnlyList<PlanNode> Inputs => [input];
-
-    public override string Describe() => "Sort";
-
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
-    {
-        using StatementMemory.Share memory = run.Memory.Open();
-        List<SqlValue[]> all = await input.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        if (all.Count > 0)
-            yield return RowSorter.Sort(all, keys, run);
     }
 }
 
@@ -146,6 +132,15 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
         }
     }
 
+    /// <summary>How many rows of its input a LIMIT reads at most.</summary>
+    public static long CountWanted(BoundExpression? limit, BoundExpression? offset, StatementRun run, SqlValue[] seed)
+    {
+        if (limit?.Evaluate(seed, run) is not { IsNull: false } count)
+            return long.MaxValue;
+        Int128 wanted = (Int128)count.Integer + (offset?.Evaluate(seed, run).Integer ?? 0);
+        return (long)Int128.Clamp(wanted, 0, long.MaxValue);
+    }
+
     private bool AreTied(SqlValue[] left, SqlValue[] right, StatementRun run)
     {
         foreach (SortKey key in tieKeys)
@@ -164,25 +159,6 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
         if (value.IsNull)
             return null;
         return value.Integer >= 0 ? value.Integer : throw new SqlException(state, $"{clause} must not be negative");
-    }
-}
-
-/// <summary>One row of those that are equal in some values, the first one. NULLs are equal to each other.</summary>
-internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression> values) : PlanNode
-{
-    public override IReadOnlyList<PlanNode> Inputs => [input];
-
-    public override string Describe() => "Unique";
-
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
-    {
-        HashSet<SqlValue[]> seen = new(new RowComparer(values.Select(static value => value.Type)));
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
-        {
-            rows.RemoveAll(row => !seen.Add(RowComparer.KeyOf(values, row, run)));
-            if (rows.Count > 0)
-                yield return rows;
-        }
     }
 }
 

@@ -21,7 +21,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tab
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        long left = CountWanted(run, seed);
+        long left = LimitNode.CountWanted(limit, offset, run, seed);
         bool waits = tables.All(static table => table.Wait == LockWait.Wait);
         await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
         {
@@ -46,14 +46,6 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tab
             if (left == 0)
                 yield break;
         }
-    }
-
-    private long CountWanted(StatementRun run, SqlValue[] seed)
-    {
-        if (limit?.Evaluate(seed, run) is not { IsNull: false } count)
-            return long.MaxValue;
-        Int128 wanted = (Int128)count.Integer + (offset?.Evaluate(seed, run).Integer ?? 0);
-        return (long)Int128.Clamp(wanted, 0, long.MaxValue);
     }
 
     /// <returns>False: another transaction has it, or it is gone, and SKIP LOCKED leaves it out.</returns>

@@ -11,6 +11,9 @@ internal abstract class PlanNode
     /// <summary>Rows in one batch.</summary>
     protected const int BatchRowsMax = 1_024;
 
+    /// <summary>Ends a batch of large rows early.</summary>
+    public const int BatchBytesMax = 1024 * 1024;
+
     public abstract IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed);
 
     /// <summary>The same for who uses the step: counted where somebody wants to know.</summary>
@@ -37,6 +40,25 @@ internal abstract class PlanNode
 
     /// <summary>The same step for somebody who reads all of its rows, and to whom their order makes no difference.</summary>
     public virtual PlanNode InAnyOrder() => this;
+
+    protected static IEnumerable<List<SqlValue[]>> InBatches(IEnumerable<SqlValue[]> rows, StatementRun run)
+    {
+        List<SqlValue[]> batch = [];
+        long bytes = 0;
+        foreach (SqlValue[] row in rows)
+        {
+            run.Cancellation.ThrowIfCancellationRequested();
+            batch.Add(row);
+            bytes += StatementMemory.SizeOf(row);
+            if (batch.Count < BatchRowsMax && bytes < BatchBytesMax)
+                continue;
+            yield return batch;
+            (batch, bytes) = ([], 0);
+        }
+
+        if (batch.Count > 0)
+            yield return batch;
+    }
 
     protected static SqlValue[] Copy(SqlValue[] row) => row.AsSpan().ToArray();
 }

@@ -1,43 +1,116 @@
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Counts the rows that one statement keeps to sort, group or join them, so that no statement takes the memory of its host's
-/// process.</summary>
-internal sealed class StatementMemory(long bytesMax)
+/// <summary>Accounts for the rows that the statements and cursors of one session hold, in memory and in temporary files.</summary>
+/// <remarks>An operator that can spill does so once its <see cref="Share.IsFull"/>; any other fails with 53200 at the limit of the session
+/// or the node. Shares may be used by different threads, each by one at a time.</remarks>
+internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, SessionSettings? settings = null) : IDisposable
 {
-    private const int RowOverheadBytes = 40;
+    private const int RowOverheadBytes = 56;
 
+    // Shares reserve in steps, and the first step is free, so that small statements touch no shared counter.
+    private const int StepBytes = 32 * 1024;
+
+    private readonly Lock _gate = new();
+    private HashSet<SpillFile>? _files;
     private long _bytes;
+    private long _fileBytes;
+    private bool _isDisposed;
 
-    /// <summary>For one step; what it keeps counts until the share is disposed.</summary>
+    /// <summary>What one operator may hold before it spills: <c>work_mem</c>, but no more than a quarter of the session's limit.</summary>
+    public long WorkBytes => space is null ? long.MaxValue : Math.Min(WorkSettings.WorkBytesOf(settings), bytesMax / 4);
+
+    /// <summary>For one operator; what it holds counts until the share is disposed.</summary>
     public Share Open() => new(this);
 
-    private void Take(long bytes)
+    public static long SizeOf(SqlValue[] row)
     {
-        _bytes += bytes;
-        if (_bytes > bytesMax)
+        long bytes = RowOverheadBytes;
+        foreach (SqlValue value in row)
+            bytes += 16 + value.HeapBytes;
+        return bytes;
+    }
+
+    public SpillFile CreateFile(int blockBytes)
+    {
+        SpillFile file = new(space!, this, blockBytes, WorkSettings.FileBytesMaxOf(settings));
+        lock (_gate)
+            (_files ??= []).Add(file);
+        return file;
+    }
+
+    /// <returns>The bytes in all files of the session.</returns>
+    public long AddFileBytes(long bytes) => Interlocked.Add(ref _fileBytes, bytes);
+
+    public void Forget(SpillFile file)
+    {
+        lock (_gate)
+            _files?.Remove(file);
+    }
+
+    /// <summary>Gives back what results that nobody read to their end still hold.</summary>
+    public void Dispose()
+    {
+        SpillFile[] files;
+        lock (_gate)
         {
-            throw new SqlException(RuntimeState.OutOfMemory, "out of memory")
-            {
-                Detail = $"The statement keeps more than {bytesMax:N0} bytes of rows (Limits.StatementBytesMax).",
-            };
+            space?.Add(-_bytes);
+            (_bytes, _isDisposed) = (0, true);
+            files = _files is null ? [] : [.. _files];
+        }
+
+        foreach (SpillFile file in files)
+            file.Dispose();
+    }
+
+    /// <summary>Operators spill early from here on, which leaves the rest to those that cannot.</summary>
+    private bool IsScarce => space is not null && (_bytes > bytesMax / 4 * 3 || space.Bytes > space.BytesMax / 4 * 3);
+
+    private void Reserve(long bytes)
+    {
+        lock (_gate)
+        {
+            if (_isDisposed)
+                return;
+            _bytes += bytes;
+            long ofNode = space?.Add(bytes) ?? 0;
+            if (bytes > 0 && _bytes > bytesMax)
+                throw OutOfMemory($"The session holds more than {bytesMax:N0} bytes of rows (Limits.StatementBytesMax).");
+            if (bytes > 0 && ofNode > space?.BytesMax)
+                throw OutOfMemory($"The node's sessions hold more than {space!.BytesMax:N0} bytes of rows (Limits.AllStatementsBytesMax).");
         }
     }
+
+    private static SqlException OutOfMemory(string detail) => new(RuntimeState.OutOfMemory, "out of memory") { Detail = detail };
 
     internal sealed class Share(StatementMemory memory) : IDisposable
     {
         private long _bytes;
+        private long _reservedBytes;
+        private long _workBytes;
+
+        /// <summary>The operator should move rows to a file.</summary>
+        public bool IsFull { get; private set; }
 
         /// <exception cref="SqlException">53200.</exception>
-        public void Add(SqlValue[] row)
+        public void Add(SqlValue[] row) => Add(SizeOf(row));
+
+        /// <exception cref="SqlException">53200.</exception>
+        public void Add(long bytes)
         {
-            long bytes = RowOverheadBytes;
-            foreach (SqlValue value in row)
-                bytes += 16 + value.HeapBytes;
             _bytes += bytes;
-            memory.Take(bytes);
+            long missing = _bytes - _reservedBytes;
+            if (missing < StepBytes)
+                return;
+            _reservedBytes = _bytes;
+            memory.Reserve(missing);
+            if (_workBytes == 0)
+                _workBytes = memory.WorkBytes;
+            IsFull = IsFull || _bytes >= _workBytes || memory.IsScarce;
         }
 
         public void AddAll(List<SqlValue[]> rows)
@@ -46,10 +119,14 @@ internal sealed class StatementMemory(long bytesMax)
                 Add(row);
         }
 
-        public void Dispose()
+        /// <summary>The rows are gone; the share can be filled again.</summary>
+        public void Clear()
         {
-            memory._bytes -= _bytes;
-            _bytes = 0;
+            if (_reservedBytes > 0)
+                memory.Reserve(-_reservedBytes);
+            (_bytes, _reservedBytes, IsFull) = (0, 0, false);
         }
+
+        public void Dispose() => Clear();
     }
 }

@@ -22,6 +22,11 @@ internal sealed class StatementProfile
         public double RowsPerLoop => Loops == 0 ? 0 : (double)Rows / Loops;
     }
 
+    /// <summary>Written to temporary files by all steps.</summary>
+    public long SpilledBytes { get; private set; }
+
+    public void AddSpilled(long bytes) => SpilledBytes += bytes;
+
     /// <returns>Null: the step did not run.</returns>
     public Step? Find(PlanNode node) => _steps.GetValueOrDefault(node);
 

@@ -39,7 +39,11 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>The source row that an insert is building or checking, so that COPY can name the line of an error.</summary>
     public SqlValue[]? InsertedRow { get; set; }
 
-    public StatementMemory Memory { get; init; } = new(long.MaxValue);
+    public StatementMemory Memory
+    {
+        get => field ??= new StatementMemory(long.MaxValue);
+        init;
+    }
 
     /// <summary>The same statement over another view of the store.</summary>
     public StatementRun With(IRowStore store) => new()
@@ -86,6 +90,8 @@ internal sealed class StatementRun : IAsyncDisposable
         {
             if (result is IAsyncDisposable open)
                 await open.DisposeAsync().ConfigureAwait(false);
+            else
+                (result as IDisposable)?.Dispose();
         }
 
         _results.Clear();

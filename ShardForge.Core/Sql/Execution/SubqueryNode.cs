@@ -40,7 +40,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
             List<SqlValue[]>? rows = run.FindResult<List<SqlValue[]>>(node);
             if (rows is null)
             {
-                rows = await node.ReadAllAsync(run, row, run.Memory.Open()).ConfigureAwait(false);
+                using StatementMemory.Share memory = run.Memory.Open();
+                rows = await node.ReadAllAsync(run, row, memory).ConfigureAwait(false);
                 members = Membership.TryCreate(query, rows, run);
                 run.KeepResult(node, (object?)members ?? rows);
             }

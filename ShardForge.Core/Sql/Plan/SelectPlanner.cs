@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
@@ -28,7 +29,6 @@ internal sealed class SelectPlanner(PlanContext plan)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE")));
         Subquery[] early = [.. scope.Subqueries];
         scope.Subqueries.Clear();
-
 
         Shown shown = BindShown(select, syntax, scope, keepsLiterals);
         (List<OutputColumn> columns, List<SortKey> order, List<BoundExpression> distinctOn) = (shown.Columns, shown.Order, shown.DistinctOn);

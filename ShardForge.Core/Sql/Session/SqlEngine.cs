@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
 using ShardForge.Transactions;
@@ -20,6 +21,8 @@ internal sealed class SqlEngine(StoreClient client, string databaseName)
     public long StartedAt { get; } = SqlSession.ToMicroseconds(client.Context.TimeProvider.GetUtcNow());
 
     public string DatabaseName { get; } = databaseName;
+
+    public WorkSpace? WorkSpace { get; init; }
 
     public CatalogReader Catalogs { get; } = new();
 

@@ -32,6 +32,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private readonly SeededRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
     private ImmutableSortedDictionary<string, string>? _settingsBefore;
     private SessionLocks? _locks;
+    private StatementMemory? _memory;
 
     public SqlEngine Engine { get; } = engine;
 
@@ -47,6 +48,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     public CursorList Cursors => field ??= new CursorList(Transaction);
 
     public SessionSequences Sequences { get; } = new(engine.Sequences);
+
+    public StatementMemory Memory =>
+        _memory ??= new StatementMemory(Engine.Client.Context.Limits.StatementBytesMax, Engine.WorkSpace, Settings);
 
     /// <summary>Advisory ones.</summary>
     public SessionLocks Locks => _locks ??= new SessionLocks(this);
@@ -283,7 +287,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             Width = plan.Width,
             TransactionId = store.Id,
             Cancellation = cancellationToken,
-            Memory = new StatementMemory(Engine.Client.Context.Limits.StatementBytesMax),
+            Memory = Memory,
             References = new ReferenceQueue(plan.Catalog, store.Deferred),
         };
     }
@@ -389,5 +393,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         Transaction.Rollback();
         Locks.EndSession();
+        _memory?.Dispose();
     }
 }

@@ -47,6 +47,9 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     public bool IsFinite => Reference is not Special;
 
+    /// <summary>Its digits do not fit into <see cref="Bits"/>.</summary>
+    public bool IsLarge => Reference is Large;
+
     /// <summary>Digits behind the point.</summary>
     public int DecimalPlaces => Reference is Scale scale ? scale.Places : Reference is Large large ? large.Places : 0;
 

@@ -37,6 +37,9 @@ internal readonly struct SqlValue
 
     public bool IsNull => _reference is null;
 
+    /// <summary>For code that moves values without knowing their types.</summary>
+    public object? Reference => _reference;
+
     /// <summary>Of the types that are whole numbers inside: integers, dates, times.</summary>
     public long Integer => _bits;
 
@@ -68,14 +71,28 @@ internal readonly struct SqlValue
     public TimeWithZone TimeWithZone => (TimeWithZone)_reference!;
 
     /// <summary>What it has outside of its 16 bytes, as an estimate.</summary>
-    public int HeapBytes => _reference switch
+    public int HeapBytes => _reference is null || ReferenceEquals(_reference, s_inline) ? 0 : _reference switch
     {
         string text => 24 + (2 * text.Length),
         byte[] bytes => 24 + bytes.Length,
-        SqlArray array => 120 + (24 * array.Elements.Length),
-        SqlRecord record => 80 + (24 * record.Values.Length),
-        _ => 0,
+        SqlArray array => 120 + BytesOf(array.Elements),
+        SqlRecord record => 80 + BytesOf(record.Values),
+        JsonValue json => BytesOf(json),
+        _ => 16,
     };
+
+    /// <summary>Judged by the element in the middle, so that the estimate costs the same for any length.</summary>
+    private static int BytesOf(SqlValue[] values) => values.Length == 0 ? 0 : Times(values.Length, values[values.Length / 2].HeapBytes);
+
+    private static int BytesOf(JsonValue json) => json switch
+    {
+        JsonString text => 48 + (2 * text.Value.Length),
+        JsonArray { Items: { Count: > 0 } items } => Times(items.Count, BytesOf(items[items.Count / 2])),
+        JsonObject fields => (int)Math.Min(64 + fields.Members.Sum(static member => 56L + BytesOf(member.Value)), 1 << 30),
+        _ => 32,
+    };
+
+    private static int Times(int count, int bytes) => (int)Math.Min(count * (16L + bytes), 1 << 30);
 
     public static SqlValue From(long value) => new(value, s_inline);
 

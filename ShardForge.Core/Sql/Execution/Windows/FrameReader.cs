@@ -75,8 +75,8 @@ internal sealed class FrameReader(WindowCall call, PeerGroups peers, StatementRu
             return isStart ? peers.FirstOf(index) : peers.EndOf(index);
         SortKey key = call.OrderBy[0];
         SqlValue bound = range.Add(_values[index], distance, isPreceding != key.IsDescending, run.Context);
-        int first = Array.FindIndex(_values, static value => !value.IsNull);
-        int end = Array.FindLastIndex(_values, static value => !value.IsNull) + 1;
+        int first = _values[0].IsNull ? peers.EndOf(0) : 0;
+        int end = _values[^1].IsNull ? peers.FirstOf(_values.Length - 1) : _values.Length;
         while (first < end)
         {
             int middle = (first + end) / 2;

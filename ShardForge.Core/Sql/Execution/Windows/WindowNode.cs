@@ -2,32 +2,49 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Windows;
 
-/// <summary>Computes one window function for all rows, partition by partition.</summary>
+/// <summary>Computes one window function for all rows, partition by partition. One partition is in memory at a time.</summary>
 internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
 {
-    public override IReadOnlyList<PlanNode> Inputs => [input];
+    private readonly PlanNode _sorted = call.PartitionBy.Count + call.OrderBy.Count == 0
+        ? input : new SortNode(input, [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy]);
+
+    public override IReadOnlyList<PlanNode> Inputs => [_sorted];
 
     public override string Describe() => "WindowAgg";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();
-        List<SqlValue[]> all = await input.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        SortKey[] keys = [.. call.PartitionBy.Select(static value => new SortKey(value, IsDescending: false, IsNullsFirst: false)),
-            .. call.OrderBy];
-        all = RowSorter.Sort(all, keys, run);
-        RowComparer partitions = new(call.PartitionBy.Select(static value => value.Type));
-        for (int first = 0; first < all.Count;)
+        RowComparer comparer = new(call.PartitionBy.Select(static value => value.Type));
+        List<SqlValue[]> partition = [];
+        SqlValue[]? current = null;
+        await foreach (List<SqlValue[]> rows in _sorted.ReadAsync(run, seed).ConfigureAwait(false))
         {
-            SqlValue[] key = RowComparer.KeyOf(call.PartitionBy, all[first], run);
-            int end = first + 1;
-            while (end < all.Count && partitions.Equals(key, RowComparer.KeyOf(call.PartitionBy, all[end], run)))
-                end++;
-            new WindowPartition(call, all.GetRange(first, end - first), run).Compute();
-            first = end;
+            foreach (List<SqlValue[]> done in InBatches(rows.SelectMany(Add), run))
+                yield return done;
         }
 
-        if (all.Count > 0)
-            yield return all;
+        foreach (List<SqlValue[]> done in InBatches(Finish(), run))
+            yield return done;
+
+        // Gives the rows of the partition that ends before this row.
+        IEnumerable<SqlValue[]> Add(SqlValue[] row)
+        {
+            SqlValue[] key = RowComparer.KeyOf(call.PartitionBy, row, run);
+            IEnumerable<SqlValue[]> done = current is null || comparer.Equals(current, key) ? [] : Finish();
+            current = key;
+            memory.Add(row);
+            partition.Add(row);
+            return done;
+        }
+
+        IEnumerable<SqlValue[]> Finish()
+        {
+            (List<SqlValue[]> done, partition) = (partition, []);
+            if (done.Count > 0)
+                new WindowPartition(call, done, run).Compute();
+            memory.Clear();
+            return done;
+        }
     }
 }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -34,12 +35,20 @@ internal sealed class WindowPartition
 
     private SqlValue[] Aggregate(Func<Accumulator> create)
     {
+        if (_call.Frame is { End: FrameBoundKind.UnboundedFollowing, Exclusion: FrameExclusion.None } && IsExactInAnyOrder)
+            return AggregateBackwards(create());
         SqlValue[] results = new SqlValue[_rows.Count];
         Accumulator accumulator = create();
         (int first, int end) known = (0, 0);
         for (int i = 0; i < results.Length; i++)
         {
             (int first, int end) = _frames.FrameOf(i);
+
+            if (i > 0 && (first, end) == known && !_frames.HasExclusion)
+            {
+                results[i] = results[i - 1];
+                continue;
+            }
 
             // A frame that only grows goes on from the one before.
             if (first != known.first || end < known.end || _frames.HasExclusion)
@@ -61,8 +70,27 @@ internal sealed class WindowPartition
         return results;
     }
 
+    private bool IsExactInAnyOrder => _call.Function.Name is "count" or "sum" or "avg" or "bool_and" or "bool_or"
+        && _call.Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8);
+
+    /// <summary>A frame that reaches to the end of the partition only grows when the rows are visited from the back.</summary>
+    private SqlValue[] AggregateBackwards(Accumulator accumulator)
+    {
+        SqlValue[] results = new SqlValue[_rows.Count];
+        int known = results.Length;
+        for (int i = results.Length - 1; i >= 0; i--)
+        {
+            for (int first = _frames.FrameOf(i).First; known > first;)
+                Add(accumulator, _rows[--known]);
+            results[i] = accumulator.GetResult();
+        }
+
+        return results;
+    }
+
     private void Add(Accumulator accumulator, SqlValue[] row)
     {
+        _run.Cancellation.ThrowIfCancellationRequested();
         if (_call.Filter is null || FilterNode.Holds([_call.Filter], row, _run))
             accumulator.Add(RowComparer.KeyOf(_call.Arguments, row, _run), _run.Context);
     }
@@ -73,6 +101,7 @@ internal sealed class WindowPartition
 
     private SqlValue ComputeOne(int index)
     {
+        _run.Cancellation.ThrowIfCancellationRequested();
         switch (_call.Function.Name)
         {
             case "row_number":

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
@@ -89,7 +90,11 @@ internal static class JoinPlanner
         BoundExpression[] others = [.. conditions.Where(condition => !own.Contains(condition) && !equalities.Contains(condition))];
         BoundExpression[] leftKeys = [.. equalities.Select(equality => equality.Operands[IsOf(equality.Operands[0], item) ? 1 : 0])];
         BoundExpression[] rightKeys = [.. equalities.Select(equality => equality.Operands[IsOf(equality.Operands[0], item) ? 0 : 1])];
-        return new HashJoinNode(left, item.Plan(own, []).Node, leftKeys, rightKeys, others, item.Tables, isOuter);
+        return new HashJoinNode(left, leftKeys, new JoinSide(item.Plan(own, []).Node, rightKeys, item.Tables), others)
+        {
+            KeepsProbe = isOuter,
+            KeepsOrder = isOuter,
+        };
     }
 
     /// <summary>LEFT JOIN: every row of the left side stays. <paramref name="on"/>: says which rows belong together, and nothing
@@ -151,7 +156,11 @@ internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<
 
     public override Access Plan(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
-        PlanNode node = new FullJoinNode(left.Plan([], []).Node, right.Plan([], []).Node, on, right.Tables);
+        PlanNode node = new HashJoinNode(left.Plan([], []).Node, [], new JoinSide(right.Plan([], []).Node, [], right.Tables), on)
+        {
+            KeepsProbe = true,
+            KeepsBuild = true,
+        };
         return new Access(conditions.Count == 0 ? node : new FilterNode(node, conditions), AccessCost.Everything);
     }
 }

@@ -1,0 +1,74 @@
+using ShardForge.Sql.Execution.Spilling;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution;
+
+/// <summary>The first row of those that are equal in some values, in the order of the input. NULLs are equal to each other.</summary>
+/// <remarks>Rows stream through a hash set until it is full. Later rows that are not in it are sorted by their values to drop duplicates,
+/// and then back into their order.</remarks>
+internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression> values) : PlanNode
+{
+    private readonly SqlType[] _types = [.. values.Select(static value => value.Type)];
+
+    public override IReadOnlyList<PlanNode> Inputs => [input];
+
+    public override string Describe() => "Unique";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        HashSet<SqlValue[]> seen = new(new RowComparer(_types));
+        using StatementMemory.Share memory = run.Memory.Open();
+        KeyedRows? overflow = null;
+        long number = 0;
+        try
+        {
+            await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+            {
+                rows.RemoveAll(row => !IsNew(row));
+                if (rows.Count > 0)
+                    yield return rows;
+            }
+
+            if (overflow is null)
+                yield break;
+            seen.Clear();
+            memory.Clear();
+            foreach (List<SqlValue[]> rows in InBatches(ReadFirsts(overflow, run), run))
+                yield return rows;
+        }
+        finally
+        {
+            overflow?.Dispose();
+        }
+
+        bool IsNew(SqlValue[] row)
+        {
+            SqlValue[] key = RowComparer.KeyOf(values, row, run);
+            if (memory.IsFull)
+            {
+                if (!seen.Contains(key))
+                    (overflow ??= new KeyedRows(run, _types)).Add(key, [SqlValue.From(number++), .. row]);
+                return false;
+            }
+
+            if (!seen.Add(key))
+                return false;
+            memory.Add(key);
+            return true;
+        }
+    }
+
+    private static IEnumerable<SqlValue[]> ReadFirsts(KeyedRows overflow, StatementRun run)
+    {
+        using ExternalSorter byArrival = new(run, [SortKey.OfPlace(SqlTypes.Int8, 0)]);
+        foreach ((SqlValue[] row, bool isFirst) in overflow.Read())
+        {
+            if (isFirst)
+                byArrival.Add(row);
+        }
+
+        foreach (SqlValue[] row in byArrival.Read())
+            yield return row[1..];
+    }
+}

@@ -1,0 +1,131 @@
+using System.Collections;
+using ShardForge.Sql.Execution.Spilling;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Joins;
+
+/// <summary>Reads one side into a table by its keys, and probes it with each row of the other side.</summary>
+/// <remarks>Without keys every row meets every other: a nested loop over a side that is read once. When the table is on disk, the probing
+/// rows are sorted by hash first, so that it is read sequentially.</remarks>
+internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinSide build, IReadOnlyList<BoundExpression> conditions)
+    : PlanNode
+{
+    public PlanNode Probe => probe;
+
+    /// <summary>Of a probing row.</summary>
+    public BoundExpression[] Keys => keys;
+
+    /// <summary>What else must hold for two rows to match.</summary>
+    public IReadOnlyList<BoundExpression> Conditions => conditions;
+
+    /// <summary>A probing row without a match stays, with NULLs for the other side.</summary>
+    public bool KeepsProbe { get; init; }
+
+    /// <summary>The same for rows of the table. They come last.</summary>
+    public bool KeepsBuild { get; init; }
+
+    /// <summary>The plan relies on the order of the probing rows.</summary>
+    public bool KeepsOrder { get; init; }
+
+    public override IReadOnlyList<PlanNode> Inputs => [probe, build.Node];
+
+    public override string Describe() => (keys.Length == 0 ? "Materialized Loop" : "Hash") + (KeepsProbe, KeepsBuild) switch
+    {
+        (true, true) => " Full Join",
+        (true, false) => " Left Join",
+        (false, true) => " Right Join",
+        _ => " Join",
+    };
+
+    public override PlanNode InAnyOrder() => new HashJoinNode(probe.InAnyOrder(), keys, build with { Node = build.Node.InAnyOrder() },
+        conditions)
+    {
+        KeepsProbe = KeepsProbe,
+        KeepsBuild = KeepsBuild,
+    };
+
+    public ValueTask<JoinTable> BuildAsync(StatementRun run, SqlValue[] seed) => JoinTable.BuildAsync(build, KeepsBuild, run, seed);
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        using JoinTable table = await BuildAsync(run, seed).ConfigureAwait(false);
+        await foreach (List<SqlValue[]> rows in ProbeAsync(table, run, seed).ConfigureAwait(false))
+            yield return rows;
+    }
+
+    /// <summary>The rest of the join, for a caller that has built the table.</summary>
+    public async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(JoinTable table, StatementRun run, SqlValue[] seed)
+    {
+        if (table.Count == 0 && !KeepsProbe)
+            yield break;
+        BitArray? matched = KeepsBuild ? new BitArray(table.Count) : null;
+        IAsyncEnumerable<List<SqlValue[]>> probing =
+            table.IsInMemory || KeepsOrder || keys.Length == 0 ? probe.ReadAsync(run, seed) : ReadByHashAsync(table, run, seed);
+        await foreach (List<SqlValue[]> rows in probing.ConfigureAwait(false))
+        {
+            foreach (List<SqlValue[]> joined in InBatches(Match(rows, table, matched, run), run))
+                yield return joined;
+        }
+
+        if (matched is null)
+            yield break;
+        foreach (List<SqlValue[]> rows in InBatches(ReadUnmatched(table, matched, seed), run))
+            yield return rows;
+    }
+
+    private IEnumerable<SqlValue[]> Match(List<SqlValue[]> rows, JoinTable table, BitArray? matched, StatementRun run)
+    {
+        SqlValue[] key = new SqlValue[keys.Length];
+        foreach (SqlValue[] row in rows)
+        {
+            bool isAlone = true;
+            if (JoinTable.TryEvaluate(keys, row, run, key))
+            {
+                SqlValue[]? both = null;
+                foreach (SqlValue[] entry in table.Find(key))
+                {
+                    table.CopyTo(entry, both ??= Copy(row));
+                    if (!FilterNode.Holds(conditions, both, run))
+                        continue;
+                    isAlone = false;
+                    matched?.Set(JoinTable.NumberOf(entry), value: true);
+                    yield return both;
+                    both = null;
+                }
+            }
+
+            if (isAlone && KeepsProbe)
+                yield return row;
+        }
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ReadByHashAsync(JoinTable table, StatementRun run, SqlValue[] seed)
+    {
+        using ExternalSorter sorter = new(run, [SortKey.OfPlace(SqlTypes.Int8, 0)]);
+        SqlValue[] key = new SqlValue[keys.Length];
+        await foreach (List<SqlValue[]> rows in probe.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            foreach (SqlValue[] row in rows)
+            {
+                if (JoinTable.TryEvaluate(keys, row, run, key) || KeepsProbe)
+                    sorter.Add([SqlValue.From(table.Hash(key)), .. row]);
+            }
+        }
+
+        foreach (List<SqlValue[]> rows in InBatches(sorter.Read().Select(static row => row[1..]), run))
+            yield return rows;
+    }
+
+    private static IEnumerable<SqlValue[]> ReadUnmatched(JoinTable table, BitArray matched, SqlValue[] seed)
+    {
+        foreach (SqlValue[] entry in table.Entries)
+        {
+            if (matched[JoinTable.NumberOf(entry)])
+                continue;
+            SqlValue[] row = Copy(seed);
+            table.CopyTo(entry, row);
+            yield return row;
+        }
+    }
+}

@@ -1,0 +1,205 @@
+using System.Numerics;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Execution.Joins;
+
+/// <summary>Rows by their join keys. Rows with one key are found in the order in which they were added.</summary>
+/// <remarks><code>
+/// entry   | keys | the side's own values | hash, number |
+/// </code>
+/// In memory it is a chained hash table, which any number of threads may read. If the entries exceed <c>work_mem</c>, all of them move to
+/// a <see cref="HashOrderedFile"/>, which has one reader at a time.</remarks>
+internal sealed class JoinTable : IDisposable
+{
+    private readonly TypeFormat[] _formats;
+    private readonly int[] _places;
+    private readonly StatementMemory.Share _memory;
+    private List<SqlValue[]> _entries = [];
+    private HashOrderedFile? _file;
+
+    // Both hold entry numbers plus one, so that zero ends a chain.
+    private int[] _buckets = [];
+    private (int Hash, int Next)[] _links = [];
+
+    private JoinTable(JoinSide side, StatementRun run)
+    {
+        _formats = Array.ConvertAll(side.Keys, static key => key.Type.Format);
+        _places = side.Places;
+        _memory = run.Memory.Open();
+    }
+
+    public int Count { get; private set; }
+
+    public bool IsInMemory => _file is null;
+
+    /// <summary>A row had a NULL in its key. No search finds such a row.</summary>
+    public bool HasNullKey { get; private set; }
+
+    public IEnumerable<SqlValue[]> Entries => _file?.ReadAll() ?? _entries;
+
+    /// <summary><paramref name="keepsNullKeys"/>: rows that can match nothing are among the <see cref="Entries"/>, too.</summary>
+    public static async ValueTask<JoinTable> BuildAsync(JoinSide side, bool keepsNullKeys, StatementRun run, SqlValue[] seed)
+    {
+        JoinTable table = new(side, run);
+        try
+        {
+            await foreach (List<SqlValue[]> rows in side.Node.ReadAsync(run, seed).ConfigureAwait(false))
+            {
+                foreach (SqlValue[] row in rows)
+                    table.Add(side.Keys, row, keepsNullKeys, run);
+            }
+
+            table.Seal();
+            return table;
+        }
+        catch
+        {
+            table.Dispose();
+            throw;
+        }
+    }
+
+    /// <returns>False: a part of the key is NULL.</returns>
+    public static bool TryEvaluate(BoundExpression[] keys, SqlValue[] row, StatementRun run, Span<SqlValue> key)
+    {
+        bool isComplete = true;
+        for (int i = 0; i < keys.Length; i++)
+        {
+            key[i] = keys[i].Evaluate(row, run);
+            isComplete &= !key[i].IsNull;
+        }
+
+        return isComplete;
+    }
+
+    private void Add(BoundExpression[] keys, SqlValue[] row, bool keepsNullKeys, StatementRun run)
+    {
+        SqlValue[] entry = new SqlValue[keys.Length + _places.Length + 1];
+        if (!TryEvaluate(keys, row, run, entry))
+        {
+            HasNullKey = true;
+            if (!keepsNullKeys)
+                return;
+        }
+
+        if (Count == int.MaxValue)
+            throw new SqlException(SqlState.LimitExceeded, $"a join cannot hash more than {int.MaxValue:N0} rows");
+        for (int i = 0; i < _places.Length; i++)
+            entry[keys.Length + i] = row[_places[i]];
+        entry[^1] = SqlValue.From(((long)Hash(entry) << 32) | (uint)Count++);
+        if (_file is not null)
+        {
+            _file.Add(entry);
+            return;
+        }
+
+        _entries.Add(entry);
+        _memory.Add(entry);
+        if (!_memory.IsFull)
+            return;
+        _memory.Clear();
+        _file = new HashOrderedFile(run, entry.Length);
+        _entries.ForEach(_file.Add);
+        _entries = [];
+    }
+
+    private void Seal()
+    {
+        _file?.Seal();
+        _buckets = new int[BitOperations.RoundUpToPowerOf2((uint)_entries.Count + 1)];
+        _links = new (int, int)[_entries.Count];
+        for (int i = _entries.Count - 1; i >= 0; i--)
+        {
+            int hash = HashOf(_entries[i]);
+            ref int bucket = ref _buckets[hash & (_buckets.Length - 1)];
+            _links[i] = (hash, bucket);
+            bucket = i + 1;
+        }
+    }
+
+    public static int HashOf(SqlValue[] entry) => (int)(entry[^1].Integer >> 32);
+
+    /// <summary>From 0 up to <see cref="Count"/>.</summary>
+    public static int NumberOf(SqlValue[] entry) => (int)entry[^1].Integer;
+
+    public int Hash(ReadOnlySpan<SqlValue> key)
+    {
+        ulong hash = 0;
+        for (int i = 0; i < _formats.Length; i++)
+            hash = (BitOperations.RotateLeft(hash, 29) ^ (key[i].IsNull ? 0 : (uint)_formats[i].Hash(key[i]))) * 0x9E37_79B9_7F4A_7C15;
+        return (int)(hash >> 32);
+    }
+
+    /// <summary><paramref name="key"/>: without NULLs, and unchanged while the matches are read.</summary>
+    public Matches Find(SqlValue[] key) => new(this, key);
+
+    /// <summary>Puts the values of an entry into their places of a row.</summary>
+    public void CopyTo(SqlValue[] entry, SqlValue[] row)
+    {
+        for (int i = 0; i < _places.Length; i++)
+            row[_places[i]] = entry[_formats.Length + i];
+    }
+
+    private bool HasKey(SqlValue[] entry, SqlValue[] key)
+    {
+        for (int i = 0; i < _formats.Length; i++)
+        {
+            if (entry[i].IsNull || _formats[i].Compare(entry[i], key[i]) != 0)
+                return false;
+        }
+
+        return true;
+    }
+
+    public void Dispose()
+    {
+        _file?.Dispose();
+        _memory.Dispose();
+    }
+
+    /// <summary>The entries with one key. Allocates nothing while the table is in memory.</summary>
+    internal struct Matches
+    {
+        private readonly JoinTable _table;
+        private readonly SqlValue[] _key;
+        private readonly int _hash;
+        private readonly IEnumerator<SqlValue[]>? _stored;
+        private int _next;
+
+        public Matches(JoinTable table, SqlValue[] key)
+        {
+            _table = table;
+            _key = key;
+            _hash = table.Hash(key);
+            _stored = table._file?.Find(_hash).GetEnumerator();
+            _next = table._buckets[_hash & (table._buckets.Length - 1)];
+            Current = key;
+        }
+
+        public SqlValue[] Current { get; private set; }
+
+        public readonly Matches GetEnumerator() => this;
+
+        public bool MoveNext()
+        {
+            while (_next != 0)
+            {
+                int number = _next - 1;
+                (int hash, _next) = _table._links[number];
+                if (hash == _hash && _table.HasKey(Current = _table._entries[number], _key))
+                    return true;
+            }
+
+            while (_stored is not null && _stored.MoveNext())
+            {
+                if (_table.HasKey(Current = _stored.Current, _key))
+                    return true;
+            }
+
+            return false;
+        }
+    }
+}

@@ -1,0 +1,105 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Execution.Spilling;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Joins;
+
+/// <summary>Joins two inputs that both come in ascending order of one key, NULLs last. Holds only the right rows of one key.</summary>
+/// <remarks><paramref name="isOuter"/>: a left row without a match stays.</remarks>
+internal sealed class MergeJoinNode(PlanNode left, BoundExpression leftKey, JoinSide right, IReadOnlyList<BoundExpression> conditions,
+    bool isOuter) : PlanNode
+{
+    public override IReadOnlyList<PlanNode> Inputs => [left, right.Node];
+
+    public override string Describe() => isOuter ? "Merge Left Join" : "Merge Join";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        KeyGroups groups = new(right.Node.ReadAsync(run, seed), SortKey.Ascending(right.Keys[0]), run);
+        await using ConfiguredAsyncDisposable ending = groups.ConfigureAwait(false);
+        await foreach (List<SqlValue[]> rows in left.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            List<SqlValue[]> joined = [];
+            foreach (SqlValue[] row in rows)
+            {
+                SqlValue key = leftKey.Evaluate(row, run);
+                RowBuffer? group = key.IsNull ? null : await groups.SeekAsync(key).ConfigureAwait(false);
+                foreach (SqlValue[] both in Match(row, group, run))
+                {
+                    joined.Add(both);
+                    if (joined.Count < BatchRowsMax)
+                        continue;
+                    yield return joined;
+                    joined = [];
+                }
+            }
+
+            if (joined.Count > 0)
+                yield return joined;
+        }
+    }
+
+    private IEnumerable<SqlValue[]> Match(SqlValue[] row, RowBuffer? group, StatementRun run)
+    {
+        bool isAlone = true;
+        for (long position = 0; group?.Read(ref position) is { } matches;)
+        {
+            foreach (SqlValue[] match in matches)
+            {
+                SqlValue[] both = Copy(row);
+                foreach (int place in right.Places)
+                    both[place] = match[place];
+                if (!FilterNode.Holds(conditions, both, run))
+                    continue;
+                isAlone = false;
+                yield return both;
+            }
+        }
+
+        if (isAlone && isOuter)
+            yield return row;
+    }
+
+    /// <summary>Walks over the right input, one key at a time.</summary>
+    private sealed class KeyGroups(IAsyncEnumerable<List<SqlValue[]>> source, SortKey order, StatementRun run) : IAsyncDisposable
+    {
+        private readonly IAsyncEnumerator<List<SqlValue[]>> _source = source.GetAsyncEnumerator(run.Cancellation);
+        private List<SqlValue[]>? _batch = [];
+        private int _next;
+        private SqlValue _key;
+        private RowBuffer? _group;
+
+        /// <summary>The rows with a key that is not below the last one asked for; null: none.</summary>
+        public async ValueTask<RowBuffer?> SeekAsync(SqlValue key)
+        {
+            if (order.Compare(_key, key) == 0)
+                return _group;
+            _group?.Dispose();
+            (_key, _group) = (key, null);
+            while (_batch is not null)
+            {
+                while (CompareNext() < 0)
+                    _next++;
+                int first = _next;
+                while (CompareNext() == 0)
+                    _next++;
+                if (_next > first)
+                    (_group ??= new RowBuffer(run)).Add(_batch[first.._next]);
+                if (_next < _batch.Count)
+                    break;
+                (_batch, _next) = (await _source.MoveNextAsync().ConfigureAwait(false) ? _source.Current : null, 0);
+            }
+
+            return _group;
+        }
+
+        private int CompareNext() => _next == _batch!.Count ? 1 : order.Compare(order.Value.Evaluate(_batch[_next], run), _key);
+
+        public ValueTask DisposeAsync()
+        {
+            _group?.Dispose();
+            return _source.DisposeAsync();
+        }
+    }
+}

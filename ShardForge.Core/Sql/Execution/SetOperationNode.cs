@@ -1,0 +1,82 @@
+using System.Runtime.InteropServices;
+using ShardForge.Sql.Execution.Spilling;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution;
+
+/// <summary>INTERSECT and EXCEPT, with and without ALL.</summary>
+/// <remarks>Counts the rows of the right side in a hash table. Rows of either side whose key found no room there are sorted together,
+/// those of the right side first, and counted the same way one key at a time.</remarks>
+internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyList<BoundExpression> columns, bool isIntersect, bool isAll)
+    : PlanNode
+{
+    private readonly SqlType[] _types = [.. columns.Select(static column => column.Type)];
+
+    public override IReadOnlyList<PlanNode> Inputs => [left, right];
+
+    public override string Describe() => (isIntersect ? "Intersect" : "Except") + (isAll ? " All" : "");
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        Dictionary<SqlValue[], long> counts = new(new RowComparer(_types));
+        using StatementMemory.Share memory = run.Memory.Open();
+        using KeyedRows overflow = new(run, _types);
+        await foreach (List<SqlValue[]> rows in right.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            foreach (SqlValue[] row in rows)
+            {
+                if (Admit(row, stored: []) is { } key)
+                    counts[key]++;
+            }
+        }
+
+        await foreach (List<SqlValue[]> rows in left.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            rows.RemoveAll(row => Admit(row, row) is not { } key || !IsWanted(ref CollectionsMarshal.GetValueRefOrNullRef(counts, key)));
+            if (rows.Count > 0)
+                yield return rows;
+        }
+
+        foreach (List<SqlValue[]> rows in InBatches(ReadOverflow(overflow), run))
+            yield return rows;
+
+        // The row's key if the table has it now; otherwise the row has gone to the overflow.
+        SqlValue[]? Admit(SqlValue[] row, SqlValue[] stored)
+        {
+            SqlValue[] key = RowComparer.KeyOf(columns, row, run);
+            if (memory.IsFull && !counts.ContainsKey(key))
+            {
+                overflow.Add(key, stored);
+                return null;
+            }
+
+            if (counts.TryAdd(key, 0))
+                memory.Add(key);
+            return key;
+        }
+    }
+
+    /// <summary>Rows of the right side are stored empty.</summary>
+    private IEnumerable<SqlValue[]> ReadOverflow(KeyedRows overflow)
+    {
+        long count = 0;
+        foreach ((SqlValue[] row, bool isFirst) in overflow.Read())
+        {
+            if (isFirst)
+                count = 0;
+            if (row.Length == 0)
+                count++;
+            else if (IsWanted(ref count))
+                yield return row;
+        }
+    }
+
+    /// <summary>With ALL, each row on the right stands for one on the left. Without, the new count stops duplicates.</summary>
+    private bool IsWanted(ref long count)
+    {
+        bool isWanted = count > 0 == isIntersect;
+        count = isAll ? Math.Max(count - 1, 0) : isIntersect ? 0 : 1;
+        return isWanted;
+    }
+}

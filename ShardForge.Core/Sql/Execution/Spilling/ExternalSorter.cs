@@ -1,0 +1,172 @@
+using System.Runtime.InteropServices;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Spilling;
+
+/// <summary>A stable sort of any number of rows: sorted runs go to a file whenever <c>work_mem</c> is full, and are merged.</summary>
+/// <remarks>With a bound, only the first rows are wanted. The buffer is cut back to them whenever it has doubled, and a row that sorts
+/// behind the last one kept is dropped after one comparison. Computed keys are appended to their row, so each is evaluated once.</remarks>
+internal sealed class ExternalSorter : IDisposable
+{
+    private const int RunsMergedMax = 64;
+    private const int BoundedRowsMin = 256;
+
+    private readonly StatementRun _run;
+    private readonly SortKey[] _keys;
+    private readonly Index[] _places;
+    private readonly int _computedCount;
+    private readonly long _bound;
+    private readonly StatementMemory.Share _memory;
+    private readonly List<Entry> _entries = [];
+    private List<(long Start, long End)> _runs = [];
+    private SpillFile? _file;
+    private Entry? _lastWanted;
+    private long _addedCount;
+    private long _rowBytesMax;
+
+    /// <summary><paramref name="keys"/>: at least one.</summary>
+    public ExternalSorter(StatementRun run, IReadOnlyList<SortKey> keys, long bound = long.MaxValue)
+    {
+        _run = run;
+        _keys = [.. keys];
+        _places = new Index[_keys.Length];
+        for (int i = 0; i < _keys.Length; i++)
+            _places[i] = _keys[i].Value is SlotValue slot ? slot.Slot : Index.FromEnd(++_computedCount);
+        _bound = Math.Max(bound, 1);
+        _memory = run.Memory.Open();
+    }
+
+    /// <summary>The first key is held inline, since it decides most comparisons.</summary>
+    private readonly record struct Entry(SqlValue First, SqlValue[] Row, long Number);
+
+    /// <summary>Takes the row over.</summary>
+    public void Add(SqlValue[] row)
+    {
+        if (_computedCount > 0)
+            row = AppendKeys(row);
+        Entry entry = new(row[_places[0]], row, _addedCount++);
+        if (_lastWanted is { } last && Compare(entry, last) > 0)
+            return;
+        _entries.Add(entry);
+        long bytes = StatementMemory.SizeOf(row);
+        _rowBytesMax = Math.Max(_rowBytesMax, bytes);
+        _memory.Add(bytes);
+        if (_entries.Count / 2 >= _bound && (_entries.Count >= BoundedRowsMin || _memory.IsFull))
+        {
+            Sort();
+            _memory.Clear();
+            foreach (Entry kept in _entries)
+                _memory.Add(kept.Row);
+        }
+
+        if (_memory.IsFull)
+            WriteRun();
+    }
+
+    private SqlValue[] AppendKeys(SqlValue[] row)
+    {
+        Array.Resize(ref row, row.Length + _computedCount);
+        for (int i = 0; i < _keys.Length; i++)
+        {
+            if (_places[i].IsFromEnd)
+                row[_places[i]] = _keys[i].Value.Evaluate(row, _run);
+        }
+
+        return row;
+    }
+
+    private int Compare(Entry left, Entry right)
+    {
+        int order = _keys[0].Compare(left.First, right.First);
+        for (int i = 1; order == 0 && i < _keys.Length; i++)
+            order = _keys[i].Compare(left.Row[_places[i]], right.Row[_places[i]]);
+        return order != 0 ? order : left.Number.CompareTo(right.Number);
+    }
+
+    private void Sort()
+    {
+        RowSorter.Sort(CollectionsMarshal.AsSpan(_entries), Compare, _run.Cancellation);
+        if (_entries.Count < _bound)
+            return;
+        _entries.RemoveRange((int)_bound, _entries.Count - (int)_bound);
+        _lastWanted = _entries[^1];
+    }
+
+    private void WriteRun()
+    {
+        Sort();
+        _file ??= _run.Memory.CreateFile(SpillFile.SequentialBlockBytes);
+        _runs.Add(Write(_file, _entries.Select(static entry => entry.Row)));
+        _entries.Clear();
+        _memory.Clear();
+    }
+
+    private (long Start, long End) Write(SpillFile file, IEnumerable<SqlValue[]> rows)
+    {
+        long start = file.Length;
+        foreach (SqlValue[] row in rows)
+        {
+            _run.Cancellation.ThrowIfCancellationRequested();
+            file.Append(row);
+        }
+
+        file.EndBlock();
+        _run.Profile?.AddSpilled(file.Length - start);
+        return (start, file.Length);
+    }
+
+    /// <summary>The rows in order. Called once, after the last <see cref="Add"/>.</summary>
+    public IEnumerable<SqlValue[]> Read()
+    {
+        IEnumerable<SqlValue[]> rows = _file is null ? ReadBuffer() : ReadRuns();
+        return _computedCount == 0 ? rows : rows.Select(row => row[..^_computedCount]);
+    }
+
+    private IEnumerable<SqlValue[]> ReadBuffer()
+    {
+        Sort();
+        return _entries.Select(static entry => entry.Row);
+    }
+
+    private IEnumerable<SqlValue[]> ReadRuns()
+    {
+        WriteRun();
+
+        // A merge holds one block of each run, and a block has at least one row.
+        int fanIn = (int)Math.Clamp(_run.Memory.WorkBytes / (_rowBytesMax + SpillFile.SequentialBlockBytes), 4, RunsMergedMax);
+        while (_runs.Count > fanIn)
+        {
+            using SpillFile source = _file!;
+            _file = _run.Memory.CreateFile(SpillFile.SequentialBlockBytes);
+            _runs = [.. _runs.Chunk(fanIn).Select(runs => Write(_file, Merge(source, runs)))];
+        }
+
+        return Merge(_file!, _runs);
+    }
+
+    /// <summary>Runs are in the order in which their rows came, so their position breaks ties.</summary>
+    private IEnumerable<SqlValue[]> Merge(SpillFile file, IReadOnlyList<(long Start, long End)> runs)
+    {
+        PriorityQueue<IEnumerator<SqlValue[]>, Entry> heads = new(Comparer<Entry>.Create(Compare));
+        for (int i = 0; i < runs.Count; i++)
+            Advance(file.ReadRows(runs[i].Start, runs[i].End, _run.Cancellation).GetEnumerator(), i);
+        while (heads.TryDequeue(out IEnumerator<SqlValue[]>? rows, out Entry head))
+        {
+            yield return head.Row;
+            Advance(rows, head.Number);
+        }
+
+        void Advance(IEnumerator<SqlValue[]> rows, long number)
+        {
+            if (rows.MoveNext())
+                heads.Enqueue(rows, new Entry(rows.Current[_places[0]], rows.Current, number));
+        }
+    }
+
+    public void Dispose()
+    {
+        _file?.Dispose();
+        _memory.Dispose();
+    }
+}
