@@ -41,13 +41,15 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     {
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled<Timestamp>(cancellationToken);
-        if (_sender.TryNext(out Timestamp timestamp))
-        {
-            Learn(timestamp);
-            return new(timestamp);
-        }
+        return NextAtOnce() is { IsZero: false } timestamp ? new(timestamp) : WaitAsync(cancellationToken);
+    }
 
-        return WaitAsync(cancellationToken);
+    public Timestamp NextAtOnce()
+    {
+        if (!_sender.TryNext(out Timestamp timestamp))
+            return default;
+        Learn(timestamp);
+        return timestamp;
     }
 
     /// <summary>Below it no snapshot of this node is open, or will be (R28).</summary>

@@ -23,7 +23,6 @@ internal sealed class MvccCursor : IDisposable
     private readonly IStorageIterator _versions;
     private readonly Timestamp _readAt;
     private readonly bool _reverse;
-    private readonly VacantRange[] _vacant;
     private byte[] _absentFrom = [];
     private int _absentCount, _absentFromBytes;     // deleted keys since the last value or vacant range
     private bool _hasUnknownVacancy, _isRunNoted;
@@ -57,13 +56,16 @@ internal sealed class MvccCursor : IDisposable
         IStorageEngine engine, KeyRange range, Timestamp readAt, bool reverse, IStorageSnapshot? snapshot, VacantRange[]? vacant = null,
         bool passesCacheBy = false)
     {
-        _vacant = vacant ?? [];
+        Vacant = vacant ?? [];
         _readAt = readAt;
         _reverse = reverse;
         _versions = engine.Scan(
             MvccKey.VersionRange(range),
             snapshot is null && !passesCacheBy ? null : new StorageScanOptions { Snapshot = snapshot, PassesCacheBy = passesCacheBy });
     }
+
+    /// <summary>Where nothing is to be seen; set here where the cursor is its own snapshot.</summary>
+    public VacantRange[] Vacant { get; init; }
 
     /// <summary>The current user key; lives until the next move.</summary>
     public ReadOnlySpan<byte> Key => _userKey.AsSpan(0, _userKeyBytes);
@@ -112,7 +114,7 @@ internal sealed class MvccCursor : IDisposable
     // False: nothing lies behind it.
     private bool LeaveVacancy()
     {
-        if (!VacantRange.TrySkip(_vacant, _versions.Key, _readAt, _reverse, out byte[]? bound))
+        if (!VacantRange.TrySkip(Vacant, _versions.Key, _readAt, _reverse, out byte[]? bound))
         {
             NoteAbsent(_versions.Key);
             return true;

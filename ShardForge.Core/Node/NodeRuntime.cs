@@ -214,6 +214,7 @@ internal sealed class NodeRuntime
             Timestamps = metadata.Timestamps,
             StartBackground = () => StartDeadline(CancellationToken.None),
             IsLocal = _replicas.IsLedHere,
+            Local = new LocalReads(Router.Maps, _replicas.FindShard),
             Features = new ClusterFeatures(() => metadata.KnownFeatureLevel, () => metadata.State.FeatureLevel,
                 _core.RaiseFeatureLevelAsync),
             Holds = new HoldList(Config.NodeId, () => metadata.State, metadata.ProposeAsync, metadata.WaitForAsync),

@@ -8,4 +8,7 @@ internal interface ITimestampSource
 
     /// <summary>A fresh timestamp: asked for after the call began, joined only to a request that was not yet sent (R02).</summary>
     ValueTask<Timestamp> NextAsync(CancellationToken cancellationToken);
+
+    /// <summary>A fresh timestamp where one is to be had at once; zero: ask <see cref="NextAsync"/>.</summary>
+    Timestamp NextAtOnce() => default;
 }

@@ -205,7 +205,15 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     }
 
     /// <summary>A plain get, where nothing has to be waited for: see <see cref="PointReads.TryGetNow"/>.</summary>
-    public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, out byte[]? value) => _pointReads.TryGetNow(key, epoch, out value);
+    public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, out byte[]? value) => TryGetNow(key, epoch, Timestamp.Max, out value);
+
+    /// <summary>The same as of a timestamp.</summary>
+    public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt, out byte[]? value) =>
+        _pointReads.TryGetNow(key, epoch, readAt, out value);
+
+    /// <summary>A scan, where nothing has to be waited for: see <see cref="ScanReads.TryOpen"/>.</summary>
+    public RangeReader? TryOpenRange(KeyRange range, Epoch epoch, Timestamp readAt, bool reverse) =>
+        _scanReads.TryOpen(range, epoch, readAt, reverse);
 
     public ShardResponse? ReadClosed(ShardCall read) => _closedReads.Read(read);
 

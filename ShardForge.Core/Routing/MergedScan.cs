@@ -100,6 +100,15 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         }
     }
 
+    /// <summary>What is left of a range once a scan has shown a key.</summary>
+    public static KeyRange Behind(KeyRange range, byte[] key, bool reverse)
+    {
+        if (reverse)
+            return KeyRange.Between(range.Start, key);
+        byte[] start = [.. key, 0];
+        return range.HasEnd ? KeyRange.Between(start, range.End) : KeyRange.From(start);
+    }
+
     private void Enqueue(PriorityQueue<ShardCursor, byte[]> order, List<ShardCursor> cursors)
     {
         foreach (ShardCursor cursor in cursors)
@@ -218,7 +227,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             _at = 0;
             _hasMore = response.HasMore;
             if (_page.Count > 0)
-                _rest = Behind(_page[^1].Key);
+                _rest = Behind(_rest, _page[^1].Key, reader.Reverse);
             PassUnwanted();
             return null;
         }
@@ -251,15 +260,6 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         {
             while (HasCurrent && !reader.Whole.IsWanted(Current.Key))
                 _at++;
-        }
-
-        private KeyRange Behind(byte[] key)
-        {
-            if (reader.Reverse)
-                return KeyRange.Between(_rest.Start, key);
-            byte[] start = new byte[key.Length + 1];
-            key.CopyTo(start, 0);
-            return _rest.HasEnd ? KeyRange.Between(start, _rest.End) : KeyRange.From(start);
         }
     }
 

@@ -30,16 +30,62 @@ internal sealed class SortedMap
     internal SortedMapNode? Root { get; }
 
     /// <summary>False: the key is absent. A present key may have the value null, which means what the owner of the map says.</summary>
-    public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value)
+    public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value) => TryGet(Root, key, out value);
+
+    internal static bool TryGet(SortedMapNode? node, ReadOnlySpan<byte> key, out byte[]? value)
     {
         value = null;
-        SortedMapNode? node = Root;
         while (node is SortedMapInner inner)
             node = inner.Children[inner.ChildOf(key)];
         if (node is not SortedMapLeaf leaf || !leaf.TryFind(key, out int index))
             return false;
         value = leaf.Entries[index].Value;
         return true;
+    }
+
+    /// <summary>Whether any key lies in a range.</summary>
+    public bool HasAny(KeyRange range)
+    {
+        if (Count == 0)
+            return false;
+        SortedMapCursor cursor = GetCursor();
+        return cursor.ToFirstAtOrAfter(range.Start.Span) && range.Contains(cursor.Key);
+    }
+
+    /// <summary>The entries of a range, in key order or in reverse.</summary>
+    public IEnumerable<SortedMapEntry> In(KeyRange range, bool reverse)
+    {
+        if (Count == 0)
+            yield break;
+        SortedMapCursor cursor = GetCursor();
+        bool any = !reverse ? cursor.ToFirstAtOrAfter(range.Start.Span)
+            : range.HasEnd ? cursor.ToLastBefore(range.End.Span) : cursor.ToLast();
+        for (; any && range.Contains(cursor.Key); any = reverse ? cursor.ToPrevious() : cursor.ToNext())
+            yield return new(cursor.Key, cursor.Value);
+    }
+
+    /// <summary>All entries, in key order.</summary>
+    public SortedMapEntry[] ToArray()
+    {
+        if (Root is null)
+            return [];
+        SortedMapEntry[] entries = new SortedMapEntry[Count];
+        CopyTo(Root, entries);
+        return entries;
+    }
+
+    // Returns what is left of the target.
+    private static Span<SortedMapEntry> CopyTo(SortedMapNode node, Span<SortedMapEntry> target)
+    {
+        if (node is SortedMapLeaf leaf)
+        {
+            leaf.Entries.AsSpan(0, leaf.Count).CopyTo(target);
+            return target[leaf.Count..];
+        }
+
+        foreach (SortedMapNode child in ((SortedMapInner)node).Children.AsSpan(0, node.Count))
+            target = CopyTo(child, target);
+        return target;
     }
 
     public SortedMapCursor GetCursor() => new(this);

@@ -34,7 +34,7 @@ internal sealed class SortedMapEditor
         return _root is null ? SortedMap.Empty : new SortedMap(_root, _count, _bytes);
     }
 
-    public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value) => new SortedMap(_root, _count, _bytes).TryGet(key, out value);
+    public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value) => SortedMap.TryGet(_root, key, out value);
 
     public void Put(byte[] key, byte[]? value)
     {

@@ -66,6 +66,12 @@ internal sealed class ClientTransaction
     /// <summary>The timestamp of its snapshot.</summary>
     public Timestamp Start => _start;
 
+    /// <summary>What it has written, for a caller that reads past it and merges that in.</summary>
+    public TransactionWrites Writes => _writes;
+
+    /// <summary>How many pessimistic locks it holds.</summary>
+    public int LockCount => _locks.Held.Count;
+
     /// <summary>The timestamp of its commit; null: it is not committed.</summary>
     public Timestamp? Committed { get; private set; }
 
@@ -104,6 +110,8 @@ internal sealed class ClientTransaction
         _reads.NoteOne(ownKey);
         if (_reads.TryTakeAhead(ownKey, out byte[]? ahead))
             return ahead;
+        if (_context.TimeLeft(_options, _begun) > TimeSpan.Zero && _context.Reads.TryGet(ownKey, _start, out byte[]? local))
+            return local;
         using Deadline deadline = StartDeadline(cancellationToken);
         ShardResponse response;
         CallGate? calls = null;
@@ -238,21 +246,22 @@ internal sealed class ClientTransaction
             if (await _locks.TryTakeAsync(ownKey, _start, mayMove: !_reads.HasRead, deadline).ConfigureAwait(false) is not { } taken)
                 return (false, null);
             held = taken;
-            NoteTaken(held);
+            MoveTo(held.At);
         }
 
         return (true, (_writes.TryGet(ownKey, out byte[]? own) ? own : held.Value)?.ToArray());
     }
 
     private async ValueTask TakeAsync(byte[] key, Deadline deadline) =>
-        NoteTaken(await _locks.TakeAsync(key, _start, mayMove: !_reads.HasRead, deadline).ConfigureAwait(false));
+        MoveTo((await _locks.TakeAsync(key, _start, mayMove: !_reads.HasRead, deadline).ConfigureAwait(false)).At);
 
-    private void NoteTaken(TransactionLocks.HeldKey held)
+    /// <summary>Moves the snapshot to a later moment, unless something was read from it.</summary>
+    public void MoveTo(Timestamp later)
     {
         CheckOpen();
-        if (_reads.HasRead || held.At <= _start)
+        if (_reads.HasRead || later <= _start)
             return;
-        _start = held.At;
+        _start = later;
         _reads.DropAhead();
     }
 
@@ -300,7 +309,27 @@ internal sealed class ClientTransaction
         _context.CheckAnyKey(key);
         if (value is { } bytes)
             _context.CheckValue(bytes);
-        _writes.Put(key, value, lifeMilliseconds);
+        _writes.Put(key.ToArray(), value?.ToArray(), lifeMilliseconds);
+    }
+
+    /// <summary>Buffers a write without a copy: nobody changes the arrays from now on.</summary>
+    public void PutOwned(byte[] key, byte[]? value)
+    {
+        CheckWritable();
+        _context.CheckAnyKey(key);
+        _context.CheckValue(value);
+        _writes.Put(key, value, lifeMilliseconds: 0);
+    }
+
+    /// <summary>
+    /// The caller has read a key in another way, in order to write it. It is checked at the commit as if it had been locked at that
+    /// moment, but nobody waits for it.
+    /// </summary>
+    public void NoteUnlocked(ReadOnlyMemory<byte> key, Timestamp readAt)
+    {
+        CheckWritable();
+        _locks.CheckFrom(key, readAt);
+        MoveTo(readAt);
     }
 
     /// <summary>Remembers what is buffered now.</summary>
@@ -333,7 +362,7 @@ internal sealed class ClientTransaction
     public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken)
     {
         CheckOpen();
-        if (_options.Isolation == IsolationLevel.Serializable || _writes.In(range, reverse: false).Count > 0)
+        if (_options.Isolation == IsolationLevel.Serializable || _writes.Current.HasAny(range))
             return null;
         _reads.HasRead = true;
         return new ComputedScan(_context.Router, new ScanSettings(StartDeadline, _context.Limits.ScanPageBytesMax), _start, program)
@@ -369,29 +398,20 @@ internal sealed class ClientTransaction
     private async ValueTask<Timestamp> WriteAsync(CancellationToken cancellationToken)
     {
         // What was locked and is not written must not have changed, as what a serializable transaction has read.
-        foreach ((byte[] key, TransactionLocks.HeldKey held) in _locks.Held.ToArray())
+        KeyWrite[] writes = _writes.ToArray();
+        Timestamp[] lockedAt = _locks.MomentsOf(writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten);
+        foreach (IGrouping<Timestamp, ReadOnlyMemory<byte>> keys in unwritten?.AsEnumerable() ?? [])
         {
-            if (_writes.Contains(key))
-                continue;
-            _reads.MustNotChange(key);
-            if (held.At < _start)
-                await ValidateUpToStartAsync([key], [], held.At, cancellationToken).ConfigureAwait(false);
+            foreach (ReadOnlyMemory<byte> key in keys)
+                _reads.MustNotChange(key.ToArray());
+            if (keys.Key < _start)
+                await ValidateUpToStartAsync([.. keys], [], keys.Key, cancellationToken).ConfigureAwait(false);
         }
 
-        if (_writes.Count == 0)
+        if (writes.Length == 0)
             return _start;
         if (_writes.HasNamespaces)
             await _context.Features.RequireAsync(FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
-
-        KeyWrite[] writes = _writes.ToArray();
-        Timestamp[] lockedAt = _locks.IsEmpty ? [] : new Timestamp[writes.Length];
-        int count = 0;
-        foreach (byte[] key in _locks.IsEmpty ? [] : _writes.Keys)
-        {
-            if (_locks.TryGet(key, out TransactionLocks.HeldKey held))
-                lockedAt[count] = held.At;
-            count++;
-        }
 
         ShardCommit commit = new(_context, new CommitSpec
         {
@@ -475,7 +495,7 @@ internal sealed class ClientTransaction
     /// <summary>Ends it; its locks go. Does nothing where it has ended already.</summary>
     public void Rollback()
     {
-        if (Committed is null && Touched.Count == 0)
+        if (Committed is null && Touched.Count == 0 && _writes.Count + LockCount + _reads.Keys.Count > 0)
             Touched = [.. _writes.Keys, .. _locks.Held.Keys, .. _reads.Keys];
         _state = State.Ended;
         _snapshot.Dispose();

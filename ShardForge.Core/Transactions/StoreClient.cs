@@ -183,6 +183,8 @@ internal sealed class StoreClient
     public async ValueTask<Timestamp> TakeTimestampAsync(CancellationToken cancellationToken)
     {
         Check(cancellationToken);
+        if (_context.Timestamps.NextAtOnce() is { IsZero: false } now)
+            return now;
         using Deadline deadline = _context.StartDeadline(cancellationToken);
         return await _timestamps.TakeAsync(deadline).ConfigureAwait(false);
     }
@@ -411,6 +413,18 @@ internal sealed class StoreClient
         checkedOptions.Validate();
         Check(cancellationToken);
         return BeginAsync(checkedOptions, _context.TimeProvider.GetTimestamp(), age: null, yieldsToRetries: false, cancellationToken);
+    }
+
+    /// <summary>Starts a transaction that will only read. Where the oracle is on this node, nothing is waited for and it needs no
+    /// admission.</summary>
+    public ValueTask<ClientTransaction> BeginReadingAsync(TransactionOptions options, CancellationToken cancellationToken)
+    {
+        Check(cancellationToken);
+        OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown);
+        if (!options.IsReadOnly && _context.Timestamps.NextAtOnce() is { IsZero: false } start)
+            return new(new ClientTransaction(_context, options, start, start, snapshot.OpenedAt, snapshot));
+        snapshot.Dispose();
+        return BeginTransactionAsync(options, cancellationToken);
     }
 
     /// <summary>Runs work in a transaction and commits it; after a transient error again, in a new one.</summary>

@@ -31,6 +31,11 @@ internal sealed class TransactionContext
     /// <summary>Whether this node leads the shard of a key, as far as it knows.</summary>
     public required Func<ReadOnlyMemory<byte>, bool> IsLocal { get; init; }
 
+    /// <summary>The short way to shards that this node leads; null: every read is a request.</summary>
+    public LocalReads? Local { get; init; }
+
+    public SnapshotReads Reads => field ??= new SnapshotReads(this);
+
     /// <summary>Where the node records what happens.</summary>
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 

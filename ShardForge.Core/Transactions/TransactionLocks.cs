@@ -22,7 +22,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     private readonly long _created = context.TimeProvider.GetTimestamp();
     private readonly Lock _gate = new();
-    private readonly SortedDictionary<byte[], HeldKey> _held = new(ByteOrder.Instance);
+    private readonly Dictionary<byte[], HeldKey> _held = new(KeyComparer.Instance);
+    private Dictionary<ReadOnlyMemory<byte>, Timestamp>? _checkedFrom;       // held keys, and those read in the place of a lock
     private bool _isOpen;
 
     /// <summary>A key that is locked: what it held, and when.</summary>
@@ -31,10 +32,30 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     /// <summary>None is held. Of the taker's thread.</summary>
     public bool IsEmpty => _held.Count == 0;
 
-    /// <summary>In key order. Of the taker's thread.</summary>
+    /// <summary>Of the taker's thread.</summary>
     public IReadOnlyDictionary<byte[], HeldKey> Held => _held;
 
     public bool TryGet(byte[] key, out HeldKey held) => _held.TryGetValue(key, out held);
+
+    /// <summary>Notes from when on a key is checked at the commit. The first moment counts.</summary>
+    public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) =>
+        (_checkedFrom ??= new(MemoryKeyComparer.Instance)).TryAdd(key, readAt);
+
+    /// <summary>Once, at the commit: <see cref="CommitSpec.LockedAt"/> of the writes.</summary>
+    /// <param name="writes">All of the transaction.</param>
+    /// <param name="unwritten">The other keys, by the moments at which they were read; null: there are none.</param>
+    public Timestamp[] MomentsOf(KeyWrite[] writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten)
+    {
+        unwritten = null;
+        if (_checkedFrom is null)
+            return [];
+        Timestamp[] moments = new Timestamp[writes.Length];
+        for (int i = 0; i < moments.Length; i++)
+            _checkedFrom.Remove(writes[i].Key, out moments[i]);
+        if (_checkedFrom.Count > 0)
+            unwritten = _checkedFrom.ToLookup(static key => key.Value, static key => key.Key);
+        return moments;
+    }
 
     /// <summary>Takes a lock, behind who came before.</summary>
     /// <param name="key">Owned by the locks from now on.</param>
@@ -169,6 +190,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     {
         lock (_gate)
             _held[key] = held;
+        CheckFrom(key, held.At);
         if (_isOpen)
             return;
         _isOpen = true;

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Routing;
+using ShardForge.Storage;
 
 namespace ShardForge.Transactions;
 
@@ -58,46 +59,19 @@ internal sealed class TransactionScan(
         if (options.Limit == 0 || range.Keys.IsEmpty)
             yield break;
         reads.HasRead = true;
-        List<KeyValuePair<byte[], byte[]?>> own = writes.In(range, options.Reverse);
+        SortedMap own = writes.Current;
         MergedScan scan = new(context.Router, new ScanSettings(transaction.StartDeadline, context.Limits.ScanPageBytesMax));
-        int left = options.Limit ?? int.MaxValue;
-        int pageEntries = (int)Math.Min(TransactionContext.PageEntriesMax, (long)left + own.Count);
-        int at = 0;
-        await foreach (KeyValuePair<byte[], byte[]> entry in scan
-            .RunAsync(range, _ => new(transaction.Start), options.Reverse, pageEntries, cancellationToken).ConfigureAwait(false))
+        bool hasOwn = own.HasAny(range.Keys);
+        long left = options.Limit ?? long.MaxValue;
+        int pageEntries = (int)Math.Min(TransactionContext.PageEntriesMax, Math.Max(left, hasOwn ? own.Count : 0));
+        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries =
+            scan.RunAsync(range, _ => new(transaction.Start), options.Reverse, pageEntries, cancellationToken);
+        if (hasOwn)
+            entries = OwnWritesMerge.RunAsync(entries, own, range, options);
+        await foreach (KeyValuePair<byte[], byte[]> entry in entries.ConfigureAwait(false))
         {
             transaction.CheckOpen();
-            bool overwritten = false;
-            while (at < own.Count)
-            {
-                int order = own[at].Key.AsSpan().SequenceCompareTo(entry.Key);
-                if (options.Reverse ? order < 0 : order > 0)
-                    break;
-                overwritten = order == 0;
-                if (own[at].Value is { } value)
-                {
-                    yield return new(own[at].Key.ToArray(), value.ToArray());
-                    if (--left == 0)
-                        yield break;
-                    transaction.CheckOpen();
-                }
-
-                at++;
-            }
-
-            if (overwritten)
-                continue;
             yield return entry;
-            if (--left == 0)
-                yield break;
-            transaction.CheckOpen();
-        }
-
-        for (; at < own.Count; at++)
-        {
-            if (own[at].Value is not { } value)
-                continue;
-            yield return new(own[at].Key.ToArray(), value.ToArray());
             if (--left == 0)
                 yield break;
             transaction.CheckOpen();

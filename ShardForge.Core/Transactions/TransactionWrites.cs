@@ -1,143 +1,106 @@
 using ShardForge.Replication;
+using ShardForge.Storage;
 
 namespace ShardForge.Transactions;
 
 /// <summary>
 /// The writes of a transaction, which stay at its client until the commit. Savepoints can take them back. Not thread-safe.
 /// </summary>
+/// <remarks>A savepoint is a version of the map, so one that nobody has any more costs nothing.</remarks>
 internal sealed class TransactionWrites(Limits limits)
 {
-    private readonly SortedDictionary<byte[], byte[]?> _writes = new(ByteOrder.Instance);
-    private readonly List<Savepoint> _savepoints = [];
+    private SortedMapEditor? _writes;
+    private SortedMap? _current = SortedMap.Empty;      // null: written since it was last asked for
+    private long _savepointCount;
+
+    // Savepoints that a rollback has passed: those with numbers above the first and up to the second. Ascending, without overlaps.
+    private List<(long After, long Last)>? _passed;
 
     // In milliseconds, by the array of the value that expires.
-    private readonly Dictionary<byte[], long> _lives = new(ReferenceEqualityComparer.Instance);
+    private Dictionary<byte[], long>? _lives;
 
-    public int Count => _writes.Count;
+    public int Count => _writes?.Count ?? 0;
 
     /// <summary>Keys and values together.</summary>
-    public long Bytes { get; private set; }
+    public long Bytes => _writes?.Bytes ?? 0;
 
     /// <summary>Whether something was written outside of the user's name space, be it that it was taken back.</summary>
     public bool HasNamespaces { get; private set; }
 
-    public IReadOnlyCollection<byte[]> Keys => _writes.Keys;
+    /// <summary>Rises with each write, and never falls.</summary>
+    public long PutCount { get; private set; }
 
-    public bool Contains(byte[] key) => _writes.ContainsKey(key);
+    /// <summary>The writes as they are now, whatever is written later; a null value deletes.</summary>
+    public SortedMap Current => _current ??= _writes!.ToMap();
+
+    /// <summary>In key order.</summary>
+    public byte[][] Keys => Count == 0 ? [] : Array.ConvertAll(Current.ToArray(), static write => write.Key);
+
+    public bool Contains(ReadOnlySpan<byte> key) => TryGet(key, out _);
 
     /// <summary>What was written to a key; null: it was deleted.</summary>
-    public bool TryGet(byte[] key, out byte[]? value) => _writes.TryGetValue(key, out value);
+    public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value)
+    {
+        value = null;
+        return _writes is not null && _writes.TryGet(key, out value);
+    }
 
     /// <summary>Adds a write; null: a delete.</summary>
-    /// <param name="key">Copied.</param>
-    /// <param name="value">Copied.</param>
+    /// <param name="key">Taken over.</param>
+    /// <param name="value">Taken over.</param>
     /// <param name="lifeMilliseconds">After how long the value expires; 0: never.</param>
     /// <exception cref="LimitExceededException">All writes together would be too large. This one was not added.</exception>
-    public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value, long lifeMilliseconds)
+    public void Put(byte[] key, byte[]? value, long lifeMilliseconds)
     {
-        byte[] ownKey = key.ToArray();
-        long was = _writes.TryGetValue(ownKey, out byte[]? old) ? ownKey.Length + (old?.Length ?? 0) : 0;
-        long total = Bytes - was + ownKey.Length + (value?.Length ?? 0);
+        long total = Bytes + key.Length + (value?.Length ?? 0);
+        if (total > limits.TransactionBytesMax && TryGet(key, out byte[]? old))
+            total -= key.Length + (old?.Length ?? 0);
         if (total > limits.TransactionBytesMax)
         {
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), limits.TransactionBytesMax, total,
-                $"With key {ByteOrder.Show(key.Span)} the transaction would write {total:N0} bytes of keys and values, over the limit of "
+                $"With key {ByteOrder.Show(key)} the transaction would write {total:N0} bytes of keys and values, over the limit of "
                 + $"{limits.TransactionBytesMax:N0} (Limits.TransactionBytesMax). It goes on without this write.");
         }
 
-        Bytes = total;
-        HasNamespaces |= NamespaceKey.IsReserved(ownKey);
-        if (_savepoints.Count > 0)
-            _savepoints[^1].Before.TryAdd(ownKey, (_writes.ContainsKey(ownKey), old));
-        _writes[ownKey] = lifeMilliseconds == 0 ? value?.ToArray() : CopyWithLife(value!.Value, lifeMilliseconds);
+        HasNamespaces |= NamespaceKey.IsReserved(key);
+        (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, lifeMilliseconds == 0 ? value : CopyWithLife(value!, lifeMilliseconds));
+        _current = null;
+        PutCount++;
     }
 
     // An array of its own, empty or not: a savepoint brings it back as it was, and its life with it.
-    private byte[] CopyWithLife(ReadOnlyMemory<byte> value, long lifeMilliseconds)
+    private byte[] CopyWithLife(byte[] value, long lifeMilliseconds)
     {
         byte[] copy = new byte[value.Length];
-        value.CopyTo(copy);
-        _lives.Add(copy, lifeMilliseconds);
+        value.CopyTo(copy, 0);
+        (_lives ??= new(ReferenceEqualityComparer.Instance)).Add(copy, lifeMilliseconds);
         return copy;
     }
 
-    /// <summary>The writes in a range, in the order of a scan.</summary>
-    public List<KeyValuePair<byte[], byte[]?>> In(PlacedRange range, bool reverse)
-    {
-        List<KeyValuePair<byte[], byte[]?>> found = [];
-        foreach (KeyValuePair<byte[], byte[]?> write in _writes)
-        {
-            if (range.Contains(write.Key))
-                found.Add(write);
-        }
-
-        if (reverse)
-            found.Reverse();
-        return found;
-    }
-
     /// <summary>All writes, in key order, as the shards take them.</summary>
-    public KeyWrite[] ToArray()
-    {
-        KeyWrite[] writes = new KeyWrite[_writes.Count];
-        int count = 0;
-        foreach ((byte[] key, byte[]? value) in _writes)
-        {
-            long life = value is null ? 0 : _lives.GetValueOrDefault(value);
-            writes[count++] = new(key, value is null ? null : (ReadOnlyMemory<byte>?)value) { LifeMilliseconds = life };
-        }
-
-        return writes;
-    }
+    public KeyWrite[] ToArray() => Array.ConvertAll(Current.ToArray(), write => write.Value is { } value
+        ? new KeyWrite(write.Key, value) { LifeMilliseconds = _lives?.GetValueOrDefault(value) ?? 0 }
+        : new KeyWrite(write.Key, Value: null));
 
     /// <summary>Remembers what is written now.</summary>
-    public Savepoint SetSavepoint()
-    {
-        Savepoint savepoint = new();
-        _savepoints.Add(savepoint);
-        return savepoint;
-    }
+    public Savepoint SetSavepoint() => new(Current, ++_savepointCount);
 
     /// <summary>Takes back what was written since.</summary>
     /// <returns>False: the transaction went back to before the savepoint, which is gone.</returns>
     public bool TryRollbackTo(Savepoint savepoint)
     {
-        int at = _savepoints.LastIndexOf(savepoint);
-        if (at < 0)
+        _passed ??= [];
+        int kept = _passed.FindLastIndex(passed => passed.After < savepoint.Number) + 1;
+        if (kept > 0 && savepoint.Number <= _passed[kept - 1].Last)
             return false;
-        for (int i = _savepoints.Count - 1; i >= at; i--)
-        {
-            foreach ((byte[] key, (bool existed, byte[]? old)) in _savepoints[i].Before)
-            {
-                Bytes -= key.Length + (_writes[key]?.Length ?? 0);
-                if (existed)
-                {
-                    _writes[key] = old;
-                    Bytes += key.Length + (old?.Length ?? 0);
-                }
-                else
-                {
-                    _writes.Remove(key);
-                }
-            }
-        }
-
-        _savepoints.RemoveRange(at + 1, _savepoints.Count - at - 1);
-        savepoint.Before.Clear();
+        _passed.RemoveRange(kept, _passed.Count - kept);
+        _passed.Add((savepoint.Number, _savepointCount));
+        _writes?.Reset(_current = savepoint.Writes);
         return true;
     }
 
-    public void Clear()
-    {
-        _writes.Clear();
-        _savepoints.Clear();
-    }
+    public void Clear() => (_writes, _current) = (null, SortedMap.Empty);
 
-    /// <summary>
-    /// What the keys held that were written between this savepoint and the next one: each once, however often it was written.
-    /// </summary>
-    public sealed class Savepoint
-    {
-        public Dictionary<byte[], (bool Existed, byte[]? Value)> Before { get; } = new(ByteOrder.Instance);
-    }
+    /// <summary>The writes of one moment. <paramref name="Number"/> rises from one savepoint to the next.</summary>
+    public sealed record Savepoint(SortedMap Writes, long Number);
 }

@@ -66,15 +66,20 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     }
 
     /// <summary>
-    /// A plain get (R08), where all that it needs is here and nothing has to be waited for. Allocates nothing but the value.
+    /// A get where all that it needs is here and nothing has to be waited for. Allocates nothing but the value.
     /// </summary>
+    /// <remarks>It need not raise <c>highestRead</c>: no write is registered on the key, and one that registers later asks the oracle
+    /// later (R06), so it lands above every timestamp that the oracle has given out by now.</remarks>
     /// <param name="key">The user key.</param>
     /// <param name="epoch">Under which its sender took this for the key's shard.</param>
+    /// <param name="readAt">As of when (R07); <see cref="Timestamp.Max"/>: the newest version (R08).</param>
     /// <param name="value">Null: there is none.</param>
     /// <returns>False: not known; ask with a request, which also says what is wrong.</returns>
-    public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, out byte[]? value)
+    public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt, out byte[]? value)
     {
         value = null;
+        if (readAt != Timestamp.Max && readAt > Timestamps.LastKnown)
+            return false;
         LeaderState? leader = Core.Leader;
         ShardShape shape = Core.Shape;
         if (leader is not { IsServing: true } || Core.Fault is not null || !Rules.R08NeedsLease || !Core.Group!.HasLease(leader.Term))
@@ -86,11 +91,11 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         try
         {
             // Before the engine is read: see ReplicaLocks.
-            if (locks.TryGet(key, out _))
+            if (locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
                 return false;
-            VersionRead newest = MvccReader.Read(engine.Engine, key, Timestamp.Max);
-            value = newest.Value;
-            return Core.Shape == shape && newest.Header.Expiry.IsZero;
+            VersionRead version = MvccReader.Read(engine.Engine, key, readAt);
+            value = version.Value;
+            return Core.Shape == shape && version.Header.Expiry.IsZero && readAt >= Core.Applied.HistoryLimit;
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {

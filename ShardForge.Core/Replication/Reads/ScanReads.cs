@@ -41,6 +41,54 @@ internal sealed class ScanReads(
         }
     }
 
+    /// <summary>Opens a range for a caller on this node, where no write and no lock is in the way.</summary>
+    /// <returns>Null: not now; ask with a request, which waits or says what is wrong.</returns>
+    public RangeReader? TryOpen(KeyRange range, Epoch epoch, Timestamp readAt, bool reverse)
+    {
+        ShardShape shape = Core.Shape;
+        if (epoch != shape.Epoch || !IsSettled(range, readAt) || !TryEnterEngine(out EngineHandle? engine))
+            return null;
+        RangeReader? reader = null;
+        try
+        {
+            // The iterator is the snapshot, so the vacant ranges are taken after it.
+            MvccCursor cursor = new(engine.Engine, range, readAt, reverse, snapshot: null) { Vacant = vacant.Ranges };
+            if (Core.Shape == shape && readAt >= Core.Applied.HistoryLimit)
+                reader = new RangeReader(engine, cursor, shape, surveyor);
+            else
+                cursor.Dispose();
+            return reader;
+        }
+        finally
+        {
+            if (reader is null)
+                engine.Exit();
+        }
+    }
+
+    // Whether the engine has every version of the range up to the timestamp that there will ever be (R07).
+    private bool IsSettled(KeyRange range, Timestamp readAt)
+    {
+        if (Core.Leader is not { IsServing: true } leader || Core.Fault is not null || readAt > Timestamps.LastKnown
+            || !Core.Group!.HasLease(leader.Term))
+        {
+            return false;
+        }
+
+        // A write that registers from now on asks the oracle later, and lands above the read by itself (R06).
+        if (!leader.IsIdle)
+        {
+            lock (Core.Gate)
+            {
+                RaiseHighestReadLocked(leader, readAt);
+                if (leader.IsLost || leader.WaitForRangeLocked(range, readAt) is not null)
+                    return false;
+            }
+        }
+
+        return !locks.Ordered.HasAny(range);
+    }
+
     /// <summary>Reads a page of what is here, without a wait.</summary>
     public ShardResponse ReadPage(ShardShape shape, ScanRequest request)
     {

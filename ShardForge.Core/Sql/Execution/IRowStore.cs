@@ -1,4 +1,5 @@
 using ShardForge.Replication.Reads;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution;
 
@@ -7,6 +8,12 @@ internal interface IRowStore
 {
     /// <summary>In the order of the keys; null: absent.</summary>
     ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken);
+
+    /// <summary>Reads a key that every statement reads.</summary>
+    ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken) => GetOneAsync(key.Key, cancellationToken);
+
+    private async ValueTask<byte[]?> GetOneAsync(byte[] key, CancellationToken cancellationToken) =>
+        (await GetManyAsync([key], cancellationToken).ConfigureAwait(false))[0];
 
     IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
 
@@ -17,6 +24,14 @@ internal interface IRowStore
     /// <summary>Reads keys that are about to be written. Where the isolation level wants it, they are locked, and the values are the
     /// newest ones.</summary>
     ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken);
+
+    /// <summary>The same for keys of new rows whose statement fails where one is taken: of a large load only the first are locked.</summary>
+    ValueTask<byte[]?[]> GetToInsertAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        GetToWriteAsync(keys, cancellationToken);
+
+    /// <summary>Gives a statement that has written nothing yet a newer snapshot, under which its plan still holds (R45).</summary>
+    /// <returns>False: it has to begin again, by a <see cref="StatementOutdatedException"/>.</returns>
+    ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken) => new(result: false);
 
     /// <summary>Locks a key at any isolation level and reads its newest value, unless another transaction has it locked.</summary>
     ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(byte[] key, CancellationToken cancellationToken);

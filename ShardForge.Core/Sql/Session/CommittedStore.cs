@@ -1,10 +1,8 @@
-using System.Collections.Immutable;
-using System.Runtime.CompilerServices;
 using ShardForge.Common;
-using ShardForge.Replication;
 using ShardForge.Replication.Reads;
-using ShardForge.Routing;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Storage;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -27,106 +25,134 @@ internal enum SnapshotUse
 /// <summary>Reads that are not checked at the commit: every isolation level but SERIALIZABLE.</summary>
 /// <remarks>The transaction below is a serializable one, for the little that must be checked
 /// (<see cref="TransactionStore.CheckEpochsAsync"/>), and its snapshot moves with its locks as long as
-/// nothing is read through it. So reads go past it, at the timestamp of the statement, and the own writes are kept here a second time to
-/// be merged in. The transaction's first snapshot is
-/// older than all of these, so the history that they need is there.</remarks>
+/// nothing is read through it. So reads go past it, at the timestamp of the statement, and its writes are merged in. The transaction's
+/// first snapshot is older than all of these, so the history that they need is there.</remarks>
 internal sealed class CommittedStore(ClientTransaction transaction, OperationId id, StoreClient client, SnapshotUse use)
-    : TransactionStore(transaction, id)
+    : TransactionStore(transaction, id), IRowStore
 {
-    private ImmutableSortedDictionary<byte[], byte[]?> _own = ImmutableSortedDictionary.Create<byte[], byte[]?>(ByteOrder.Instance);
+    // Of two transactions that insert one key, one fails in any case; the lock only makes it fail at its statement.
+    private const int InsertLocksMax = 256;
+
     // With the moment at which they were read.
     private readonly List<(Timestamp ReadAt, byte[] Key)> _unchangedKeys = [];
     private readonly List<(Timestamp ReadAt, PlacedRange Range)> _unchangedRanges = [];
+    private readonly SnapshotReads _reads = client.Context.Reads;
     private Timestamp _readAt = transaction.Start;
+    private SortedMap? _frozen;
+    private (SharedKey Key, byte[]? Value)? _shared;        // what the statement was planned by
+    private long? _putsBeforeStatement;                     // null: no statement has begun
 
     /// <summary>The transaction was begun for the next statement, so its own timestamp is as good as a new one.</summary>
     public bool IsFresh { get; set; }
+
+    /// <summary>How long a statement waits for rows that others have locked; zero: as long as it takes.</summary>
+    public TimeSpan LockTimeout { get; set; }
 
     public override bool LocksRows => use != SnapshotUse.Alone;
 
     public SnapshotUse Use => use;
 
+    private SortedMap Own => _frozen ?? Transaction.Writes.Current;
+
     public override async ValueTask BeginStatementAsync(CancellationToken cancellationToken)
     {
         if (!IsFresh && use == SnapshotUse.Statement)
+        {
             _readAt = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        }
+        else if (!IsFresh && use == SnapshotUse.Transaction && _putsBeforeStatement is null)
+        {
+            // The snapshot is that of the first statement, not of BEGIN.
+            Transaction.MoveTo(await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
+            _readAt = Transaction.Start;
+        }
+
         IsFresh = false;
+        _putsBeforeStatement = Transaction.Writes.PutCount;
     }
 
-    public override async ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    public async ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken)
     {
-        using Deadline deadline = client.Context.StartDeadline(cancellationToken);
-        byte[]?[] values = keys.Count == 1
-            ? [await GetAsync(keys[0], deadline).ConfigureAwait(false)]
-            : await MultiGet
-                .RunAsync(client.Context.Router, keys, _readAt, client.Context.Limits.ScanPageBytesMax, fromNearest: false, deadline)
-                    .ConfigureAwait(false);
-        if (_own.IsEmpty)
-            return values;
+        if (use != SnapshotUse.Statement || _putsBeforeStatement != Transaction.Writes.PutCount || _shared is not { } before)
+            return false;
+        await BeginStatementAsync(cancellationToken).ConfigureAwait(false);
+        byte[]? now = await GetSharedAsync(before.Key, cancellationToken).ConfigureAwait(false);
+        return now.AsSpan().SequenceEqual(before.Value);
+    }
+
+    public async ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken)
+    {
+        client.Context.CheckAnyKey(key.Key);
+        if (!TryGetOwn(key.Key, out byte[]? value))
+            value = await key.GetAsync(client.Context, _readAt, cancellationToken).ConfigureAwait(false);
+        _shared = (key, value);
+        return value;
+    }
+
+    public override ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        byte[]?[] values = new byte[]?[keys.Count];
+        List<int>? elsewhere = null;
         for (int i = 0; i < values.Length; i++)
         {
-            if (_own.TryGetValue(keys[i].ToArray(), out byte[]? own))
-                values[i] = own;
+            ReadOnlySpan<byte> key = keys[i].Span;
+            if (TryGetOwn(key, out byte[]? value) || _reads.TryGet(key, _readAt, out value))
+                values[i] = value;
+            else
+                (elsewhere ??= []).Add(i);
+        }
+
+        return elsewhere is null ? new(values) : _reads.FillAsync(keys, elsewhere, values, _readAt, cancellationToken);
+    }
+
+    private bool TryGetOwn(ReadOnlySpan<byte> key, out byte[]? value) =>
+        _frozen is null ? Transaction.Writes.TryGet(key, out value) : _frozen.TryGet(key, out value);
+
+    public override IRowStore Freeze() => new CommittedStore(Transaction, Operation, client, use) { _frozen = Own, _readAt = _readAt };
+
+    public override IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
+        _reads.ScanAsync(range, _readAt, Own, options, cancellationToken);
+
+    public override IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) =>
+        Own.HasAny(range) ? null : _reads.ComputeAsync(range, _readAt, program, cancellationToken);
+
+    public override ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        GetToWriteAsync(keys, int.MaxValue, cancellationToken);
+
+    public ValueTask<byte[]?[]> GetToInsertAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        GetToWriteAsync(keys, InsertLocksMax, cancellationToken);
+
+    /// <summary>Keys beyond the bound are read at the statement's snapshot, and the commit fails where one has changed since.</summary>
+    private ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int locksMax, CancellationToken cancellationToken)
+    {
+        if (!LocksRows)
+            return GetManyAsync(keys, cancellationToken);
+        if (keys.Count <= Math.Min(locksMax, client.Context.Limits.TransactionLocksMax) - Transaction.LockCount)
+            return LockTimeout > TimeSpan.Zero ? LockInTimeAsync(keys, cancellationToken) : Transaction.GetForUpdateAsync(keys, cancellationToken);
+        for (int i = 0; i < keys.Count; i++)
+            Transaction.NoteUnlocked(keys[i], _readAt);
+        return GetManyAsync(keys, cancellationToken);
+    }
+
+    private async ValueTask<byte[]?[]> LockInTimeAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    {
+        byte[]?[] values = new byte[]?[keys.Count];
+        for (int i = 0; i < values.Length; i++)
+        {
+            using Deadline deadline = new(LockTimeout, client.Context.TimeProvider, cancellationToken);
+            try
+            {
+                values[i] = (await Transaction.GetForUpdateAsync([keys[i]], deadline.Token).ConfigureAwait(false))[0];
+            }
+            catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
+            {
+                throw new SqlException(RuntimeState.LockNotAvailable, "canceling statement due to lock timeout", innerException: error);
+            }
         }
 
         return values;
-    }
-
-    public override IRowStore Freeze() => new CommittedStore(Transaction, Operation, client, use) { _own = _own, _readAt = _readAt };
-
-    private async ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, Deadline deadline)
-    {
-        GetRequest request = new() { Key = key, ReadAt = _readAt };
-        ShardResponse response = await client.Context.Router
-            .ReadAsync(request, static (request, map) => map.Find(request.Key.Span), deadline).ConfigureAwait(false);
-        return response.Value;
-    }
-
-    public override async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
-        PlacedRange range, ScanOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
-    {
-        List<KeyValuePair<byte[], byte[]?>> own = [.. _own.Where(write => range.Contains(write.Key))];
-        if (options.Reverse)
-            own.Reverse();
-        int next = 0;
-        ScanOptions atSnapshot = options with { AtTimestamp = _readAt, Limit = options.Limit + own.Count };
-        await foreach (KeyValuePair<byte[], byte[]> entry in client.ScanAsync(range, atSnapshot, cancellationToken).ConfigureAwait(false))
-        {
-            int order = -1;
-            while (next < own.Count && (order = Compare(own[next].Key, entry.Key, options.Reverse)) < 0)
-            {
-                if (own[next].Value is { } value)
-                    yield return new(own[next].Key, value);
-                next++;
-            }
-
-            // An own write of the same key comes in its place, with the next step.
-            if (next == own.Count || order != 0)
-                yield return entry;
-        }
-
-        for (; next < own.Count; next++)
-        {
-            if (own[next].Value is { } value)
-                yield return new(own[next].Key, value);
-        }
-    }
-
-    public override IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) =>
-        _own.Keys.Any(key => range.ContainsOfNamespace(key)) ? null
-            : new ComputedScan(client.Context.Router, new ScanSettings(client.Context.StartDeadline, client.Context.Limits.ScanPageBytesMax),
-                _readAt, program).RunAsync(range, cancellationToken);
-
-    private static int Compare(byte[] left, byte[] right, bool isReverse)
-    {
-        int order = left.AsSpan().SequenceCompareTo(right);
-        return isReverse ? -order : order;
-    }
-
-    public override void Put(byte[] key, byte[]? value)
-    {
-        base.Put(key, value);
-        _own = _own.SetItem(key, value);
     }
 
     public override void KeepUnchanged(byte[] key) => _unchangedKeys.Add((_readAt, key));
@@ -135,7 +161,10 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     /// <summary>The transaction is told of these as late as possible: its snapshot moves no more from then on. It may have moved past the
     /// moment at which they were read, so the time in between is looked at, too.</summary>
-    public override async ValueTask CheckEpochsAsync(CancellationToken cancellationToken)
+    public override ValueTask CheckEpochsAsync(CancellationToken cancellationToken) =>
+        _unchangedKeys.Count + _unchangedRanges.Count == 0 ? base.CheckEpochsAsync(cancellationToken) : CheckReadsAsync(cancellationToken);
+
+    private async ValueTask CheckReadsAsync(CancellationToken cancellationToken)
     {
         foreach ((_, byte[] key) in _unchangedKeys)
             Transaction.KeepUnchanged(key);
@@ -152,16 +181,5 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         }
 
         await base.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
-    }
-
-    public override Action SetSavepoint()
-    {
-        Action below = base.SetSavepoint();
-        ImmutableSortedDictionary<byte[], byte[]?> before = _own;
-        return () =>
-        {
-            below();
-            _own = before;
-        };
     }
 }

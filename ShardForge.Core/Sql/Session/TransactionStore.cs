@@ -16,8 +16,8 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
 
     public ClientTransaction Transaction { get; } = transaction;
 
-    /// <summary>32 bits for the rows that it writes.</summary>
-    public uint Id => (uint)Operation.Low;
+    /// <summary>32 bits for the rows that it writes. The low half of an id is a counter that every node has, so the random half is added.</summary>
+    public uint Id => unchecked((uint)(Operation.High + Operation.Low));
 
     protected OperationId Operation { get; } = id;
 
@@ -48,7 +48,7 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
     public virtual ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         LocksRows ? Transaction.GetForUpdateAsync(keys, cancellationToken) : GetManyAsync(keys, cancellationToken);
 
-    public virtual void Put(byte[] key, byte[]? value) => Transaction.Put(key, value is null ? null : (ReadOnlyMemory<byte>?)value);
+    public virtual void Put(byte[] key, byte[]? value) => Transaction.PutOwned(key, value);
 
     public abstract void KeepUnchanged(byte[] key);
 

@@ -1,0 +1,83 @@
+using ShardForge.Replication;
+using ShardForge.Replication.Reads;
+
+namespace ShardForge.Routing;
+
+/// <summary>Reads of shards that this node leads, on the caller's thread: no request, no deadline, no await.</summary>
+/// <remarks>Each gives up where something would have to be waited for or is wrong; the caller then asks the <see cref="Router"/>. Safe for
+/// concurrent use.</remarks>
+internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplica?> findReplica)
+{
+    private static readonly Comparer<RangeReader> s_ascending = Comparer<RangeReader>.Create(static (x, y) => x.Key.SequenceCompareTo(y.Key));
+    private static readonly Comparer<RangeReader> s_descending = Comparer<RangeReader>.Create(static (x, y) => y.Key.SequenceCompareTo(x.Key));
+
+    /// <summary>Reads a key as of a timestamp; <see cref="Timestamp.Max"/>: its newest value.</summary>
+    public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
+    {
+        value = null;
+        return maps.Current?.Find(key) is { } route && findReplica(route.Shard) is { } replica
+            && replica.TryGetNow(key, route.Epoch, readAt, out value);
+    }
+
+    /// <summary>The first entries of a range, merged over its shards, of which none reads more than is needed.</summary>
+    /// <returns>Null: not here, or not now.</returns>
+    public List<KeyValuePair<byte[], byte[]>>? TryScan(
+        PlacedRange range, Timestamp readAt, bool reverse, int entriesMax, int bytesMax, out bool hasMore)
+    {
+        hasMore = false;
+        if (maps.Current is not { } map)
+            return null;
+        List<RangeReader> readers = new(map.Shards.Count);
+        try
+        {
+            SlotRange slots = range.SlotsBy(map.PartitionRule);
+            PriorityQueue<RangeReader, RangeReader> order = new(reverse ? s_descending : s_ascending);
+            for (int slot = slots.First; slot <= slots.Last;)
+            {
+                ShardRoute route = map.Find(new Slot((ushort)slot));
+                slot = route.Slots.Last + 1;
+                if (findReplica(route.Shard)?.TryOpenRange(range.Keys, route.Epoch, readAt, reverse) is not { } reader)
+                    return null;
+                readers.Add(reader);
+                if (reader.MoveNext())
+                    order.Enqueue(reader, reader);
+            }
+
+            return Merge(order, range, entriesMax, bytesMax, out hasMore);
+        }
+        catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
+        {
+            return null;        // a request meets it again, and tells
+        }
+        finally
+        {
+            foreach (RangeReader reader in readers)
+                reader.Dispose();
+        }
+    }
+
+    private static List<KeyValuePair<byte[], byte[]>> Merge(
+        PriorityQueue<RangeReader, RangeReader> order, PlacedRange range, int entriesMax, long bytesLeft, out bool hasMore)
+    {
+        List<KeyValuePair<byte[], byte[]>> entries = [];
+        hasMore = order.TryDequeue(out RangeReader? first, out _);
+        while (hasMore)
+        {
+            if (range.IsWanted(first!.Key))
+            {
+                KeyValuePair<byte[], byte[]> entry = new(first.Key.ToArray(), first.Value.ToArray());
+                entries.Add(entry);
+                bytesLeft -= entry.Key.Length + entry.Value.Length;
+                if (entries.Count >= entriesMax || bytesLeft <= 0)
+                    break;
+            }
+
+            if (first.MoveNext())
+                first = order.EnqueueDequeue(first, first);
+            else
+                hasMore = order.TryDequeue(out first, out _);
+        }
+
+        return entries;
+    }
+}

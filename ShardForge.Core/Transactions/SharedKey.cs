@@ -1,0 +1,52 @@
+using System.Runtime.ExceptionServices;
+
+namespace ShardForge.Transactions;
+
+/// <summary>A key that all callers of a node read at their snapshots, and that is seldom written. They share the questions to its
+/// leader.</summary>
+/// <remarks>Example: a read at 120 finds a version of 40. That is the answer for every snapshot from 40 to 120, so the callers who got
+/// 101 to 120 in one answer of the oracle cost one request. Its value never expires. Safe for concurrent use.</remarks>
+internal sealed class SharedKey(byte[] key)
+{
+    private Question? _last;
+
+    public byte[] Key => key;
+
+    /// <summary>The value as of a timestamp; null: it is absent. Nobody changes the array.</summary>
+    public ValueTask<byte[]?> GetAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken) =>
+        context.Reads.TryGet(key, readAt, out byte[]? value) ? new(value) : JoinAsync(context, readAt, cancellationToken);
+
+    private async ValueTask<byte[]?> JoinAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        Question? question = Volatile.Read(ref _last);
+        if (question is null || question.At < readAt || question.Answer is { IsCompletedSuccessfully: true, Result.Error: not null })
+        {
+            Timestamp at = Timestamp.Later(readAt, context.Timestamps.LastKnown);
+            question = new Question(at, AskAsync(context, at));
+            Volatile.Write(ref _last, question);
+        }
+
+        Answer answer = await question.Answer.WaitAsync(cancellationToken).ConfigureAwait(false);
+        answer.Error?.Throw();
+        return answer.Written <= readAt ? answer.Value
+            : (await context.Reads.AskAsync(key, readAt, cancellationToken).ConfigureAwait(false)).Value;
+    }
+
+    // No caller cancels it, and its error is a result, since all of them may have left.
+    private async Task<Answer> AskAsync(TransactionContext context, Timestamp at)
+    {
+        try
+        {
+            (byte[]? value, Timestamp written) = await context.Reads.AskAsync(key, at, CancellationToken.None).ConfigureAwait(false);
+            return new Answer(value, written, Error: null);
+        }
+        catch (Exception error) when (error is ShardForgeException or ObjectDisposedException)
+        {
+            return new Answer(Value: null, default, ExceptionDispatchInfo.Capture(error));
+        }
+    }
+
+    private sealed record Question(Timestamp At, Task<Answer> Answer);
+
+    private sealed record Answer(byte[]? Value, Timestamp Written, ExceptionDispatchInfo? Error);
+}

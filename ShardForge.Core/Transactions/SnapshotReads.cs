@@ -1,0 +1,103 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
+using ShardForge.Replication;
+using ShardForge.Replication.Reads;
+using ShardForge.Routing;
+using ShardForge.Storage;
+
+namespace ShardForge.Transactions;
+
+/// <summary>Reads as of a timestamp whose history the caller holds. Nothing of them is checked at a commit.</summary>
+/// <remarks>Each is tried on this node first (<see cref="LocalReads"/>). Safe for concurrent use.</remarks>
+internal sealed class SnapshotReads(TransactionContext context)
+{
+    // A reader that names no limit may still want few entries; one that goes on gets larger pages.
+    private const int FirstPageEntries = 32, PageEntriesMax = 1_024;
+
+    private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax);
+
+    /// <summary>False: not known here and now. <paramref name="readAt"/>: <see cref="Timestamp.Max"/> for the newest value.</summary>
+    public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
+    {
+        value = null;
+        return context.Local is { } local && local.TryGet(key, readAt, out value) && !context.Stopping.IsCancellationRequested;
+    }
+
+    /// <summary>Asks the key's leader for a value and the timestamp of its version. <paramref name="readAt"/>: null for the newest.</summary>
+    public async ValueTask<(byte[]? Value, Timestamp Written)> AskAsync(
+        ReadOnlyMemory<byte> key, Timestamp? readAt, CancellationToken cancellationToken)
+    {
+        context.CheckAnyKey(key);
+        using Deadline deadline = context.StartDeadline(cancellationToken);
+        GetRequest request = new() { Key = key, ReadAt = readAt };
+        ShardResponse response = await context.Router.ReadAsync(request, static (request, map) => map.Find(request.Key.Span), deadline)
+            .ConfigureAwait(false);
+        return (response.Value, response.Timestamp);
+    }
+
+    /// <summary>Asks the leaders for the keys at some places, and puts their values to the same places.</summary>
+    public async ValueTask<byte[]?[]> FillAsync(
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        if (places is [int only])
+        {
+            values[only] = (await AskAsync(keys[only], readAt, cancellationToken).ConfigureAwait(false)).Value;
+            return values;
+        }
+
+        List<ReadOnlyMemory<byte>> asked = places.ConvertAll(place => keys[place]);
+        asked.ForEach(context.CheckAnyKey);
+        using Deadline deadline = context.StartDeadline(cancellationToken);
+        byte[]?[] read = await MultiGet.RunAsync(context.Router, asked, readAt, _settings.PageBytesMax, fromNearest: false, deadline)
+            .ConfigureAwait(false);
+        for (int i = 0; i < read.Length; i++)
+            values[places[i]] = read[i];
+        return values;
+    }
+
+    /// <summary>The entries of a range in key order, with a transaction's own writes in the place of what they replace.</summary>
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, Timestamp readAt, SortedMap own, ScanOptions options, CancellationToken cancellationToken) =>
+        own.HasAny(range.Keys)
+            ? OwnWritesMerge.RunAsync(ScanAsync(range, readAt, options.Reverse, limit: null, cancellationToken), own, range, options)
+            : ScanAsync(range, readAt, options.Reverse, options.Limit, cancellationToken);
+
+    /// <summary>Runs a program over a range, in an order of its own.</summary>
+    public IAsyncEnumerable<IScanResult> ComputeAsync(
+        KeyRange range, Timestamp readAt, IScanProgram program, CancellationToken cancellationToken) =>
+        new ComputedScan(context.Router, _settings, readAt, program).RunAsync(range, cancellationToken);
+
+    private async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, Timestamp readAt, bool reverse, int? limit, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        long left = limit ?? long.MaxValue;
+        for (int wanted = limit ?? FirstPageEntries; ; wanted *= 8)
+        {
+            context.ThrowIfDisposed();
+            cancellationToken.ThrowIfCancellationRequested();
+            if (left == 0 || range.Keys.IsEmpty)
+                yield break;
+            wanted = (int)Math.Min(left, Math.Min(wanted, PageEntriesMax));
+            if (context.Local?.TryScan(range, readAt, reverse, wanted, _settings.PageBytesMax, out bool hasMore) is not { } page)
+                break;
+            foreach (KeyValuePair<byte[], byte[]> entry in page)
+                yield return entry;
+            left -= page.Count;
+            if (!hasMore)
+                yield break;
+            range = range with { Keys = MergedScan.Behind(range.Keys, page[^1].Key, reverse) };
+        }
+
+        await foreach (KeyValuePair<byte[], byte[]> entry in AskAsync(range, readAt, reverse, left, cancellationToken).ConfigureAwait(false))
+        {
+            yield return entry;
+            if (--left == 0)
+                yield break;
+        }
+    }
+
+    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> AskAsync(
+        PlacedRange range, Timestamp readAt, bool reverse, long wanted, CancellationToken cancellationToken) =>
+        new MergedScan(context.Router, _settings)
+            .RunAsync(range, _ => new(readAt), reverse, (int)Math.Min(wanted, PageEntriesMax), cancellationToken);
+}
