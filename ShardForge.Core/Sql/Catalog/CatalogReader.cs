@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -13,19 +14,34 @@ internal sealed class CatalogReader
     // Sessions that change definitions have versions of their own until they commit.
     private const int ImagesMax = 32;
 
-    private static readonly ReadOnlyMemory<byte>[] s_versionKey =
-        [SystemTables.Version.Storage.KeyOf([SqlValue.From(0L), default, default])];
-
     private readonly Lock _gate = new();
     private readonly LinkedList<CatalogImage> _images = new();
+    private readonly SharedKey _version = new(SystemTables.Version.Storage.KeyOf([SqlValue.From(0L), default, default]));
+    private volatile Tuple<byte[], CatalogImage>? _last;        // the version row that was read last, and its catalog
+
+    /// <summary>Of the row that every change of the catalog writes.</summary>
+    public byte[] VersionKey => _version.Key;
+
+    /// <summary>Whether a version row is known to be that of a catalog.</summary>
+    public bool IsVersionOf(byte[]? row, CatalogImage catalog) =>
+        _last is { } last && last.Item2 == catalog && last.Item1.AsSpan().SequenceEqual(row);
 
     /// <summary>One read of one row, as long as nothing is defined anew.</summary>
     public async ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
     {
-        byte[]? row = (await store.GetManyAsync(s_versionKey, cancellationToken).ConfigureAwait(false))[0];
+        byte[]? row = await store.GetSharedAsync(_version, cancellationToken).ConfigureAwait(false);
         if (row is null)
             return CatalogImage.Empty;
-        SqlValue[] values = SystemTables.Version.Storage.Read(s_versionKey[0].Span, row);
+        if (_last is { } last && last.Item1.AsSpan().SequenceEqual(row))
+            return last.Item2;
+        CatalogImage catalog = await FindOrLoadAsync(row, store, cancellationToken).ConfigureAwait(false);
+        _last = new(row, catalog);
+        return catalog;
+    }
+
+    private async ValueTask<CatalogImage> FindOrLoadAsync(byte[] row, IRowStore store, CancellationToken cancellationToken)
+    {
+        SqlValue[] values = SystemTables.Version.Storage.Read(VersionKey, row);
         Guid version = values[1].Uuid;
         if (Find(version) is { } known)
             return known;

@@ -153,6 +153,7 @@ internal static class ClrValues
             return ToArray(element, value.Array, context);
         return type.Format switch
         {
+            TextFormat => value.Text,
             BooleanFormat => value.Boolean,
             IntegerFormat => type.Length switch { 2 => (object)(short)value.Integer, 4 => (int)value.Integer, _ => value.Integer },
             OidFormat => (uint)value.Integer,
@@ -166,7 +167,6 @@ internal static class ClrValues
             _ when type == SqlTypes.Time => new TimeOnly(Math.Min(value.Integer * TimeSpan.TicksPerMicrosecond, TimeOnly.MaxValue.Ticks)),
             _ when type == SqlTypes.Timestamp => ToTime(value.Integer, DateTimeKind.Unspecified),
             _ when type == SqlTypes.TimestampTz => ToTime(value.Integer, DateTimeKind.Utc),
-            TextFormat => value.Text,
             _ => type.Format.Format(value, context),
         };
     }

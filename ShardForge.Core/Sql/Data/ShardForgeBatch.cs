@@ -50,8 +50,7 @@ public sealed class ShardForgeBatch : DbBatch
         ShardForgeCommand.RunAsync(
         Connection ?? throw new InvalidOperationException("The batch has no connection."),
         [.. BatchCommands.All.Select(static command => (command.CommandText, command.Parameters))], Timeout, behavior, texts =>
-            _running = texts,
-        cancellationToken);
+            _running = texts, cancellationToken).AsTask();
 
     /// <inheritdoc/>
     protected override DbDataReader ExecuteDbDataReader(CommandBehavior behavior) =>

@@ -2,6 +2,7 @@ using System.Data;
 using System.Data.Common;
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
@@ -12,6 +13,7 @@ public sealed class ShardForgeCommand : DbCommand
     private readonly bool _ownsConnection;
     private ShardForgeConnection? _connection;
     private StatementTexts? _running;
+    private Action<StatementTexts>? _started;
 
     /// <summary>Creates a command without a connection.</summary>
     public ShardForgeCommand()
@@ -34,7 +36,8 @@ public sealed class ShardForgeCommand : DbCommand
     [AllowNull]
     public override string CommandText { get; set => field = value ?? ""; } = "";
 
-    /// <summary>Seconds until the statement is ended with 57014; 0: it may take as long as it likes. Default 30.</summary>
+    /// <summary>Seconds that a caller waits for a result, or for its next rows, before the statement is ended with 57014; 0: as long as
+    /// it takes. Default 30.</summary>
     public override int CommandTimeout { get; set; } = 30;
 
     /// <summary>Text is all there is.</summary>
@@ -92,11 +95,7 @@ public sealed class ShardForgeCommand : DbCommand
         ShardForgeDataReader reader = await ExecuteAsync(CommandBehavior.Default, cancellationToken).ConfigureAwait(false);
         await using (reader.ConfigureAwait(false))
         {
-            while (await reader.NextResultAsync(cancellationToken).ConfigureAwait(false))
-            {
-                // Rows that nobody reads.
-            }
-
+            await reader.RunToEndAsync().ConfigureAwait(false);
             return reader.RecordsAffected;
         }
     }
@@ -113,28 +112,24 @@ public sealed class ShardForgeCommand : DbCommand
         {
             object? value = await reader.ReadAsync(cancellationToken).ConfigureAwait(false) && reader.FieldCount > 0
                 ? reader.GetValue(0) : null;
-            while (await reader.NextResultAsync(cancellationToken).ConfigureAwait(false))
-            {
-                // The others must run, too.
-            }
-
+            await reader.RunToEndAsync().ConfigureAwait(false);
             return value;
         }
     }
 
     /// <summary>Runs the first statement, and the others as their results are asked for.</summary>
     public new Task<ShardForgeDataReader> ExecuteReaderAsync(CancellationToken cancellationToken = default) =>
-        ExecuteAsync(CommandBehavior.Default, cancellationToken);
+        ExecuteAsync(CommandBehavior.Default, cancellationToken).AsTask();
 
     /// <inheritdoc/>
     protected override DbDataReader ExecuteDbDataReader(CommandBehavior behavior) =>
-        Synchronous.Run(() => ExecuteAsync(behavior, CancellationToken.None));
+        Synchronous.Run(() => ExecuteAsync(behavior, CancellationToken.None).AsTask());
 
     /// <inheritdoc/>
     protected override async Task<DbDataReader> ExecuteDbDataReaderAsync(CommandBehavior behavior, CancellationToken cancellationToken) =>
         await ExecuteAsync(behavior, cancellationToken).ConfigureAwait(false);
 
-    private Task<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
+    private ValueTask<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
     {
         ShardForgeConnection connection = _connection ?? throw new InvalidOperationException("The command has no connection.");
         if (_ownsConnection)
@@ -144,12 +139,33 @@ public sealed class ShardForgeCommand : DbCommand
             behavior |= CommandBehavior.CloseConnection;
         }
 
-        return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, texts => _running = texts, cancellationToken);
+        if (!cancellationToken.IsCancellationRequested && TryRunNow(connection) is { } result)
+            return new(connection.Reader = new ShardForgeDataReader(connection, result, behavior));
+        _started ??= texts => _running = texts;
+        return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, _started, cancellationToken);
+    }
+
+    private StatementResult? TryRunNow(ShardForgeConnection connection)
+    {
+        if (connection is not { State: ConnectionState.Open, Reader: null }
+            || Parameters.FindPrepared(connection.Session.Engine, CommandText) is not { KeyQuery: not null } text)
+        {
+            return null;
+        }
+
+        try
+        {
+            return connection.Session.TryRunNow(text, Parameters.ToStatement());
+        }
+        catch (Exception error) when (error is SqlException or NotSupportedException)
+        {
+            return null;        // a value that is none of its type: the ordinary way tells
+        }
     }
 
     /// <summary>Runs texts up to the first result that has rows, or the last one.</summary>
-    internal static async Task<ShardForgeDataReader> RunAsync(
-        ShardForgeConnection connection, IReadOnlyList<(string Text, ShardForgeParameterCollection Parameters)> commands,
+    internal static async ValueTask<ShardForgeDataReader> RunAsync(
+        ShardForgeConnection connection, (string Text, ShardForgeParameterCollection Parameters)[] commands,
             int timeoutSeconds,
         CommandBehavior behavior, Action<StatementTexts> started, CancellationToken cancellationToken)
     {
@@ -158,7 +174,7 @@ public sealed class ShardForgeCommand : DbCommand
         {
             if (connection.Reader is not null)
                 throw new InvalidOperationException("A reader of the connection is open. Close it before the next command.");
-            texts = new StatementTexts(connection.Session, commands, timeoutSeconds, cancellationToken);
+            texts = new StatementTexts(connection, commands, timeoutSeconds, cancellationToken);
             started(texts);
             ShardForgeDataReader reader = new(connection, texts, behavior);
             await reader.StartAsync().ConfigureAwait(false);

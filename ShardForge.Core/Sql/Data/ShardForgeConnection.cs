@@ -42,6 +42,8 @@ public sealed class ShardForgeConnection : DbConnection
 
     internal ShardForgeDataSource Source => _source;
 
+    internal CommandClock Clock { get; } = new();
+
     /// <summary>For values as text.</summary>
     internal Types.EvaluationContext EvaluationContext => _session?.Context ?? Types.EvaluationContext.Default;
 
@@ -61,6 +63,7 @@ public sealed class ShardForgeConnection : DbConnection
     {
         Reader?.Abandon();
         Reader = null;
+        Clock.Dispose();
         _session?.Dispose();
         _session = null;
     }

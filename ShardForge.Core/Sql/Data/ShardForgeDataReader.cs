@@ -2,6 +2,7 @@ using System.Collections;
 using System.Collections.ObjectModel;
 using System.Data;
 using System.Data.Common;
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 
@@ -10,22 +11,32 @@ namespace ShardForge.Sql;
 /// <summary>Reads the results of a command, row by row as they come. Closing it runs the statements that are left.</summary>
 public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerator
 {
+    private static readonly List<SqlValue[]> s_noRows = [];
+
     private readonly ShardForgeConnection _connection;
-    private readonly StatementTexts _texts;
+    private readonly StatementTexts? _texts;        // null: the one result was there at once
     private readonly CommandBehavior _behavior;
     private StatementResult? _result;
     private IAsyncEnumerator<List<SqlValue[]>>? _batches;
-    private List<SqlValue[]> _rows = [];
+    private List<SqlValue[]> _rows = s_noRows;
     private int _at = -1;
     private long _changedCount = -1;
     private bool _isClosed;
     private bool _hasEnded;
+    private bool _hasRows;
 
     internal ShardForgeDataReader(ShardForgeConnection connection, StatementTexts texts, CommandBehavior behavior)
     {
         _connection = connection;
         _texts = texts;
         _behavior = behavior;
+    }
+
+    internal ShardForgeDataReader(ShardForgeConnection connection, StatementResult ready, CommandBehavior behavior)
+    {
+        (_connection, _result, _behavior, _hasEnded) = (connection, ready, behavior, true);
+        _rows = ((ReadyRows)ready.Rows).Current;
+        _hasRows = _rows.Count > 0;
     }
 
     /// <inheritdoc/>
@@ -35,7 +46,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     public override int FieldCount => Columns.Count;
 
     /// <inheritdoc/>
-    public override bool HasRows => _result is { HasRows: true } && _rows.Count > 0;
+    public override bool HasRows => _result is not null && _hasRows;
 
     /// <inheritdoc/>
     public override bool IsClosed => _isClosed;
@@ -53,7 +64,19 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     // ---- results and rows
 
-    internal async ValueTask StartAsync() => await MoveToResultAsync().ConfigureAwait(false);
+    internal ValueTask<bool> StartAsync() => MoveToResultAsync();
+
+    /// <summary>Computes the rows that nobody reads, too: they may fail, or take numbers and locks.</summary>
+    internal async ValueTask RunToEndAsync()
+    {
+        while (!_hasEnded)
+        {
+            _texts!.StartClock();
+            while (_rows.Count > 0)
+                await FetchAsync().ConfigureAwait(false);
+            await MoveToResultAsync().ConfigureAwait(false);
+        }
+    }
 
     /// <inheritdoc/>
     public override bool NextResult() => Synchronous.Run(() => NextResultAsync(CancellationToken.None));
@@ -67,15 +90,16 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     }
 
     private CancellationTokenRegistration Register(CancellationToken cancellationToken) => cancellationToken.CanBeCanceled
-        ? cancellationToken.UnsafeRegister(static texts => ((StatementTexts)texts!).Cancel(), _texts)
+        ? cancellationToken.UnsafeRegister(static texts => ((StatementTexts?)texts)?.Cancel(), _texts)
         : default;
 
     private async ValueTask<bool> MoveToResultAsync()
     {
         await EndRowsAsync().ConfigureAwait(false);
+        _texts?.StartClock();
         while (!_hasEnded)
         {
-            StatementResult? result = await _texts.NextAsync().ConfigureAwait(false);
+            StatementResult? result = await _texts!.NextAsync().ConfigureAwait(false);
             _hasEnded = result is null;
             if (result is null)
                 break;
@@ -88,6 +112,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
             // The first rows tell whether there are any, and an error comes before the reader is handed out.
             await FetchAsync().ConfigureAwait(false);
+            _texts.StopClock();
+            _hasRows = _rows.Count > 0;
             return true;
         }
 
@@ -100,7 +126,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
             await _batches.DisposeAsync().ConfigureAwait(false);
         _batches = null;
         _result = null;
-        _rows = [];
+        _rows = s_noRows;
         _at = -1;
     }
 
@@ -109,13 +135,15 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         try
         {
             _at = -1;
-            _rows = _batches is not null && await _batches.MoveNextAsync().ConfigureAwait(false) ? _batches.Current : [];
+            _rows = s_noRows;
+            while (_rows.Count == 0 && _batches is not null && await _batches.MoveNextAsync().ConfigureAwait(false))
+                _rows = _batches.Current;
         }
         catch (Exception error)
         {
             _hasEnded = true;
             _batches = null;
-            if (_texts.Fail(error) is { } translated)
+            if (_texts!.Fail(error) is { } translated)
                 throw translated;
             throw;
         }
@@ -136,10 +164,16 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     private async Task<bool> ReadNextBatchAsync(CancellationToken cancellationToken)
     {
-        if (_rows.Count == 0)
+        if (_rows.Count == 0 || _texts is null)
+        {
+            _rows = s_noRows;
             return false;
+        }
+
         using CancellationTokenRegistration caller = Register(cancellationToken);
+        _texts.StartClock();
         await FetchAsync().ConfigureAwait(false);
+        _texts.StopClock();
         return _rows.Count > 0 && MoveWithinBatch();
     }
 
@@ -252,10 +286,12 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     public override short GetInt16(int ordinal) => Get<short>(ordinal);
 
     /// <inheritdoc/>
-    public override int GetInt32(int ordinal) => Get<int>(ordinal);
+    public override int GetInt32(int ordinal) =>
+        Value(ordinal) is { IsNull: false } value && Columns[ordinal].Type == SqlTypes.Int4 ? (int)value.Integer : Get<int>(ordinal);
 
     /// <inheritdoc/>
-    public override long GetInt64(int ordinal) => Get<long>(ordinal);
+    public override long GetInt64(int ordinal) =>
+        Value(ordinal) is { IsNull: false } value && Columns[ordinal].Type == SqlTypes.Int8 ? value.Integer : Get<long>(ordinal);
 
     /// <inheritdoc/>
     public override float GetFloat(int ordinal) => Get<float>(ordinal);
@@ -300,11 +336,15 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     internal void Abandon()
     {
         (_isClosed, _hasEnded) = (true, true);
-        _texts.Dispose();
+        _texts?.Dispose();
     }
 
     /// <inheritdoc/>
-    public override void Close() => Synchronous.Run(CloseAsync);
+    public override void Close()
+    {
+        if (!_isClosed)
+            Synchronous.Run(CloseAsync);
+    }
 
     /// <summary>Runs the statements that are left. An error of theirs comes here.</summary>
     public override async Task CloseAsync()
@@ -314,14 +354,15 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         _isClosed = true;
         try
         {
-            while (await MoveToResultAsync().ConfigureAwait(false))
+            while (!_hasEnded && await MoveToResultAsync().ConfigureAwait(false))
             {
                 // Rows that nobody reads.
             }
         }
         finally
         {
-            _texts.Dispose();
+            (_result, _rows) = (null, s_noRows);
+            _texts?.Dispose();
             _connection.Reader = null;
             if (_behavior.HasFlag(CommandBehavior.CloseConnection))
                 _connection.Close();

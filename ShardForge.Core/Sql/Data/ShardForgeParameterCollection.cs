@@ -1,5 +1,6 @@
 using System.Collections;
 using System.Data.Common;
+using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
@@ -7,6 +8,9 @@ namespace ShardForge.Sql;
 public sealed class ShardForgeParameterCollection : DbParameterCollection
 {
     private readonly List<ShardForgeParameter> _parameters = [];
+
+    // What the command ran last: how a text is parsed depends on the names of its parameters.
+    private (SqlEngine Engine, string Text, string[] Names, PreparedText Prepared) _last;
 
     internal ShardForgeParameterCollection()
     {
@@ -19,6 +23,31 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection
     public override object SyncRoot => ((ICollection)_parameters).SyncRoot;
 
     internal IReadOnlyList<ShardForgeParameter> All => _parameters;
+
+    internal StatementParameter[] ToStatement()
+    {
+        StatementParameter[] values = _parameters.Count == 0 ? [] : new StatementParameter[_parameters.Count];
+        for (int i = 0; i < values.Length; i++)
+            values[i] = _parameters[i].ToStatement();
+        return values;
+    }
+
+    /// <summary>Null: the text or a name has changed since <see cref="KeepPrepared"/>.</summary>
+    internal PreparedText? FindPrepared(SqlEngine engine, string text)
+    {
+        if (_last.Engine != engine || _last.Text != text || _last.Names.Length != _parameters.Count)
+            return null;
+        for (int i = 0; i < _last.Names.Length; i++)
+        {
+            if (_last.Names[i] != _parameters[i].ParameterName)
+                return null;
+        }
+
+        return _last.Prepared;
+    }
+
+    internal void KeepPrepared(SqlEngine engine, string text, PreparedText prepared) =>
+        _last = (engine, text, [.. _parameters.Select(static parameter => parameter.ParameterName)], prepared);
 
     /// <inheritdoc/>
     public override int Add(object value)

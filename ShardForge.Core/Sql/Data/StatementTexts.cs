@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Runtime.ExceptionServices;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Session;
@@ -7,65 +8,54 @@ namespace ShardForge.Sql;
 /// <summary>The texts of a command or batch while they run, with what ends them early: the caller, or the clock.</summary>
 internal sealed class StatementTexts : IDisposable
 {
-    private readonly CancellationTokenSource _cancel;
+    [SuppressMessage("Usage", "CA2213", Justification = "It has no timer, and other threads may cancel it at any time.")]
+    private readonly CancellationTokenSource _cancel = new();
+    private readonly CommandClock _clock;
+    private readonly TimeSpan _waitMax;
+    private readonly long _endsAt;
     private readonly CancellationTokenRegistration _caller;
     private readonly ScriptRun[] _scripts;
     private int _current;
     private bool _isCancelledByCaller;
 
-    /// <summary><paramref name="timeoutSeconds"/>: 0: none but the session's own.</summary>
+    /// <summary><paramref name="timeoutSeconds"/>: for each wait of the caller; 0: none. The session's own limit counts for all.</summary>
     public StatementTexts(
-        SqlSession session, IReadOnlyList<(string Text, ShardForgeParameterCollection Parameters)> commands, int timeoutSeconds,
+        ShardForgeConnection connection, ReadOnlySpan<(string Text, ShardForgeParameterCollection Parameters)> commands, int timeoutSeconds,
         CancellationToken cancellationToken)
     {
-        _cancel = new CancellationTokenSource();
-        try
-        {
-            _scripts = new ScriptRun[commands.Count];
-            for (int i = 0; i < _scripts.Length; i++)
-                _scripts[i] = Start(session, commands[i].Text, commands[i].Parameters.All, i == 0, i == _scripts.Length - 1);
-        }
-        catch
-        {
-            _cancel.Dispose();
-            throw;
-        }
-
-        TimeSpan timeout = timeoutSeconds > 0 ? TimeSpan.FromSeconds(timeoutSeconds) : Timeout.InfiniteTimeSpan;
-        if (session.Settings.View.StatementTimeout is { Ticks: > 0 } own && (timeoutSeconds == 0 || own < timeout))
-            timeout = own;
-        if (timeout != Timeout.InfiniteTimeSpan)
-            _cancel.CancelAfter(timeout);
+        SqlSession session = connection.Session;
+        _scripts = new ScriptRun[commands.Length];
+        for (int i = 0; i < _scripts.Length; i++)
+            _scripts[i] = Start(session, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
+        _clock = connection.Clock;
+        _waitMax = TimeSpan.FromSeconds(timeoutSeconds);
+        _endsAt = CommandClock.After(session.Settings.View.StatementTimeout);
         if (cancellationToken.CanBeCanceled)
             _caller = cancellationToken.UnsafeRegister(static texts => ((StatementTexts)texts!).Cancel(), this);
     }
 
-    private ScriptRun Start(SqlSession session, string text, IReadOnlyList<ShardForgeParameter> given, bool isFirst, bool isLast)
+    private ScriptRun Start(SqlSession session, string text, ShardForgeParameterCollection given, bool isFirst, bool isLast)
     {
-        StatementParameter[] parameters = given.Count == 0 ? [] : new StatementParameter[given.Count];
-        bool hasNames = false;
-        for (int i = 0; i < parameters.Length; i++)
-        {
-            parameters[i] = given[i].ToStatement();
-            hasNames |= given[i].PlainName.Length > 0 && !char.IsAsciiDigit(given[i].PlainName[0]);
-        }
-
-        return session.Start(text, parameters, hasNames ? [.. given.Select(static parameter => parameter.PlainName)] : null, isFirst,
-            isLast, _cancel.Token);
+        if (given.FindPrepared(session.Engine, text) is { } prepared)
+            return session.Start(prepared, given.ToStatement(), isFirst, isLast, _cancel.Token);
+        bool hasNames = given.All.Any(static parameter => parameter.PlainName is [not (>= '0' and <= '9'), ..]);
+        string[]? names = hasNames ? [.. given.All.Select(static parameter => parameter.PlainName)] : null;
+        ScriptRun script = session.Start(text, given.ToStatement(), names, isFirst, isLast, _cancel.Token);
+        given.KeepPrepared(session.Engine, text, script.Text);
+        return script;
     }
+
+    /// <summary>The caller begins to wait for a result or for rows.</summary>
+    public void StartClock() => _clock.Start(_cancel, Math.Min(_endsAt, CommandClock.After(_waitMax)));
+
+    /// <summary>What the caller does with its rows is no time of the command.</summary>
+    public void StopClock() => _clock.Stop();
 
     /// <summary>Also for the command's own Cancel.</summary>
     public void Cancel()
     {
         _isCancelledByCaller = true;
-        try
-        {
-            _cancel.Cancel();
-        }
-        catch (ObjectDisposedException)
-        {
-            // It ended in the same moment.
-        }
+        _cancel.Cancel();
     }
 
     /// <returns>Null: all have run.</returns>
@@ -114,6 +104,6 @@ internal sealed class StatementTexts : IDisposable
         foreach (ScriptRun script in _scripts)
             script.Dispose();
         _caller.Dispose();
-        _cancel.Dispose();
+        _clock.Stop();
     }
 }

@@ -7,7 +7,7 @@ namespace ShardForge.Sql.Execution;
 /// <summary>One execution of a plan: what its steps share, apart from the plan itself, which others run at the same time.</summary>
 internal sealed class StatementRun : IAsyncDisposable
 {
-    private readonly Dictionary<PlanNode, object> _results = new(ReferenceEqualityComparer.Instance);
+    private Dictionary<PlanNode, object>? _results;
 
     /// <summary>For what depends on nothing.</summary>
     public static StatementRun ForConstants { get; } =
@@ -79,13 +79,15 @@ internal sealed class StatementRun : IAsyncDisposable
     };
 
     /// <summary>What a step has computed once and uses again, as the rows of an inner query that depends on nothing outside.</summary>
-    public T? FindResult<T>(PlanNode node) where T : class => _results.GetValueOrDefault(node) as T;
+    public T? FindResult<T>(PlanNode node) where T : class => _results?.GetValueOrDefault(node) as T;
 
-    public void KeepResult(PlanNode node, object result) => _results[node] = result;
+    public void KeepResult(PlanNode node, object result) => (_results ??= new(ReferenceEqualityComparer.Instance))[node] = result;
 
     /// <summary>Ends what was begun and not read to its end.</summary>
     public async ValueTask DisposeAsync()
     {
+        if (_results is null)
+            return;
         foreach (object result in _results.Values)
         {
             if (result is IAsyncDisposable open)

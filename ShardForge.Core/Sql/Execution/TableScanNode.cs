@@ -115,6 +115,22 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>Rows are found by their whole keys, so those for many outer rows can be asked for at once.</summary>
     public bool IsKeyLookup => _range.Index.IsPrimary && _range.IsExact;
 
+    /// <summary>It reads one row by its key, and computes nothing but <see cref="PureExpressions"/>.</summary>
+    public bool IsPureLookup => IsKeyLookup && PureExpressions.AreAll(_filter)
+        && _range.Conditions.All(static condition => condition is { ArrayOfValues: null, Values: [var value] } && PureExpressions.Is(value));
+
+    /// <summary>Of a look-up of one row; null: a column is compared with NULL.</summary>
+    public byte[]? SingleKeyOf(StatementRun run, SqlValue[] seed) =>
+        _range.BuildPrefixes(_table.Storage, seed, run) is [var prefix] ? _table.Storage.KeyOfPrimary(prefix) : null;
+
+    /// <summary>Puts the columns of a stored row to their places.</summary>
+    /// <returns>Whether it passes the filter.</returns>
+    public bool TryRead(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] row, StatementRun run)
+    {
+        _table.Storage.Read(key, value, Places, row);
+        return FilterNode.Holds(_filter, row, run);
+    }
+
     /// <summary>Of a look-up: what each of the outer rows leads to, all of them read side by side.</summary>
     public async ValueTask<List<SqlValue[]>[]> LookUpEachAsync(StatementRun run, List<SqlValue[]> seeds)
     {

@@ -14,6 +14,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
 {
     public bool IsChange => Tag != "SELECT";
 
+    /// <summary>Its columns as clients are told of them, once one has asked.</summary>
+    public IReadOnlyList<Session.ResultColumn>? Description { get; set; }
+
     /// <summary>It may be kept for the next execution.</summary>
     public bool IsReusable { get; private init; }
 

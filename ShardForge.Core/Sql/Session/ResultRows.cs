@@ -8,23 +8,25 @@ namespace ShardForge.Sql.Session;
 /// <summary>Turns the rows of a plan, which have places for everything, into those that a client sees.</summary>
 internal static class ResultRows
 {
-    public static IReadOnlyList<ResultColumn> Describe(StatementPlan plan) =>
+    public static IReadOnlyList<ResultColumn> Describe(StatementPlan plan) => plan.Description ??=
         [.. plan.Rows.Columns.Select(static column => new ResultColumn(column.Name, column.Value.Type, column.Value.Modifier))];
+
+    public static SqlValue[] Show(StatementPlan plan, SqlValue[] row, StatementRun run)
+    {
+        IReadOnlyList<OutputColumn> columns = plan.Rows.Columns;
+        SqlValue[] shown = columns.Count == 0 ? [] : new SqlValue[columns.Count];
+        for (int i = 0; i < shown.Length; i++)
+            shown[i] = columns[i].Value.Evaluate(row, run);
+        return shown;
+    }
 
     public static async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementPlan plan, StatementRun run)
     {
         await using ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
-        IReadOnlyList<OutputColumn> columns = plan.Rows.Columns;
         await foreach (List<SqlValue[]> rows in plan.Rows.Node.ReadAsync(run, new SqlValue[run.Width]).ConfigureAwait(false))
         {
             for (int r = 0; r < rows.Count; r++)
-            {
-                SqlValue[] row = columns.Count == 0 ? [] : new SqlValue[columns.Count];
-                for (int i = 0; i < row.Length; i++)
-                    row[i] = columns[i].Value.Evaluate(rows[r], run);
-                rows[r] = row;
-            }
-
+                rows[r] = Show(plan, rows[r], run);
             yield return rows;
         }
 
@@ -32,10 +34,5 @@ internal static class ResultRows
             await references.CompleteAsync(run).ConfigureAwait(false);
     }
 
-    public static async IAsyncEnumerable<List<SqlValue[]>> ToBatches(this List<SqlValue[]> rows)
-    {
-        await default(ValueTask).ConfigureAwait(false);
-        if (rows.Count > 0)
-            yield return rows;
-    }
+    public static IAsyncEnumerable<List<SqlValue[]>> ToBatches(this List<SqlValue[]> rows) => new ReadyRows(rows);
 }

@@ -70,6 +70,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
     {
         Statement statement = Text.Statements[index].Statement;
         SessionTransaction transaction = session.Transaction;
+        session.Locks.ThrowIfLost();
         if (transaction.Status == TransactionStatus.Failed && statement is not (Commit or Rollback or RollbackToSavepoint))
         {
             throw new SqlException(

@@ -51,6 +51,8 @@ internal sealed class SessionSettings
         "server_version", "server_version_num",
     };
 
+    private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);
+
     private ImmutableSortedDictionary<string, string> _values = s_defaults;
     private ImmutableDictionary<string, string?> _beforeTransaction = ImmutableDictionary<string, string?>.Empty;
     private ImmutableSortedDictionary<string, string> _defaults = s_defaults;
@@ -183,7 +185,7 @@ internal sealed class SessionSettings
     private static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
 
     /// <summary>The settings on which values and plans depend.</summary>
-    public SettingsView View => _view ??= SettingsView.Create(_values);
+    public SettingsView View => _view ??= _values == s_defaults ? s_defaultView with { } : SettingsView.Create(_values);
 }
 
 /// <remarks><paramref name="Key"/>: equal for settings under which the same plan is good.</remarks>
@@ -194,8 +196,19 @@ internal sealed record SettingsView(
     /// <summary>As whom the session acts.</summary>
     public required string UserName { get; init; }
 
+    /// <summary>Who has logged in.</summary>
+    public required string SessionUserName { get; init; }
+
+    /// <summary>How long a statement waits for a locked row; zero: as long as it takes.</summary>
+    public TimeSpan LockTimeout { get; private init; }
+
+    private Tuple<Catalog.CatalogImage, string[]>? _path;
+
     /// <summary><c>$user</c> is the schema of that name, where there is one.</summary>
-    public IReadOnlyList<string> GetPath(Catalog.CatalogImage catalog)
+    public IReadOnlyList<string> GetPath(Catalog.CatalogImage catalog) =>
+        (_path is { } known && known.Item1 == catalog ? known : _path = new(catalog, FindPath(catalog))).Item2;
+
+    private string[] FindPath(Catalog.CatalogImage catalog)
     {
         string[] path = [.. SearchPath.Select(name => name == "$user" ? UserName : name).Where(
             (name, i) => SearchPath[i] != "$user" || catalog.HasSchema(name))];
@@ -231,6 +244,8 @@ internal sealed record SettingsView(
             path, ParseTime(values, "statement_timeout"))
         {
             UserName = user,
+            SessionUserName = values["session_authorization"],
+            LockTimeout = ParseTime(values, "lock_timeout"),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),
         };

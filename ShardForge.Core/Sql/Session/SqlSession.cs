@@ -25,6 +25,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     // A row that changes under each new snapshot is a queue, and its lock is this statement's from the first time on.
     private const int RestartsMax = 100;
 
+    // A statement alone locks nothing at first. After so many conflicts it does, and so waits for those who hold its rows.
+    private const int UnlockedAttemptsMax = 2;
+
     private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
 
     private static readonly TransactionOptions s_changing = s_reading with { Isolation = IsolationLevel.Serializable, MaxAttempts = 1_000 };
@@ -69,7 +72,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             Settings.EndTransaction();
         try
         {
-            Locks.ThrowIfLost();
             return new ScriptRun(this, Engine.Statements.Get(text, parameterNames), parameters, cancellationToken)
             {
                 IsFirstOfBatch = isFirstOfBatch,
@@ -137,6 +139,15 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     // ---- statements that read or change rows, or definitions
 
+    /// <summary>Runs a text on the caller's thread, if it is a <see cref="KeyQuery"/> that needs no wait; else null.</summary>
+    public StatementResult? TryRunNow(PreparedText text, IReadOnlyList<StatementParameter> parameters)
+    {
+        if (text.KeyQuery is not { } query || Transaction.Status != TransactionStatus.Idle || Locks.HoldsAny)
+            return null;
+        Settings.EndTransaction();
+        return query.TryRunNow(this, parameters);
+    }
+
     /// <summary>In a transaction of its own.</summary>
     public async ValueTask<StatementResult> RunAloneAsync(ScriptRun script, int index)
     {
@@ -144,14 +155,16 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         if (statement is Query query && query.OnlyReads())
             return await ReadAloneAsync(script, index).ConfigureAwait(false);
         TransactionStore? store = null;
+        int attempts = 0;
         StatementResult result = await Engine.Client.RunInTransactionAsync(
             async (transaction, cancellationToken) =>
             {
                 // A definition that fills an index has to know that no row came while it did.
                 OperationId id = Engine.Client.Context.NextId();
+                SnapshotUse use = statement is Query || ++attempts > UnlockedAttemptsMax ? SnapshotUse.Statement : SnapshotUse.Alone;
                 store = DefinitionRunner.CanRun(statement)
-                    ? new SnapshotStore(transaction, id) : new CommittedStore(transaction, id, Engine.Client, SnapshotUse.Alone);
-                StatementResult done = await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
+                    ? new SnapshotStore(transaction, id) : new CommittedStore(transaction, id, Engine.Client, use) { IsFresh = true };
+                StatementResult done = await RunUntilCurrentAsync(script, index, store, cancellationToken).ConfigureAwait(false);
                 await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
                 await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
                 return done;
@@ -164,11 +177,17 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>Rows are read while the caller reads them; its snapshot is given back then.</summary>
     private async ValueTask<StatementResult> ReadAloneAsync(ScriptRun script, int index)
     {
-        Transactions.ClientTransaction transaction = await Engine.Client.BeginTransactionAsync(s_reading, script.Cancellation)
+        if (script is { Text.KeyQuery: { } query, ComputeParameters: null }
+            && await query.TryRunAsync(this, script.Parameters, script.Cancellation).ConfigureAwait(false) is { } found)
+        {
+            return found;
+        }
+
+        Transactions.ClientTransaction transaction = await Engine.Client.BeginReadingAsync(s_reading, script.Cancellation)
             .ConfigureAwait(false);
         try
         {
-            SnapshotStore store = new(transaction, default);
+            CommittedStore store = new(transaction, default, Engine.Client, SnapshotUse.Alone);
             StatementResult result = await RunAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
             script.Reading = transaction;
             return result;
@@ -184,13 +203,21 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     public async ValueTask<StatementResult> RunInTransactionAsync(ScriptRun script, int index)
     {
         TransactionStore store = await Transaction.GetStoreAsync(script.Cancellation).ConfigureAwait(false);
+        return await RunUntilCurrentAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
+    }
+
+    /// <summary>Again where a row that it locks has changed since its snapshot (R45).</summary>
+    private async ValueTask<StatementResult> RunUntilCurrentAsync(
+        ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
+    {
+        (store as CommittedStore)?.LockTimeout = Settings.View.LockTimeout;
         for (int attempt = 1; ; attempt++)
         {
-            await store.BeginStatementAsync(script.Cancellation).ConfigureAwait(false);
+            await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
             Action undo = store.LocksRows ? store.SetSavepoint() : static () => { };
             try
             {
-                return await RunAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
+                return await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
             }
             catch (StatementOutdatedException) when (attempt < RestartsMax && store is CommittedStore { Use: SnapshotUse.Statement })
             {
@@ -239,7 +266,15 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
         IAsyncEnumerable<List<SqlValue[]>> rows = ResultRows.ReadAsync(plan, run);
         if (statement is Query query && query.OnlyReads())
+        {
+            if (Transaction.Status == TransactionStatus.Idle && store is CommittedStore { Use: SnapshotUse.Alone }
+                && store.Transaction.Writes.Count == 0 && script.Text.Statements.Count == 1)
+            {
+                script.Text.KeyQuery = KeyQuery.TryCreate(plan, script.Parameters, Settings.View.Key);
+            }
+
             return new StatementResult { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = rows };
+        }
 
         // Everything is done before anybody sees a row of it: it may still fail, or begin again.
         List<SqlValue[]> all = [];
@@ -273,11 +308,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     public StatementRun CreateRun(
         StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
     {
-        SqlValue[] parameters = plan.ParameterTypes.Count == 0 ? [] : new SqlValue[plan.ParameterTypes.Count];
-        if (parameters.Length > script.Parameters.Count)
-            throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${script.Parameters.Count + 1}");
-        for (int i = 0; i < parameters.Length; i++)
-            parameters[i] = script.Parameters[i].ConvertTo(plan.ParameterTypes[i], evaluation);
+        SqlValue[] parameters = StatementParameter.ConvertAll(script.Parameters, plan.ParameterTypes, evaluation);
         return new StatementRun
         {
             Parameters = parameters,
@@ -317,7 +348,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         await store.Deferred.CompleteAsync(catalog, run, isCommit: true).ConfigureAwait(false);
     }
 
-    private EvaluationContext CreateContext(CatalogImage catalog)
+    public EvaluationContext CreateContext(CatalogImage catalog)
     {
         SettingsView view = Settings.View;
         long now = ToMicroseconds(Engine.Client.Context.TimeProvider.GetUtcNow());
@@ -328,7 +359,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             IntervalStyle = view.IntervalStyle,
             SearchPath = view.GetPath(catalog),
             UserName = view.UserName,
-            SessionUserName = Settings.Get("session_authorization"),
+            SessionUserName = view.SessionUserName,
             StatementStart = now,
             TransactionStart = Transaction.Status == TransactionStatus.Idle ? now : ToMicroseconds(Transaction.BegunAt),
             Clock = Engine.Client.Context.TimeProvider,

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
@@ -8,6 +9,18 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
 {
     /// <summary>The type is known, and the value is its text still, which is read with the settings of the statement.</summary>
     public bool IsText { get; init; }
+
+    /// <summary>The values in the types that a plan has found for them.</summary>
+    public static SqlValue[] ConvertAll(IReadOnlyList<StatementParameter> given, IReadOnlyList<SqlType> types, EvaluationContext context)
+    {
+        int count = types.Count;
+        if (count > given.Count)
+            throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${given.Count + 1}");
+        SqlValue[] values = count == 0 ? [] : new SqlValue[count];
+        for (int i = 0; i < values.Length; i++)
+            values[i] = given[i].ConvertTo(types[i], context);
+        return values;
+    }
 
     public SqlValue ConvertTo(SqlType type, EvaluationContext context) =>
         (Type != SqlTypes.Unknown && !IsText) || Value.IsNull ? Value : type.Format.Parse(Value.Text, context);

@@ -28,9 +28,9 @@ internal sealed class CoalesceValue(SqlType type, int modifier, IReadOnlyList<Bo
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        foreach (BoundExpression operand in operands)
+        for (int i = 0; i < operands.Count; i++)
         {
-            SqlValue value = operand.Evaluate(row, run);
+            SqlValue value = operands[i].Evaluate(row, run);
             if (!value.IsNull)
                 return value;
         }
@@ -49,9 +49,9 @@ internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
         SqlValue best = SqlValue.Null;
-        foreach (BoundExpression operand in operands)
+        for (int i = 0; i < operands.Count; i++)
         {
-            SqlValue value = operand.Evaluate(row, run);
+            SqlValue value = operands[i].Evaluate(row, run);
             if (!value.IsNull && (best.IsNull || Type.Format.Compare(value, best) is var order && (IsGreatest ? order > 0 : order < 0)))
                 best = value;
         }

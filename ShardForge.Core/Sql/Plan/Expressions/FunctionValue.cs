@@ -75,6 +75,8 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
 
     public BoundExpression Operand => _operands[0];
 
+    public SqlCast Cast => cast;
+
     /// <summary>The value stays as it is: both types have one form.</summary>
     public bool IsRelabelling => cast.Body is null && Modifier < 0;
 

@@ -13,9 +13,9 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
         bool hasNull = false;
-        foreach (BoundExpression operand in operands)
+        for (int i = 0; i < operands.Count; i++)
         {
-            SqlValue value = operand.Evaluate(row, run);
+            SqlValue value = operands[i].Evaluate(row, run);
             if (value.IsNull)
                 hasNull = true;
             else if (value.Boolean != IsAnd)

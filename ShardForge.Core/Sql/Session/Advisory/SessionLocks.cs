@@ -20,6 +20,8 @@ internal sealed class SessionLocks(SqlSession session)
 
     private AdvisoryLocks Shared => session.Engine.AdvisoryLocks;
 
+    public bool HoldsAny => _held.Count > 0;
+
     public static SqlException Lost() =>
         new("57P01", "the session has lost its advisory locks: its node was cut off from the cluster");
 

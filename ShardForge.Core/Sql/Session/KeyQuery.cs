@@ -1,0 +1,103 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>A query for one row by its primary key, outside of a transaction. It takes no timestamp: a plain get of the row (R08), and
+/// one of the catalog's version row, which must be that of the plan.</summary>
+/// <remarks><code>
+/// both led by this node   row, then version: the catalog was committed before the call and is current after the row was read
+/// else                    both side by side, one round trip; a row that may be younger than the call needs the version once more
+/// </code>
+/// Where anything else comes up it gives no result, and the statement takes the ordinary way. Safe for concurrent use.</remarks>
+internal sealed class KeyQuery
+{
+    private readonly StatementPlan _plan;
+    private readonly TableScanNode _scan;
+    private readonly SqlType[] _givenTypes;
+    private readonly string _settings;
+    private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
+
+    private KeyQuery(StatementPlan plan, TableScanNode scan, SqlType[] givenTypes, string settings) =>
+        (_plan, _scan, _givenTypes, _settings) = (plan, scan, givenTypes, settings);
+
+    /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
+    public static KeyQuery? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
+        plan is { IsReusable: true, Rows.Node: TableScanNode { IsPureLookup: true } scan }
+        && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value))
+            ? new KeyQuery(plan, scan, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
+
+    /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
+    public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters)
+    {
+        SnapshotReads reads = session.Engine.Client.Context.Reads;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        try
+        {
+            return TryBegin(session, parameters) is ({ } run, { } row, { } key) && reads.TryGet(key, Timestamp.Max, out byte[]? value)
+                && reads.TryGet(catalogs.VersionKey, Timestamp.Max, out byte[]? version) && catalogs.IsVersionOf(version, _plan.Catalog)
+                ? Finish(run, row, key, value) : null;
+        }
+        catch (Exception error) when (error is SqlException or CorruptionException)
+        {
+            return null;        // the ordinary way meets it again, unless the plan was outdated
+        }
+    }
+
+    public async ValueTask<StatementResult?> TryRunAsync(
+        SqlSession session, IReadOnlyList<StatementParameter> parameters, CancellationToken cancellationToken)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        if (TryRunNow(session, parameters) is { } result)
+            return result;
+        TransactionContext context = session.Engine.Client.Context;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        try
+        {
+            if (TryBegin(session, parameters) is not ({ } run, { } row, { } key))
+                return null;
+            Timestamp beforeCall = Timestamp.Later(context.Timestamps.LastKnown, new(Volatile.Read(ref _seenWritten)));
+            (byte[]? Value, Timestamp Written)[] both = await Task.WhenAll(
+                context.Reads.AskAsync(key, readAt: null, cancellationToken).AsTask(),
+                context.Reads.AskAsync(catalogs.VersionKey, readAt: null, cancellationToken).AsTask()).ConfigureAwait(false);
+            if (both[0].Written > beforeCall)
+            {
+                Volatile.Write(ref _seenWritten, both[0].Written.Value);
+                both[1] = await context.Reads.AskAsync(catalogs.VersionKey, readAt: null, cancellationToken).ConfigureAwait(false);
+            }
+
+            return catalogs.IsVersionOf(both[1].Value, _plan.Catalog) ? Finish(run, row, key, both[0].Value) : null;
+        }
+        catch (SqlException)
+        {
+            return null;
+        }
+    }
+
+    private (StatementRun? Run, SqlValue[]? Row, byte[]? Key) TryBegin(SqlSession session, IReadOnlyList<StatementParameter> parameters)
+    {
+        if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
+            return default;
+        EvaluationContext evaluation = session.CreateContext(_plan.Catalog);
+        StatementRun run = new()
+        {
+            Parameters = StatementParameter.ConvertAll(parameters, _plan.ParameterTypes, evaluation),
+            Context = evaluation,
+            Store = null!,
+            Width = _plan.Width,
+        };
+        SqlValue[] row = new SqlValue[_plan.Width];
+        return (run, row, _scan.SingleKeyOf(run, row));
+    }
+
+    private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value)
+    {
+        List<SqlValue[]> rows = value is not null && _scan.TryRead(key, value, row, run) ? [ResultRows.Show(_plan, row, run)] : [];
+        return new StatementResult { Tag = _plan.Tag, Columns = ResultRows.Describe(_plan), HasRows = true, Rows = rows.ToBatches() };
+    }
+}
