@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+
 namespace ShardForge.Common;
 
 /// <summary>Numbers in 7-bit groups, low group first, the high bit says that more follows (LEB128).</summary>
@@ -23,9 +25,17 @@ internal static class Varint
     public static int Length(ulong number) => number == 0 ? 1 : (70 - System.Numerics.BitOperations.LeadingZeroCount(number)) / 7;
 
     /// <summary>False: the bytes end inside the number, or it does not fit.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool TryRead(ReadOnlySpan<byte> source, out uint number, out int bytes)
     {
-        bool read = TryRead(source, out ulong wide, out bytes) && wide <= uint.MaxValue;
+        if (source is [< 0x80 and byte only, ..])
+        {
+            (number, bytes) = (only, 1);
+            return true;
+        }
+
+        bool read = TryRead(source, out ulong wide, out int wideBytes) && wide <= uint.MaxValue;
+        bytes = wideBytes;
         number = read ? (uint)wide : 0;
         return read;
     }

@@ -185,6 +185,13 @@ internal static class MvccKey
 
         while (true)
         {
+            // A run of zeros, as numbers have them, needs no search.
+            while (rest is [Escape, EscapedZero, ..] && userKeyBytes < userKey.Length)
+            {
+                userKey[userKeyBytes++] = 0;
+                rest = rest[2..];
+            }
+
             int zero = rest.IndexOf(Escape);
             if (zero < 0 || zero + 1 >= rest.Length || zero >= userKey.Length - userKeyBytes)
                 return false;
@@ -233,21 +240,22 @@ internal static class MvccKey
 
     private static int WriteEscaped(Span<byte> target, ReadOnlySpan<byte> userKey)
     {
-        int length = 0;
-        while (true)
+        int length = userKey.IndexOf(Escape);
+        if (length < 0)
         {
-            int zero = userKey.IndexOf(Escape);
-            if (zero < 0)
-            {
-                userKey.CopyTo(target[length..]);
-                return length + userKey.Length;
-            }
-
-            userKey[..zero].CopyTo(target[length..]);
-            length += zero;
-            target[length++] = Escape;
-            target[length++] = EscapedZero;
-            userKey = userKey[(zero + 1)..];
+            userKey.CopyTo(target);
+            return userKey.Length;
         }
+
+        // Zeros come in numbers, several at a time: a search for each would cost more than this loop.
+        userKey[..length].CopyTo(target);
+        foreach (byte next in userKey[length..])
+        {
+            target[length++] = next;
+            if (next == Escape)
+                target[length++] = EscapedZero;
+        }
+
+        return length;
     }
 }

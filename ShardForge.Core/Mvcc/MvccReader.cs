@@ -61,18 +61,24 @@ internal static class MvccReader
     /// <summary>The lock on a key, encoded; null: none.</summary>
     public static byte[]? ReadLock(IStorageEngine engine, ReadOnlySpan<byte> userKey, IStorageSnapshot? snapshot = null)
     {
-        byte[] key = ArrayPool<byte>.Shared.Rent(MvccKey.BytesMax(userKey.Length));
         VersionBuffer value = VersionBuffer.Rent();
         try
         {
-            int length = MvccKey.WriteLock(key, userKey);
-            return engine.TryGet(key.AsSpan(0, length), value, snapshot) ? value.Written.ToArray() : null;
+            return TryReadLock(engine, userKey, value, snapshot) ? value.Written.ToArray() : null;
         }
         finally
         {
             VersionBuffer.Return(value);
-            ArrayPool<byte>.Shared.Return(key);
         }
+    }
+
+    /// <summary>Puts the lock on a key, encoded, in place of what a buffer holds. False: there is none.</summary>
+    public static bool TryReadLock(IStorageEngine engine, ReadOnlySpan<byte> userKey, VersionBuffer value, IStorageSnapshot? snapshot)
+    {
+        int bytesMax = MvccKey.BytesMax(userKey.Length);
+        Span<byte> key = bytesMax <= StackKeyBytes ? stackalloc byte[StackKeyBytes] : new byte[bytesMax];
+        value.Clear();
+        return engine.TryGet(key[..MvccKey.WriteLock(key, userKey)], value, snapshot);
     }
 
     /// <summary>

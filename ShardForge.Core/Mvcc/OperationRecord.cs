@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using ShardForge.Common;
 
 namespace ShardForge.Mvcc;
 
@@ -44,35 +43,22 @@ internal readonly record struct OperationRecord(bool IsCommitted, Timestamp Time
         BinaryPrimitives.WriteUInt64LittleEndian(target[10..], Written.Value);
     }
 
-    /// <summary>As bytes, with the transaction's other keys.</summary>
-    public byte[] Encode(IReadOnlyList<byte[]> others)
+    /// <summary>Its length with the transaction's other keys, which are given as <see cref="KeyList"/> encodes them.</summary>
+    public static int BytesWith(ReadOnlySpan<byte> others) => Bytes + (others.SequenceEqual(KeyList.None) ? 0 : others.Length);
+
+    /// <summary>Writes it with the transaction's other keys, into exactly <see cref="BytesWith"/> bytes.</summary>
+    public void WriteWith(Span<byte> target, ReadOnlySpan<byte> others)
     {
-        int bytes = Bytes;
-        if (others.Count > 0)
-        {
-            bytes += Varint.Length((ulong)others.Count);
-            foreach (byte[] other in others)
-                bytes += Varint.Length((ulong)other.Length) + other.Length;
-        }
-
-        byte[] target = new byte[bytes];
+        Invariant.Check(target.Length == BytesWith(others));
         Write(target);
-        if (others.Count == 0)
-            return target;
+        if (target.Length == Bytes)
+            return;
+        Invariant.Check(IsCommitted);
         target[1] |= OthersFlag;
-        int at = Bytes + Varint.Write(target.AsSpan(Bytes), (uint)others.Count);
-        foreach (byte[] other in others)
-        {
-            at += Varint.Write(target.AsSpan(at), (uint)other.Length);
-            other.CopyTo(target, at);
-            at += other.Length;
-        }
-
-        Invariant.Check(at == bytes);
-        return target;
+        others.CopyTo(target[Bytes..]);
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Write"/> or <see cref="Encode"/> writes.</exception>
+    /// <exception cref="InvalidDataException">Not what <see cref="Write"/> or <see cref="WriteWith"/> writes.</exception>
     public static OperationRecord Read(ReadOnlySpan<byte> bytes)
     {
         if (bytes.Length < Bytes || bytes[0] != Version || (bytes[1] & ~(CommittedFlag | OthersFlag)) != 0
@@ -86,25 +72,16 @@ internal readonly record struct OperationRecord(bool IsCommitted, Timestamp Time
     }
 
     /// <summary>The other keys of a decision's transaction.</summary>
-    /// <exception cref="InvalidDataException">Not what <see cref="Encode"/> writes.</exception>
+    /// <exception cref="InvalidDataException">Not what <see cref="WriteWith"/> writes.</exception>
     public static byte[][] ReadOthers(ReadOnlySpan<byte> bytes)
     {
         _ = Read(bytes);
         if (bytes.Length == Bytes)
             return [];
         ReadOnlySpan<byte> rest = bytes[Bytes..];
-        if (!Varint.TryRead(rest, out uint count, out int countBytes) || count == 0 || count > rest.Length)
-            throw new InvalidDataException("An operation's record ends inside its list of keys.");
-        rest = rest[countBytes..];
-        byte[][] others = new byte[count][];
-        for (int i = 0; i < others.Length; i++)
-        {
-            if (!Varint.TryRead(rest, out uint length, out int lengthBytes) || length > rest.Length - lengthBytes)
-                throw new InvalidDataException("An operation's record ends inside a key.");
-            others[i] = rest.Slice(lengthBytes, (int)length).ToArray();
-            rest = rest[(lengthBytes + (int)length)..];
-        }
-
+        byte[][] others = KeyList.Split(KeyList.Take(ref rest));
+        if (others.Length == 0)
+            throw new InvalidDataException("An operation's record has an empty list of keys.");
         return rest.IsEmpty ? others : throw new InvalidDataException($"{rest.Length} bytes too many in an operation's record.");
     }
 }

@@ -250,9 +250,12 @@ internal sealed class ApplyLoop(
     {
         if (_goneLocks.Count == 0)
             return;
+        OperationId? forgotten = null;
         foreach (HeldLock held in _goneLocks)
         {
-            hints.Forget(held.Lock.Transaction);
+            if (forgotten != held.Lock.Transaction)
+                hints.Forget(held.Lock.Transaction);
+            forgotten = held.Lock.Transaction;
             held.Complete();
             changes.NoteUnlocked(held.Key);
         }

@@ -14,6 +14,7 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
     private const int HintsMax = 65_536;
 
     private readonly ConcurrentDictionary<OperationId, Timestamp> _hints = new();
+    private int _count;     // the dictionary would take all its locks to tell
 
     /// <summary>Whether a transaction is known to be committed.</summary>
     public bool Contains(OperationId transaction) => _hints.ContainsKey(transaction);
@@ -24,8 +25,8 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
     /// <summary>One of its locks is gone. It may have more here; those are asked for.</summary>
     public void Forget(OperationId transaction)
     {
-        if (!_hints.IsEmpty)
-            _hints.TryRemove(transaction, out _);
+        if (_hints.TryRemove(transaction, out _))
+            Interlocked.Decrement(ref _count);
     }
 
     /// <summary>As the other one, for the keys of a resolution.</summary>
@@ -42,15 +43,19 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
     {
         // It ends here: whoever waits for its keys reads what it wrote through its locks.
         Core.Leader?.PessimisticLocks.Release(transaction);
-        if (_hints.Count >= HintsMax)
-            _hints.Clear();
+        if (Volatile.Read(ref _count) >= HintsMax)
+        {
+            foreach (OperationId other in _hints.Keys)
+                Forget(other);
+        }
+
         bool isHeld = false;
         foreach (ReadOnlyMemory<byte> key in keys)
         {
             if (locks.TryGet(key.Span, out HeldLock? held) && held.Lock.Transaction == transaction)
             {
-                if (!isHeld)
-                    _hints[transaction] = commit;
+                if (!isHeld && _hints.TryAdd(transaction, commit))
+                    Interlocked.Increment(ref _count);
                 isHeld = true;
                 held.Wake();
             }
@@ -58,7 +63,7 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
 
         // Resolved meanwhile: nobody would take the hint out again.
         if (isHeld && !IsLocked(keys, transaction))
-            _hints.TryRemove(transaction, out _);
+            Forget(transaction);
     }
 
     /// <summary>What is known of a transaction: by the reader, or here.</summary>

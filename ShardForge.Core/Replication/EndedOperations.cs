@@ -19,7 +19,7 @@ internal sealed class EndedOperations
     /// <summary>About how many records are in the space of operations, those of committed transactions too.</summary>
     public long RecordCount => Volatile.Read(ref _recordCount);
 
-    public bool Contains(OperationId id) => _counts is { IsEmpty: false } counts && counts.ContainsKey(id);
+    public bool Contains(OperationId id) => _counts.ContainsKey(id);
 
     /// <summary>Fills it from the engine, but for what the shard hides.</summary>
     public void Load(IStorageEngine engine, ShardShape shape)

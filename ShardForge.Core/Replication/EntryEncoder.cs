@@ -1,3 +1,4 @@
+using System.Buffers;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication;
@@ -5,22 +6,39 @@ namespace ShardForge.Replication;
 /// <summary>Puts a round of commands into one entry of the log (<see cref="ShardEntry"/>). Stateless.</summary>
 internal static class EntryEncoder
 {
+    // The pool would keep the buffer of one large value for long.
+    private const int PooledBytesMax = 4 * 1024 * 1024;
+
     /// <summary>Encodes a round. Versions come apart from what touches locks.</summary>
     /// <remarks>That keeps the order in which a key is written: commands of one key exclude each other, but for blind writes, which are all
     /// in the first part.</remarks>
-    /// <param name="batch">For versions; used again from round to round.</param>
-    /// <param name="lockBatch">For what touches locks; used again, too.</param>
     /// <param name="round">The commands. A split is alone.</param>
     /// <param name="closed">The closed timestamp (R13).</param>
     /// <param name="epoch">Under which the round was evaluated (R11).</param>
-    public static ReadOnlyMemory<byte> Encode(
-        StorageBatch batch, StorageBatch lockBatch, List<PendingCommand> round, Timestamp closed, Epoch epoch)
+    public static ReadOnlyMemory<byte> Encode(List<PendingCommand> round, Timestamp closed, Epoch epoch)
     {
         if (round is [SplitCommand split])
             return EncodeSplit(split.Split, closed, epoch);
-        batch.Clear();
-        lockBatch.Clear();
-        batch.EnsureRoom(VersionBytesOf(round));
+        (long versionBytes, long lockBytes) = Estimate(round);
+        byte[] versions = Rent(versionBytes), locks = Rent(lockBytes);
+        ReadOnlyMemory<byte> entry = Encode(StorageBatch.Over(versions), StorageBatch.Over(locks), round, closed, epoch);
+        Return(versions);
+        Return(locks);
+        return entry;
+    }
+
+    private static byte[] Rent(long bytes) =>
+        bytes <= PooledBytesMax ? ArrayPool<byte>.Shared.Rent((int)bytes) : new byte[Math.Min(bytes, Array.MaxLength)];
+
+    private static void Return(byte[] buffer)
+    {
+        if (buffer.Length <= PooledBytesMax)
+            ArrayPool<byte>.Shared.Return(buffer);
+    }
+
+    private static ReadOnlyMemory<byte> Encode(
+        StorageBatch batch, StorageBatch lockBatch, List<PendingCommand> round, Timestamp closed, Epoch epoch)
+    {
         Timestamp limit = default;
         LimitCommand? held = null;
         foreach (PendingCommand command in round)
@@ -52,7 +70,7 @@ internal static class EntryEncoder
         ReadOnlySpan<byte> writes = batch.Encoded, locks = lockBatch.Encoded;
         int commandBytesMax = (4 * ShardEntry.CommandHeaderBytesMax) + writes.Length + locks.Length + sizeof(ulong)
             + ShardEntry.HeldLimitBytes;
-        byte[] entry = new byte[ShardEntry.HeaderBytes + commandBytesMax];
+        byte[] entry = GC.AllocateUninitializedArray<byte>(ShardEntry.HeaderBytes + commandBytesMax);
         ShardEntry.WriteHeader(entry, epoch, closed);
         int at = ShardEntry.HeaderBytes;
         at += WriteBatch(entry.AsSpan(at), ShardCommandKind.Writes, writes);
@@ -65,17 +83,25 @@ internal static class EntryEncoder
         return entry.AsMemory(0, at);
     }
 
-    // About: what a command is charged for each of its keys is above what their versions take beside keys and values.
-    private static long VersionBytesOf(List<PendingCommand> round)
+    // Mostly enough: what a command is charged for a key is above what its version or lock takes beside keys and values.
+    private static (long VersionBytes, long LockBytes) Estimate(List<PendingCommand> round)
     {
-        long bytes = 0;
+        long versionBytes = 0, lockBytes = 0;
         foreach (PendingCommand command in round)
         {
-            if (command is RegisteredWrite { Request.Step: WriteStep.Commit })
-                bytes += command.ChargedBytes;
+            if (command is not RegisteredWrite { Request: var request } write)
+                continue;
+            if (request.Step == WriteStep.Commit)
+                versionBytes += write.ChargedBytes;
+            else
+                lockBytes += write.ChargedBytes;
+            if (request.Prewrite is { } spec)
+                lockBytes += (long)(request.Writes.Length + spec.Others.Count) * Math.Min(spec.Primary.Length + 1, byte.MaxValue);
+            foreach (ReadOnlyMemory<byte> ended in write.Locks ?? [])
+                lockBytes += ended.Length;
         }
 
-        return bytes;
+        return (versionBytes, lockBytes);
     }
 
     private static byte[] EncodeSplit(SplitSpec split, Timestamp closed, Epoch epoch)

@@ -11,8 +11,12 @@ internal sealed class KeyQueue
     private readonly List<RegisteredWrite> _writes = [];
     private int _grantedCount;
 
-    /// <summary>Set when it begins; it is used again for another key once it is empty.</summary>
-    public byte[] Key { get; private set; } = [];
+    /// <param name="holder">The write that had the key for itself so far.</param>
+    public KeyQueue(RegisteredWrite holder)
+    {
+        Add(holder);
+        HighestFixed = holder.CommitTimestamp;
+    }
 
     /// <summary>
     /// Highest M fixed on this key while the queue lives: holders that share the key may not be applied yet, so the engine does not know
@@ -24,15 +28,12 @@ internal sealed class KeyQueue
 
     public bool IsEmpty => _writes.Count == 0;
 
-    public void Begin(ReadOnlySpan<byte> key)
-    {
-        Invariant.Require(IsEmpty && _grantedCount == 0);
-        Key = key.ToArray();
-        HighestFixed = default;
-    }
-
     public void Add(RegisteredWrite write)
     {
+        // Two keys of one write with the same hash: it must not wait for itself.
+        if (!IsEmpty && _writes[^1] == write)
+            return;
+        write.IsQueued = true;
         _writes.Add(write);
         if (CanGrantNext())
             _grantedCount++;
@@ -41,12 +42,13 @@ internal sealed class KeyQueue
     }
 
     /// <summary>Takes a write out, and grants the key to those who are first now.</summary>
-    /// <param name="write">In the queue.</param>
+    /// <param name="write">Nothing happens if it has left already, for another key with the same hash.</param>
     /// <param name="released">Gets the writes that now hold all their keys.</param>
     public void Remove(RegisteredWrite write, ReleasedWaiters released)
     {
         int at = _writes.IndexOf(write);
-        Invariant.Require(at >= 0);
+        if (at < 0)
+            return;
         _writes.RemoveAt(at);
         if (at < _grantedCount)
             _grantedCount--;

@@ -15,10 +15,7 @@ namespace ShardForge.Replication;
 internal sealed class LeaderState(
     Term term, PessimisticLockTable pessimisticLocks, WaitGraph waits, RetryOrder retryOrder, TaskCreationOptions continuations)
 {
-    // Empty ones that are kept for the next keys.
-    private const int FreeQueuesMax = 2_048;
-    private readonly Stack<KeyQueue> _freeQueues = new();
-    private readonly Dictionary<byte[], KeyQueue> _queues = new(KeyComparer.Instance);
+    private readonly KeyLatches _latches = new();
     private readonly TaskCompletionSource<bool> _serving = new(continuations);
     // Bounds what dead transactions can leave here until their locks expire.
     private const int HeardMax = 65_536;
@@ -121,19 +118,7 @@ internal sealed class LeaderState(
     /// <returns>Whether it holds all of them at once.</returns>
     public bool RegisterLocked(RegisteredWrite write)
     {
-        Dictionary<byte[], KeyQueue>.AlternateLookup<ReadOnlySpan<byte>> queues = _queues.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (KeyWrite keyWrite in write.Request.Writes)
-        {
-            if (!queues.TryGetValue(keyWrite.Key.Span, out KeyQueue? queue))
-            {
-                queue = _freeQueues.TryPop(out KeyQueue? free) ? free : new KeyQueue();
-                queue.Begin(keyWrite.Key.Span);
-                _queues.Add(queue.Key, queue);
-            }
-
-            queue.Add(write);
-        }
-
+        _latches.Add(write);
         write.Next = _first;
         if (_first is not null)
             _first.Previous = write;
@@ -153,18 +138,7 @@ internal sealed class LeaderState(
         if (write.IsRemoved)
             return;
         write.IsRemoved = true;
-        Dictionary<byte[], KeyQueue>.AlternateLookup<ReadOnlySpan<byte>> queues = _queues.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (KeyWrite keyWrite in write.Request.Writes)
-        {
-            KeyQueue queue = queues[keyWrite.Key.Span];
-            queue.Remove(write, released);
-            if (!queue.IsEmpty)
-                continue;
-            _queues.Remove(queue.Key);
-            if (_freeQueues.Count < FreeQueuesMax)
-                _freeQueues.Push(queue);
-        }
-
+        _latches.Remove(write, released);
         if (write.Previous is null)
             _first = write.Next;
         else
@@ -181,8 +155,7 @@ internal sealed class LeaderState(
         }
     }
 
-    public Timestamp HighestFixedLocked(ReadOnlySpan<byte> key) =>
-        _queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out KeyQueue? queue) ? queue.HighestFixed : default;
+    public Timestamp HighestFixedLocked(ulong keyHash) => _latches.HighestFixed(keyHash);
 
     /// <summary>Locks become versions at C: later writes of the keys land above it (R06).</summary>
     public void NoteResolvedLocked(RegisteredWrite write, Timestamp commit)
@@ -197,30 +170,22 @@ internal sealed class LeaderState(
     {
         Invariant.Check(write.CommitTimestamp.IsZero && !write.IsRemoved && write.BlockedKeyCount == 0);
         write.CommitTimestamp = commit;
-        Dictionary<byte[], KeyQueue>.AlternateLookup<ReadOnlySpan<byte>> queues = _queues.GetAlternateLookup<ReadOnlySpan<byte>>();
-        for (int i = 0; i < write.KeyHashes.Length; i++)
-        {
-            Recent.Note(write.KeyHashes[i], commit);
-            KeyQueue queue = queues[write.Request.Writes[i].Key.Span];
-            queue.HighestFixed = Timestamp.Later(queue.HighestFixed, commit);
-        }
+        foreach (ulong hash in write.KeyHashes)
+            Recent.Note(hash, commit);
+        _latches.NoteFixed(write);
     }
 
     // ---- reads meet writes
 
     /// <summary>Whether any write is registered on a key.</summary>
-    public bool IsRegisteredLocked(ReadOnlySpan<byte> key) => _queues.GetAlternateLookup<ReadOnlySpan<byte>>().ContainsKey(key);
+    public bool IsRegisteredLocked(ReadOnlySpan<byte> key) => _latches.Contains(key);
 
     /// <summary>R08: those that a plain get waits for; null: none.</summary>
     public ReadWaiter? WaitForKeyLocked(ReadOnlySpan<byte> key)
     {
         ReadWaiter? waiter = null;
-        if (_queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out KeyQueue? queue))
-        {
-            foreach (RegisteredWrite write in queue.Writes)
-                Await(ref waiter, write);
-        }
-
+        foreach (RegisteredWrite write in _latches.On(key))
+            Await(ref waiter, write);
         return waiter;
     }
 
@@ -228,13 +193,10 @@ internal sealed class LeaderState(
     public ReadWaiter? WaitForKeyLocked(ReadOnlySpan<byte> key, Timestamp readAt)
     {
         ReadWaiter? waiter = null;
-        if (_queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out KeyQueue? queue))
+        foreach (RegisteredWrite write in _latches.On(key))
         {
-            foreach (RegisteredWrite write in queue.Writes)
-            {
-                if (IsFixedAtOrBelow(write, readAt))
-                    Await(ref waiter, write);
-            }
+            if (IsFixedAtOrBelow(write, readAt))
+                Await(ref waiter, write);
         }
 
         return waiter;
@@ -252,12 +214,9 @@ internal sealed class LeaderState(
     public ReadWaiter? WaitForReadsLocked(IReadOnlyList<ReadOnlyMemory<byte>> keys, IReadOnlyList<KeyRange> ranges, Timestamp readAt)
     {
         ReadWaiter? waiter = null;
-        Dictionary<byte[], KeyQueue>.AlternateLookup<ReadOnlySpan<byte>> queues = _queues.GetAlternateLookup<ReadOnlySpan<byte>>();
         foreach (ReadOnlyMemory<byte> key in keys)
         {
-            if (!queues.TryGetValue(key.Span, out KeyQueue? queue))
-                continue;
-            foreach (RegisteredWrite write in queue.Writes)
+            foreach (RegisteredWrite write in _latches.On(key.Span))
             {
                 if (IsFixedAtOrBelow(write, readAt))
                     Await(ref waiter, write);

@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using ShardForge.Replication.Feed;
-using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
@@ -23,9 +22,6 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
 
     // Of all commands that are not applied.
     private const long PipelinedBytes = 256 * 1024;
-
-    // Of a buffer that is kept from round to round; the bytes of a large value would lie in it beside those in the entry.
-    private const int RoundBufferBytesMax = 1024 * 1024;
 
     // Proposals whose place in the log is known and whose fate is not. They outlive the leadership: the feed still tells what became of
     // them.
@@ -91,7 +87,6 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     {
         try
         {
-            StorageBatch batch = new(), lockBatch = new();
             while (TryTakeRound(
                 leader, out List<PendingCommand> round, out List<LingeringStep>? lingering, out Timestamp closed, out Epoch epoch))
             {
@@ -103,7 +98,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
                 }
 
                 LogIndex index = default;
-                bool appended = TryEncodeRound(batch, lockBatch, round, closed, epoch, out ReadOnlyMemory<byte> entry)
+                bool appended = TryEncodeRound(round, closed, epoch, out ReadOnlyMemory<byte> entry)
                     && Core.Group!.TryPropose(leader.Term, entry, out index);
                 bool leads = appended || (Core.Group!.Status is { IsLeader: true } status && status.Term == leader.Term);
                 ReleasedWaiters released = new();
@@ -355,15 +350,11 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     }
 
     // False: there is no memory for the entry now. Nothing was written, and only this round is refused.
-    private bool TryEncodeRound(
-        StorageBatch batch, StorageBatch lockBatch, List<PendingCommand> round, Timestamp closed, Epoch epoch,
-        out ReadOnlyMemory<byte> entry)
+    private bool TryEncodeRound(List<PendingCommand> round, Timestamp closed, Epoch epoch, out ReadOnlyMemory<byte> entry)
     {
         try
         {
-            entry = EntryEncoder.Encode(batch, lockBatch, round, closed, epoch);
-            batch.Clear(RoundBufferBytesMax);
-            lockBatch.Clear(RoundBufferBytesMax);
+            entry = EntryEncoder.Encode(round, closed, epoch);
             return true;
         }
         catch (OutOfMemoryException error)

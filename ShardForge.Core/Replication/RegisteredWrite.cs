@@ -137,6 +137,9 @@ internal sealed class RegisteredWrite(WriteRequest request, TaskCreationOptions 
     /// <summary>Keys on which it waits for others.</summary>
     public int BlockedKeyCount { get; set; }
 
+    /// <summary>It is in a <see cref="KeyQueue"/>: another write has been registered on one of its keys at the same time.</summary>
+    public bool IsQueued { get; set; }
+
     /// <summary>M of R06; zero: open.</summary>
     public Timestamp CommitTimestamp { get; set; }
 
@@ -158,10 +161,9 @@ internal sealed class RegisteredWrite(WriteRequest request, TaskCreationOptions 
     public MetLocks? Met { get; set; }
 
     /// <summary>
-    /// Of a decision or resolution: the locks that it ends, with their values, in the order of the request's keys; null for a key without
-    /// one.
+    /// Of a decision or resolution: the locks that it ends, encoded, in the order of the request's keys; empty for a key without one.
     /// </summary>
-    public LockRecord?[]? Locks { get; set; }
+    public ReadOnlyMemory<byte>[]? Locks { get; set; }
 
     /// <summary>Of a decision or mark: when it was written, for the horizon (R18).</summary>
     public Timestamp Written { get; set; }

@@ -1,5 +1,5 @@
-using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.InteropServices;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -17,8 +17,13 @@ namespace ShardForge.Replication;
 /// </remarks>
 internal sealed class ReplicaLocks
 {
-    private readonly ConcurrentDictionary<byte[], HeldLock> _byKey = new(KeyComparer.Instance);
-    private readonly HashSet<byte[]> _removed = new(KeyComparer.Instance);
+    private const int StackKeyBytes = 512;
+
+    // From so many on it pays to look for neighbours among the locks that end, and to take them out of the order together.
+    private const int ManyLocks = 32;
+
+    private readonly LockIndex _byKey = new();
+    private readonly List<HeldLock> _removed = [];
     private readonly List<(HeldLock Old, HeldLock New)> _replaced = [];
     private readonly TimeProvider _timeProvider;
     private readonly TaskCreationOptions _continuations;
@@ -27,6 +32,9 @@ internal sealed class ReplicaLocks
     private int _count;
     private long _changes;
     private bool _prepared;
+
+    // The lock that was added last in this batch, and its entry in the order: locks of one prewrite share what is the same in all of them.
+    private (HeldLock Held, byte[] Lowest)? _last;
 
     public ReplicaLocks(TimeProvider timeProvider, TaskCreationOptions continuations)
     {
@@ -52,7 +60,7 @@ internal sealed class ReplicaLocks
     /// <summary>Fills it from an engine that was just opened, but for what the shard hides.</summary>
     public void Load(IStorageEngine engine, ShardShape shape)
     {
-        List<HeldLock> gone = [.. _byKey.Values];
+        List<HeldLock> gone = [.. _byKey.All()];
         _byKey.Clear();
         _removed.Clear();
         _replaced.Clear();
@@ -76,11 +84,11 @@ internal sealed class ReplicaLocks
     /// <param name="gone">Gets them; who waits for them looks again.</param>
     public void Restrict(ShardShape shape, List<HeldLock> gone)
     {
-        foreach ((byte[] key, HeldLock held) in _byKey)
+        foreach (HeldLock held in _byKey.All().ToArray())
         {
-            if (!shape.Hides(key) || !_byKey.TryRemove(key, out _))
+            if (!shape.Hides(held.Key) || !_byKey.Remove(held))
                 continue;
-            _order.Remove(key);
+            _order.Remove(held.Key);
             gone.Add(held);
         }
 
@@ -90,15 +98,16 @@ internal sealed class ReplicaLocks
     /// <summary>Before the engine gets a batch that touches locks.</summary>
     public void Prepare(ReadOnlySpan<byte> encodedBatch, ShardShape shape)
     {
+        Span<byte> stack = stackalloc byte[StackKeyBytes];
         StorageBatchReader reader = new(encodedBatch);
         while (reader.MoveNext())
         {
             if (MvccKey.SpaceOf(reader.Key) != KeySpace.Lock || shape.HidesEngineKey(reader.Key))
                 continue;
             if (reader.Kind == StorageOperationKind.Put)
-                _removed.Remove(Add(reader.Key, reader.Value));
-            else
-                _removed.Add(UserKeyOf(reader.Key));
+                Add(reader.Key, reader.Value);
+            else if (_byKey.Find(UserKeyOf(reader.Key, stack)) is { } held)
+                _removed.Add(held);
         }
 
         _prepared = true;
@@ -112,14 +121,15 @@ internal sealed class ReplicaLocks
         if (!_prepared)
             return;
         _prepared = false;
-        foreach (byte[] key in _removed)
+        int first = gone.Count;
+        foreach (HeldLock held in _removed)
         {
-            if (!_byKey.TryRemove(key, out HeldLock? held))
-                continue;
-            _order.Remove(key);
-            gone.Add(held);
+            // Where a later entry has locked the key again, that lock stays.
+            if (_byKey.Remove(held))
+                gone.Add(held);
         }
 
+        RemoveFromOrder(CollectionsMarshal.AsSpan(gone)[first..]);
         foreach ((HeldLock old, HeldLock own) in _replaced)
         {
             own.EndPredecessor();
@@ -133,8 +143,8 @@ internal sealed class ReplicaLocks
 
     public bool TryGet(ReadOnlySpan<byte> userKey, [NotNullWhen(true)] out HeldLock? held)
     {
-        held = null;
-        return !IsEmpty && _byKey.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(userKey, out held);
+        held = IsEmpty ? null : _byKey.Find(userKey);
+        return held is not null;
     }
 
     /// <summary>Whether a transaction has a lock on any of a resolution's keys.</summary>
@@ -155,7 +165,7 @@ internal sealed class ReplicaLocks
         if (IsEmpty)
             return [];
         List<HeldLock> old = [];
-        foreach (HeldLock held in _byKey.Values)
+        foreach (HeldLock held in _byKey.All())
         {
             if (held.Seen < moment)
                 old.Add(held);
@@ -165,7 +175,7 @@ internal sealed class ReplicaLocks
     }
 
     /// <summary>All locks now, in no order.</summary>
-    public IEnumerable<HeldLock> All => _byKey.Values;
+    public IEnumerable<HeldLock> All => _byKey.All();
 
     /// <summary>The lowest M of a lock; <see cref="Timestamp.Max"/>: none.</summary>
     public Timestamp LowestMinimumCommit()
@@ -173,41 +183,71 @@ internal sealed class ReplicaLocks
         Timestamp lowest = Timestamp.Max;
         if (!IsEmpty)
         {
-            foreach (HeldLock held in _byKey.Values)
+            foreach (HeldLock held in _byKey.All())
                 lowest = Timestamp.Earlier(lowest, held.Lowest);
         }
 
         return lowest;
     }
 
-    private byte[] Add(ReadOnlySpan<byte> engineKey, ReadOnlySpan<byte> value)
+    private void Add(ReadOnlySpan<byte> engineKey, ReadOnlySpan<byte> value)
     {
-        byte[] userKey = UserKeyOf(engineKey);
+        byte[] userKey = UserKeyOf(engineKey, stackalloc byte[StackKeyBytes]).ToArray();
+        HeldLock? last = _last?.Held;
+        LockRecord record = last is not null && LockView.Read(value).IsDescribedBy(last.Lock)
+            ? last.Lock
+            : LockRecord.Decode(value, withValue: false);
 
         // A prewrite ends the lock of a committed transaction and puts its own in its place. Until the engine has that, the old one is
         // still there.
-        _byKey.TryGetValue(userKey, out HeldLock? replaced);
+        HeldLock? replaced = _byKey.Find(userKey);
         HeldLock added = new(
-            userKey, LockRecord.Decode(value, withValue: false), _timeProvider.GetTimestamp(), replaced?.Lowest
-                ?? Timestamp.Max, _continuations);
+            userKey, record, last?.Seen ?? _timeProvider.GetTimestamp(), replaced?.Lowest ?? Timestamp.Max, _continuations);
         if (replaced is not null)
             _replaced.Add((replaced, added));
-        _byKey[userKey] = added;
-        _order.Put(userKey, LockCursor.EncodeLowest(added.Lowest));
-        return userKey;
+        byte[] lowest = last?.Lowest == added.Lowest ? _last!.Value.Lowest : LockCursor.EncodeLowest(added.Lowest);
+        _byKey.Put(added);
+        _order.Put(userKey, lowest);
+        _last = (added, lowest);
     }
 
-    private static byte[] UserKeyOf(ReadOnlySpan<byte> engineKey)
+    private void RemoveFromOrder(ReadOnlySpan<HeldLock> gone)
     {
-        Span<byte> userKey = engineKey.Length <= 512 ? stackalloc byte[engineKey.Length] : new byte[engineKey.Length];
+        if (_byKey.Count == 0)
+        {
+            _order.Reset(SortedMap.Empty);
+            return;
+        }
+
+        SortedMapCursor? before = gone.Length >= ManyLocks ? _ordered.GetCursor() : null;
+        for (int at = 0; at < gone.Length; at++)
+        {
+            byte[] first = gone[at].Key;
+            if (before is not null && before.ToFirstAtOrAfter(first))
+            {
+                while (at + 1 < gone.Length && before.ToNext() && before.Key.AsSpan().SequenceEqual(gone[at + 1].Key))
+                    at++;
+            }
+
+            if (first != gone[at].Key)
+                _order.RemoveRange(first, gone[at].Key);
+            _order.Remove(gone[at].Key);
+        }
+    }
+
+    private static Span<byte> UserKeyOf(scoped ReadOnlySpan<byte> engineKey, Span<byte> stack)
+    {
+        Span<byte> userKey = engineKey.Length <= stack.Length ? stack : new byte[engineKey.Length];
         return MvccKey.TryReadUserKey(engineKey, KeySpace.Lock, userKey, out int length, out _)
-            ? userKey[..length].ToArray()
+            ? userKey[..length]
             : throw new InvalidDataException(
                 $"An engine key among the locks is none: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
     }
 
     private void Publish()
     {
+        Invariant.Require(_order.Count == _byKey.Count);
+        _last = null;
         Volatile.Write(ref _ordered, _order.ToMap());
         Volatile.Write(ref _count, _order.Count);
         Interlocked.Increment(ref _changes);
@@ -223,6 +263,8 @@ internal sealed class ReplicaLocks
 /// <param name="continuations">How who waits for it is woken.</param>
 internal sealed class HeldLock(byte[] key, LockRecord record, long seen, Timestamp predecessor, TaskCreationOptions continuations)
 {
+    private static readonly TaskCompletionSource s_gone = Completed();
+
     private ulong _predecessor = predecessor.Value;
     private TaskCompletionSource? _changed;
     private ulong _resolvedAt;
@@ -270,12 +312,22 @@ internal sealed class HeldLock(byte[] key, LockRecord record, long seen, Timesta
     }
 
     /// <summary>More is known of the transaction: who waits looks again.</summary>
-    public void Wake() => Interlocked.Exchange(ref _changed, null)?.TrySetResult();
+    public void Wake()
+    {
+        // A full fence, so that a waiter who comes after this look sees what has become known.
+        if (Interlocked.CompareExchange(ref _changed, null, null) is not { } changed || changed == s_gone)
+            return;
+        Interlocked.CompareExchange(ref _changed, null, changed);
+        changed.TrySetResult();
+    }
 
     /// <summary>The lock is gone: who waits, or will, looks again.</summary>
-    public void Complete()
+    public void Complete() => Interlocked.Exchange(ref _changed, s_gone)?.TrySetResult();
+
+    private static TaskCompletionSource Completed()
     {
-        TaskCompletionSource completed = new(continuations);
-        (Interlocked.CompareExchange(ref _changed, completed, null) ?? completed).TrySetResult();
+        TaskCompletionSource completed = new();
+        completed.SetResult();
+        return completed;
     }
 }

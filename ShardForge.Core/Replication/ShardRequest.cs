@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+
 namespace ShardForge.Replication;
 
 /// <summary>What is asked of a shard's leader. Which shard that is, is said beside it: <see cref="ShardCall"/>.</summary>
@@ -402,6 +404,10 @@ internal readonly record struct KeyWrite(ReadOnlyMemory<byte> Key, ReadOnlyMemor
 {
     /// <summary>From its commit to its expiry (R27); 0: it stays.</summary>
     public long LifeMilliseconds { get; init; }
+
+    /// <summary>The key as an array that nobody may change: its own where it fills one, else a copy.</summary>
+    public byte[] KeyArray() =>
+        MemoryMarshal.TryGetArray(Key, out ArraySegment<byte> own) && own.Array?.Length == own.Count ? own.Array : Key.ToArray();
 }
 
 /// <summary>How a request ended.</summary>

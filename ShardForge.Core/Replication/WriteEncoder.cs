@@ -1,4 +1,3 @@
-using System.Buffers;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -7,6 +6,8 @@ namespace ShardForge.Replication;
 /// <summary>Turns an evaluated write into engine writes. Stateless.</summary>
 internal static class WriteEncoder
 {
+    private const int StackKeyBytes = 256;
+
     /// <summary>A commit in one shard: versions at its M.</summary>
     public static void WriteVersions(StorageBatch batch, RegisteredWrite write)
     {
@@ -41,13 +42,12 @@ internal static class WriteEncoder
             case Replication.WriteStep.Decide:
                 EndLocks(batch, write);
                 OperationRecord decision = new(!request.CommitAt.IsZero, request.CommitAt, write.Written);
-                PutOperation(
-                    batch, request, OperationRecordKind.Decision, decision.Encode(decision.IsCommitted ? write.Locks![0]!.Others : []));
+                ReadOnlySpan<byte> others = decision.IsCommitted ? LockView.Read(write.Locks![0].Span).Others : KeyList.None;
+                PutOperation(batch, request, OperationRecordKind.Decision, decision, others);
                 break;
             default:
                 Invariant.Require(request.Step == Replication.WriteStep.Mark);
-                PutOperation(
-                    batch, request, OperationRecordKind.Mark, new OperationRecord(IsCommitted: false, default, write.Written).Encode([]));
+                PutOperation(batch, request, OperationRecordKind.Mark, new(IsCommitted: false, default, write.Written), KeyList.None);
                 break;
         }
     }
@@ -55,7 +55,7 @@ internal static class WriteEncoder
     private static void PutLocks(StorageBatch batch, RegisteredWrite write)
     {
         PrewriteSpec spec = write.Request.Prewrite!;
-        byte[] engineKey = ArrayPool<byte>.Shared.Rent(KeyBytesMax(write));
+        Span<byte> stack = stackalloc byte[StackKeyBytes];
         for (int i = 0; i < write.Request.Writes.Length; i++)
         {
             if (write.Skipped is { } skipped && skipped[i])
@@ -64,21 +64,21 @@ internal static class WriteEncoder
 
             // The lock that was there before goes with this one in its place.
             PutMetVersion(batch, write, i);
-            LockRecord record = new()
+            LockView record = new()
             {
                 MinimumCommit = write.CommitTimestamp,
                 Transaction = write.Request.Id,
                 Start = write.Request.Age,
                 Primary = spec.Primary,
-                Others = keyWrite.Key.Span.SequenceEqual(spec.Primary) ? spec.Others : [],
+                Others = keyWrite.Key.Span.SequenceEqual(spec.Primary) ? KeyList.Encode(spec.Others) : KeyList.None,
                 IsExplicit = spec.IsExplicit,
-                Value = keyWrite.Value?.ToArray(),
+                IsDelete = keyWrite.Value is null,
+                Value = keyWrite.Value.GetValueOrDefault().Span,
                 LifeMilliseconds = keyWrite.LifeMilliseconds,
             };
-            batch.Put(engineKey.AsSpan(0, MvccKey.WriteLock(engineKey, keyWrite.Key.Span)), record.Encode());
+            Span<byte> engineKey = Room(stack, MvccKey.BytesMax(keyWrite.Key.Length));
+            record.Write(batch.PutBlank(engineKey[..MvccKey.WriteLock(engineKey, keyWrite.Key.Span)], record.Bytes));
         }
-
-        ArrayPool<byte>.Shared.Return(engineKey);
     }
 
     /// <summary>Locks of committed transactions that a commit in one shard met become versions below its own.</summary>
@@ -86,14 +86,11 @@ internal static class WriteEncoder
     {
         if (write.Met is null)
             return;
-        byte[] engineKey = ArrayPool<byte>.Shared.Rent(KeyBytesMax(write));
         for (int i = 0; i < write.Request.Writes.Length; i++)
         {
             if (PutMetVersion(batch, write, i))
-                batch.Delete(engineKey.AsSpan(0, MvccKey.WriteLock(engineKey, write.Request.Writes[i].Key.Span)));
+                DeleteLock(batch, write.Request.Writes[i].Key.Span);
         }
-
-        ArrayPool<byte>.Shared.Return(engineKey);
     }
 
     private static bool PutMetVersion(StorageBatch batch, RegisteredWrite write, int key)
@@ -114,52 +111,55 @@ internal static class WriteEncoder
         if (write.Locks is not { } locks)
             return;
         Timestamp commit = write.Request.CommitAt;
-        byte[] engineKey = ArrayPool<byte>.Shared.Rent(KeyBytesMax(write));
-        for (int i = 0; i < locks.Length; i++)
-        {
-            if (locks[i] is not { } held)
-                continue;
-            ReadOnlySpan<byte> key = write.Request.Writes[i].Key.Span;
-            Invariant.Require(held.Transaction == write.Request.Id);
-            if (!commit.IsZero)
-            {
-                Timestamp expiry = VersionHeader.ExpiryAfter(commit, held.LifeMilliseconds);
-                PutVersion(batch, key, commit, write.Request.Id, held.Value, held.Value is null, expiry);
-            }
+        KeyWrite[] keys = write.Request.Writes;
 
-            batch.Delete(engineKey.AsSpan(0, MvccKey.WriteLock(engineKey, key)));
+        // All versions, then all locks: an engine takes neighbours faster than keys that alternate between two places.
+        for (int i = 0; i < locks.Length && !commit.IsZero; i++)
+        {
+            if (locks[i].IsEmpty)
+                continue;
+            LockView held = LockView.Read(locks[i].Span);
+            Invariant.Require(held.Transaction == write.Request.Id);
+            Timestamp expiry = VersionHeader.ExpiryAfter(commit, held.LifeMilliseconds);
+            PutVersion(batch, keys[i].Key.Span, commit, held.Transaction, held.Value, held.IsDelete, expiry);
         }
 
-        ArrayPool<byte>.Shared.Return(engineKey);
+        for (int i = 0; i < locks.Length; i++)
+        {
+            if (!locks[i].IsEmpty)
+                DeleteLock(batch, keys[i].Key.Span);
+        }
     }
 
-    private static void PutOperation(StorageBatch batch, WriteRequest request, OperationRecordKind kind, byte[] record)
+    private static void DeleteLock(StorageBatch batch, ReadOnlySpan<byte> key)
+    {
+        Span<byte> engineKey = Room(stackalloc byte[StackKeyBytes], MvccKey.BytesMax(key.Length));
+        batch.Delete(engineKey[..MvccKey.WriteLock(engineKey, key)]);
+    }
+
+    private static void PutOperation(
+        StorageBatch batch, WriteRequest request, OperationRecordKind kind, OperationRecord record, ReadOnlySpan<byte> others)
     {
         ReadOnlySpan<byte> key = request.Writes[0].Key.Span;
-        byte[] engineKey = ArrayPool<byte>.Shared.Rent(MvccKey.OperationBytesMax(key.Length));
-        batch.Put(engineKey.AsSpan(0, MvccKey.WriteOperation(engineKey, key, kind, request.Id)), record);
-        ArrayPool<byte>.Shared.Return(engineKey);
+        Span<byte> engineKey = Room(stackalloc byte[StackKeyBytes], MvccKey.OperationBytesMax(key.Length));
+        int keyBytes = MvccKey.WriteOperation(engineKey, key, kind, request.Id);
+        Span<byte> bytes = batch.PutBlank(engineKey[..keyBytes], OperationRecord.BytesWith(others));
+        record.WriteWith(bytes, others);
+        Invariant.Check(OperationRecord.Read(bytes) == record);
     }
 
     private static void PutVersion(
-        StorageBatch batch, ReadOnlySpan<byte> key, Timestamp commit, OperationId id, ReadOnlySpan<byte> value, bool isDelete, Timestamp expiry)
+        StorageBatch batch, ReadOnlySpan<byte> key, Timestamp commit, OperationId id, ReadOnlySpan<byte> value, bool isDelete,
+        Timestamp expiry)
     {
+        Invariant.Check(!isDelete || value.IsEmpty);
         VersionHeader header = new() { IsDeleted = isDelete, Operation = id, Expiry = expiry };
-        byte[] engineKey = ArrayPool<byte>.Shared.Rent(MvccKey.BytesMax(key.Length));
-        byte[] bytes = ArrayPool<byte>.Shared.Rent(header.Bytes + value.Length);
-        int keyBytes = MvccKey.WriteVersion(engineKey, key, commit);
+        Span<byte> engineKey = Room(stackalloc byte[StackKeyBytes], MvccKey.BytesMax(key.Length));
+        Span<byte> bytes = batch.PutBlank(engineKey[..MvccKey.WriteVersion(engineKey, key, commit)], header.Bytes + value.Length);
         int headerBytes = header.Write(bytes);
-        value.CopyTo(bytes.AsSpan(headerBytes));
-        batch.Put(engineKey.AsSpan(0, keyBytes), bytes.AsSpan(0, headerBytes + value.Length));
-        ArrayPool<byte>.Shared.Return(bytes);
-        ArrayPool<byte>.Shared.Return(engineKey);
+        Invariant.Check(headerBytes == header.Bytes);
+        value.CopyTo(bytes[headerBytes..]);
     }
 
-    private static int KeyBytesMax(RegisteredWrite write)
-    {
-        int bytes = 0;
-        foreach (KeyWrite keyWrite in write.Request.Writes)
-            bytes = Math.Max(bytes, keyWrite.Key.Length);
-        return MvccKey.BytesMax(bytes);
-    }
+    private static Span<byte> Room(Span<byte> stack, int bytes) => bytes <= stack.Length ? stack : new byte[bytes];
 }

@@ -3,7 +3,11 @@ namespace ShardForge.Routing;
 /// <summary>Which shard has which slots, and which nodes have its replicas, as of one version of the metadata. Immutable.</summary>
 internal sealed class ShardMap
 {
-    private readonly ShardRoute[] _bySlot;
+    // A table with an entry for each slot would be half a megabyte, and miss the processor's cache for every key.
+    private const int GroupSlots = 64;
+
+    private readonly ShardRoute[] _shards;
+    private readonly ushort[] _firstOfGroup = new ushort[Slot.Count / GroupSlots];      // index of the shard with the group's first slot
 
     /// <param name="version">Version of the metadata it was made from.</param>
     /// <param name="partitionRule">The cluster's.</param>
@@ -12,13 +16,14 @@ internal sealed class ShardMap
     {
         Version = version;
         PartitionRule = partitionRule;
-        Shards = [.. shards.OrderBy(static shard => shard.Slots.First)];
-        _bySlot = new ShardRoute[Slot.Count];
+        _shards = [.. shards.OrderBy(static shard => shard.Slots.First)];
         int next = 0;
-        foreach (ShardRoute shard in Shards)
+        for (int at = 0; at < _shards.Length; at++)
         {
+            ShardRoute shard = _shards[at];
             Invariant.Require(shard.Slots.First == next);
-            Array.Fill(_bySlot, shard, shard.Slots.First, shard.Slots.Last - shard.Slots.First + 1);
+            for (int group = (next + GroupSlots - 1) / GroupSlots; group <= shard.Slots.Last / GroupSlots; group++)
+                _firstOfGroup[group] = (ushort)at;
             next = shard.Slots.Last + 1;
         }
 
@@ -30,9 +35,15 @@ internal sealed class ShardMap
     public PartitionRule PartitionRule { get; }
 
     /// <summary>In order of their slots.</summary>
-    public IReadOnlyList<ShardRoute> Shards { get; }
+    public IReadOnlyList<ShardRoute> Shards => _shards;
 
-    public ShardRoute Find(Slot slot) => _bySlot[slot.Value];
+    public ShardRoute Find(Slot slot)
+    {
+        int at = _firstOfGroup[slot.Value / GroupSlots];
+        while (_shards[at].Slots.Last < slot.Value)
+            at++;
+        return _shards[at];
+    }
 
     /// <summary>The shards that have any of the slots, in their order.</summary>
     public IEnumerable<ShardRoute> FindAll(SlotRange slots) =>
@@ -55,7 +66,7 @@ internal sealed class ShardMap
     public ShardRoute Find(ShardId shard, Epoch epoch) =>
         Find(shard) is var route && route.Epoch == epoch ? route : throw new ShardChangedException(shard, epoch, route.Epoch);
 
-    public ShardRoute Find(ReadOnlySpan<byte> key) => _bySlot[PartitionRule.SlotOf(key).Value];
+    public ShardRoute Find(ReadOnlySpan<byte> key) => Find(PartitionRule.SlotOf(key));
 }
 
 /// <summary>One shard of a <see cref="ShardMap"/>. Immutable.</summary>

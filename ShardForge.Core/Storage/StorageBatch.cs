@@ -31,18 +31,21 @@ public sealed class StorageBatch
     internal ReadOnlyMemory<byte> EncodedMemory => _buffer.AsMemory(0, _length);
 
     /// <summary>Adds a write of a key.</summary>
-    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => value.CopyTo(PutBlank(key, value.Length));
+
+    /// <summary>Adds a write of a key whose value the caller fills in, before the next change of the batch.</summary>
+    internal Span<byte> PutBlank(scoped ReadOnlySpan<byte> key, int valueBytes)
     {
         StorageArguments.CheckKey(key);
-        StorageArguments.CheckValue(value.Length);
-        Span<byte> target = Reserve(1 + (2 * Varint.Bytes32Max) + key.Length + value.Length);
+        StorageArguments.CheckValue(valueBytes);
+        Span<byte> target = Reserve(1 + (2 * Varint.Bytes32Max) + key.Length + valueBytes);
         target[0] = (byte)StorageOperationKind.Put;
         int at = 1;
         at += Varint.Write(target[at..], (uint)key.Length);
-        at += Varint.Write(target[at..], (uint)value.Length);
+        at += Varint.Write(target[at..], (uint)valueBytes);
         key.CopyTo(target[at..]);
-        value.CopyTo(target[(at + key.Length)..]);
-        Advance(at + key.Length + value.Length);
+        Advance(at + key.Length + valueBytes);
+        return target.Slice(at + key.Length, valueBytes);
     }
 
     /// <summary>Adds the removal of a key, present or not.</summary>
@@ -89,12 +92,8 @@ public sealed class StorageBatch
             _buffer = [];
     }
 
-    /// <summary>Makes room for what is going to be added, so that the buffer does not grow step by step.</summary>
-    internal void EnsureRoom(long bytes)
-    {
-        if (_buffer.Length - _length < bytes && _length + bytes <= Array.MaxLength)
-            Array.Resize(ref _buffer, _length + (int)bytes);
-    }
+    /// <summary>An empty batch that uses a buffer of the caller for as long as that is large enough.</summary>
+    internal static StorageBatch Over(byte[] buffer) => new() { _buffer = buffer };
 
     /// <summary>Reads the operations in their order.</summary>
     internal StorageBatchReader GetReader() => new(Encoded);
@@ -157,7 +156,7 @@ internal ref struct StorageBatchReader(ReadOnlySpan<byte> encoded)
         Kind = (StorageOperationKind)_rest[0];
         int at = 1;
         if (Kind is < StorageOperationKind.Put or > StorageOperationKind.DeleteRange)
-            throw new InvalidDataException($"Operation kind {_rest[0]} in a storage batch.");
+            throw UnknownKind(_rest[0]);
         uint keyBytes = Read(ref at);
         uint valueBytes = Kind == StorageOperationKind.Delete ? 0 : Read(ref at);
         if (keyBytes + (ulong)valueBytes > (ulong)(_rest.Length - at))
@@ -167,6 +166,8 @@ internal ref struct StorageBatchReader(ReadOnlySpan<byte> encoded)
         _rest = _rest[(at + (int)keyBytes + (int)valueBytes)..];
         return true;
     }
+
+    private static InvalidDataException UnknownKind(byte kind) => new($"Operation kind {kind} in a storage batch.");
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private readonly uint Read(ref int at)

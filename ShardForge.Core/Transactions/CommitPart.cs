@@ -39,6 +39,7 @@ internal sealed class CommitPart
             if (!byShard.TryGetValue(shard, out CommitPart? part))
             {
                 part = new CommitPart { _map = map };
+                part.Writes.Capacity = 1 + (writes.Count / map.Shards.Count * 9 / 8);
                 byShard.Add(shard, part);
                 parts.Add(part);
             }
@@ -89,7 +90,7 @@ internal sealed class CommitPart
     {
         byte[][] keys = new byte[Writes.Count][];
         for (int i = 0; i < keys.Length; i++)
-            keys[i] = Writes[i].Key.ToArray();
+            keys[i] = Writes[i].KeyArray();
         return keys;
     }
 }

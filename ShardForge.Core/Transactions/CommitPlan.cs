@@ -43,7 +43,7 @@ internal sealed class CommitPlan
         foreach (KeyWrite write in spec.Writes)
         {
             if (!write.Key.Equals(primary))
-                others.Add(write.Key.ToArray());
+                others.Add(write.KeyArray());
         }
 
         _prewrite = new PrewriteSpec { Primary = Primary, Others = others, IsExplicit = spec.HasReads };
@@ -88,9 +88,8 @@ internal sealed class CommitPlan
         byte[][] keys = [Primary];
         foreach (CommitPart part in Present())
         {
-            byte[][] inPart = part.Keys();
-            if (inPart[0].AsSpan().SequenceEqual(Primary))
-                keys = inPart;
+            if (part.Writes[0].Key.Span.SequenceEqual(Primary))
+                keys = part.Keys();
         }
 
         return keys;

@@ -15,8 +15,6 @@ internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDis
     // Blocks are read once, so none is kept.
     private const long CacheBytes = 1024 * 1024;
 
-    private const int SharedBytes = 32 * 1024;
-
     private byte[]? _buffer = buffer;
 
     /// <summary>Its versions in the order of their keys, of each key the newest first.</summary>
@@ -30,7 +28,7 @@ internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDis
         cursor.Open(table);
         cursor.SeekFirst();
         byte[] key = new byte[256];
-        Memory<byte> room = default;
+        ByteSlab room = default;
         while (cursor.IsValid)
         {
             yield return Decode(cursor.Key, cursor.Value, ref key, ref room);
@@ -56,7 +54,7 @@ internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDis
         }
     }
 
-    private VersionRow Decode(ReadOnlySpan<byte> engineKey, ReadOnlySpan<byte> engineValue, ref byte[] key, ref Memory<byte> room)
+    private VersionRow Decode(ReadOnlySpan<byte> engineKey, ReadOnlySpan<byte> engineValue, ref byte[] key, ref ByteSlab room)
     {
         if (key.Length < engineKey.Length + NamespaceKey.HeadBytes)
             key = new byte[2 * (engineKey.Length + NamespaceKey.HeadBytes)];
@@ -65,20 +63,7 @@ internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDis
                 path, 0, $"a key in it is none: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
         VersionHeader header = VersionHeader.Read(engineValue, out int headerBytes);
         StoredVersion version = new() { Commit = commit, Expiry = header.Expiry, IsDeleted = header.IsDeleted };
-        return new VersionRow(key.AsSpan(0, keyBytes).ToArray(), version, Keep(engineValue[headerBytes..], ref room));
-    }
-
-    // Small values share an array: the garbage collector looks at arrays, not at bytes.
-    private static ReadOnlyMemory<byte> Keep(ReadOnlySpan<byte> value, ref Memory<byte> room)
-    {
-        if (value.Length > SharedBytes / 8)
-            return value.ToArray();
-        if (room.Length < value.Length)
-            room = GC.AllocateUninitializedArray<byte>(SharedBytes);
-        Memory<byte> kept = room[..value.Length];
-        value.CopyTo(kept.Span);
-        room = room[value.Length..];
-        return kept;
+        return new VersionRow(key.AsSpan(0, keyBytes).ToArray(), version, room.Copy(engineValue[headerBytes..]));
     }
 
     /// <summary>Bytes in memory, to be read as a file.</summary>

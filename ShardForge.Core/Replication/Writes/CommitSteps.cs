@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -74,7 +75,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         WriteRequest request = write.Request;
         ReadOnlySpan<byte> key = request.Writes[0].Key.Span;
         CollectLocks(engine, write);
-        if (write.Locks?[0] is null)
+        if (write.Locks is null || write.Locks[0].IsEmpty)
         {
             // With its lock there it is undecided: both change in one entry.
             if (FindOutcome(engine, key, request.Id, request.Age, snapshot: null) is { } decided)
@@ -158,22 +159,22 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     private void CollectLocks(IStorageEngine engine, RegisteredWrite write)
     {
         WriteRequest request = write.Request;
+        ByteSlab copies = default;
+        VersionBuffer stored = VersionBuffer.Rent();
         for (int i = 0; i < request.Writes.Length; i++)
         {
-            if (ReadOwnLock(engine, request.Writes[i].Key.Span, request.Id) is not { } own)
+            ReadOnlySpan<byte> key = request.Writes[i].Key.Span;
+            if (!locks.TryGet(key, out HeldLock? held) || held.Lock.Transaction != request.Id)
                 continue;
+            if (!MvccReader.TryReadLock(engine, key, stored, snapshot: null))
+                throw new InvalidDataException($"The engine has lost the lock of key {ByteOrder.Show(key)}.");
+            LockView own = LockView.Read(stored.Written);
+            Invariant.Require(own.Transaction == request.Id);
             Invariant.Require(request.CommitAt.IsZero || request.CommitAt >= own.MinimumCommit || !Rules.R14KeepsM);
-            (write.Locks ??= new LockRecord?[request.Writes.Length])[i] = own;
+            (write.Locks ??= new ReadOnlyMemory<byte>[request.Writes.Length])[i] = copies.Copy(stored.Written);
         }
-    }
 
-    private LockRecord? ReadOwnLock(IStorageEngine engine, ReadOnlySpan<byte> key, OperationId id)
-    {
-        if (!locks.TryGet(key, out HeldLock? held) || held.Lock.Transaction != id)
-            return null;
-        LockRecord own = LockRecord.Decode(MvccReader.ReadLock(engine, key)!);
-        Invariant.Require(own.Transaction == id);
-        return own;
+        VersionBuffer.Return(stored);
     }
 
     /// <summary>

@@ -15,6 +15,9 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
     // More of them get their entry at once.
     private const int LingeringMax = 1_024;
 
+    // So many keys are worth an entry, and would delay the write whose entry they shared.
+    private const int OwnEntryKeysMin = 256;
+
     private readonly ReplicaLocks _locks;
     private readonly CommitHints _hints;
     private readonly Proposals _proposals;
@@ -62,7 +65,7 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
         }
 
         _hints.Hint(request.Id, request.CommitAt, request.Writes);
-        if (isAwaited || Options.Linger <= TimeSpan.Zero)
+        if (isAwaited || request.Writes.Length >= OwnEntryKeysMin || Options.Linger <= TimeSpan.Zero)
             return;
         LingeringStep step = new();
         lock (Core.Gate)

@@ -197,7 +197,7 @@ internal sealed class ShardWrites(
 
         if (bytes > limits.TransactionBytesMax)
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), limits.TransactionBytesMax, bytes);
-        if (request.Writes.Length > 1)
+        if (!AreAscending(request.Writes))
         {
             HashSet<ReadOnlyMemory<byte>> keys = new(request.Writes.Length, MemoryKeyComparer.Instance);
             foreach (KeyWrite write in request.Writes)
@@ -208,5 +208,16 @@ internal sealed class ShardWrites(
         }
 
         return bytes + (request.Writes.Length * Proposals.CommandOverheadBytes);
+    }
+
+    private static bool AreAscending(KeyWrite[] writes)
+    {
+        for (int i = 1; i < writes.Length; i++)
+        {
+            if (writes[i - 1].Key.Span.SequenceCompareTo(writes[i].Key.Span) >= 0)
+                return false;
+        }
+
+        return true;
     }
 }

@@ -12,6 +12,9 @@ internal sealed class WriteEvaluation(
     ReplicaCore core, ReplicaLocks locks, EndedOperations ended, WriteConflicts conflicts, CommitSteps steps, ReadValidator validator)
     : ReplicaPart(core)
 {
+    // For so many keys a newer timestamp costs less than a look at each one's newest version.
+    private const int ManyKeys = 256, NewerTimestampsMax = 3;
+
     private enum FixOutcome : byte
     {
         None = 0,
@@ -60,18 +63,18 @@ internal sealed class WriteEvaluation(
 
             Timestamp newest = default;
             bool knowsNewest = !Rules.R06AboveNewestVersion;
-            while (true)
+            for (int round = 0; ; round++)
             {
                 FixOutcome outcome = TryFix(write, shape, answer, newest, knowsNewest, out ShardResponse? refused);
                 switch (outcome)
                 {
                     case FixOutcome.Refused:
                         return refused;
-                    case FixOutcome.NeedsNewest:
+                    case FixOutcome.NeedsNewest when request.Writes.Length < ManyKeys || round >= NewerTimestampsMax:
                         newest = NewestVersion(engine.Engine, write);
                         knowsNewest = true;
                         break;
-                    case FixOutcome.AskAgain:
+                    case FixOutcome.NeedsNewest or FixOutcome.AskAgain:
                         answer = await Timestamps.NextAsync(cancellationToken).ConfigureAwait(false);
                         break;
                     case FixOutcome.Expired:
@@ -219,7 +222,7 @@ internal sealed class WriteEvaluation(
                         continue;
                     if (!knowsNewest)
                         return FixOutcome.NeedsNewest;
-                    commit = Timestamp.Later(commit, leader.HighestFixedLocked(request.Writes[i].Key.Span).Next);
+                    commit = Timestamp.Later(commit, leader.HighestFixedLocked(write.KeyHashes[i]).Next);
                 }
 
                 commit = Timestamp.Later(commit, newest.Next);

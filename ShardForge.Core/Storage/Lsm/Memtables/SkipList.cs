@@ -38,6 +38,7 @@ internal sealed unsafe class SkipList(Arena arena)
     private readonly nint[] _path = new nint[LevelsMax];
     private readonly int[] _pathAt = new int[LevelsMax];
     private byte* _firstLeaf, _lastLeaf;
+    private byte* _foundLeaf, _runLeaf;    // where the last search ended; the same if the search before ended there too, else null
     private int _skip;    // of the root and the blocks at both ends of each level
 
     public bool IsEmpty => Volatile.Read(ref _root) == 0;
@@ -62,7 +63,9 @@ internal sealed unsafe class SkipList(Arena arena)
         int at = SkipBlock.Count(leaf);
         if (at == SkipBlock.Capacity || SkipBlock.Compare((byte*)SkipBlock.Entries(leaf)[at - 1], key, trailer) > 0)
         {
-            leaf = FindLeaf(root, key, trailer);
+            leaf = IsInRun(key, trailer) ? _runLeaf : FindLeaf(root, key, trailer);
+            _runLeaf = leaf == _foundLeaf ? leaf : null;
+            _foundLeaf = leaf;
             at = SkipBlock.CountBefore(leaf, key, trailer);
         }
 
@@ -343,6 +346,12 @@ internal sealed unsafe class SkipList(Arena arena)
         Volatile.Write(ref _reference, (nint)entry);
         Volatile.Write(ref _root, (nint)leaf);
     }
+
+    /// <summary>Sorted keys in the middle of the list go to one leaf many times. A full one is searched: its split needs the way.</summary>
+    private bool IsInRun(ReadOnlySpan<byte> key, ulong trailer) =>
+        _runLeaf != null && SkipBlock.Count(_runLeaf) < SkipBlock.Capacity
+        && SkipBlock.Compare((byte*)SkipBlock.Entries(_runLeaf)[0], key, trailer) < 0
+        && (SkipBlock.High(_runLeaf) == 0 || SkipBlock.Compare((byte*)SkipBlock.High(_runLeaf), key, trailer) > 0);
 
     /// <summary>The writer's search: notes the way. An entry at the start of a block goes to the end of the one before.</summary>
     private byte* FindLeaf(byte* root, ReadOnlySpan<byte> key, ulong trailer)

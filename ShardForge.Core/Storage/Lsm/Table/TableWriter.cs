@@ -17,6 +17,10 @@ internal sealed class TableWriter(
     private const int WriteBytes = 256 * 1024;
 
     // own ones go with the end, or with the collector
+    // After so many blocks in a row that did not get shorter, compression is tried on one in so many only: it costs more than all the rest.
+    private const int ProbeBlocks = 16;
+
+    private long _plainBlocks;
     private readonly TableBuffers _buffers = (buffers ?? new TableBuffers()).Begin(options.RestartInterval);
     private byte[] _lastKey = new byte[64];
     private byte[] _smallest = [], _largest = [], _tombstonesStart = [], _tombstonesEnd = [];
@@ -147,7 +151,9 @@ internal sealed class TableWriter(
 
     private void FinishDataBlock(ReadOnlySpan<byte> nextKey, ulong nextTrailer)
     {
-        BlockHandle handle = WriteBlock(_buffers.Data.Finish(), compress: true);
+        ReadOnlySpan<byte> block = _buffers.Data.Finish();
+        BlockHandle handle = WriteBlock(block, compress: _plainBlocks < ProbeBlocks || _plainBlocks % ProbeBlocks == 0);
+        _plainBlocks = handle.Bytes < block.Length ? 0 : _plainBlocks + 1;
         _buffers.Data.Reset();
         _blocks++;
         Span<byte> value = stackalloc byte[BlockHandle.EncodedBytesMax];

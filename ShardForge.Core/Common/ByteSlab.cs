@@ -1,0 +1,27 @@
+namespace ShardForge.Common;
+
+/// <summary>Makes copies of many small byte strings that share a few arrays: the garbage collector pays by the array.</summary>
+/// <remarks>An array lives as long as any copy in it, so this is for copies that end at about the same time. Not thread-safe.</remarks>
+internal struct ByteSlab
+{
+    // Well below the size at which an array is collected only with the oldest generation.
+    private const int ArrayBytesMax = 32 * 1024;
+
+    private byte[]? _array;
+    private int _used;
+
+    public ReadOnlyMemory<byte> Copy(ReadOnlySpan<byte> bytes)
+    {
+        if (bytes.Length > ArrayBytesMax / 8)
+            return bytes.ToArray();
+        if (_array is null || _array.Length - _used < bytes.Length)
+        {
+            _array = GC.AllocateUninitializedArray<byte>(Math.Clamp(4 * (_array?.Length ?? 0), bytes.Length, ArrayBytesMax));
+            _used = 0;
+        }
+
+        bytes.CopyTo(_array.AsSpan(_used));
+        _used += bytes.Length;
+        return new(_array, _used - bytes.Length, bytes.Length);
+    }
+}
