@@ -77,6 +77,7 @@ internal static class SettingsReader
         [nameof(PostgresListenerOptions.ConnectionsMax)] = static (options, value) =>
             options with { ConnectionsMax = value.Number<int>() },
         [nameof(PostgresListenerOptions.LoginTimeout)] = static (options, value) => options with { LoginTimeout = value.Time() },
+        [nameof(PostgresListenerOptions.StopTimeout)] = static (options, value) => options with { StopTimeout = value.Time() },
         [nameof(PostgresListenerOptions.ServerCertificate)] = static (_, value) => throw value.OnlyInCode(),
     };
 

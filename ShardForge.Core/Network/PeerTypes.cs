@@ -25,6 +25,9 @@ internal enum PeerService : ushort
 
     /// <summary>What a node says of itself to one that is asked for an overview.</summary>
     Admin = 7,
+
+    /// <summary>The clients of a node's SQL listener: who they are, and signals for them.</summary>
+    SqlClients = 9,
 }
 
 /// <summary>What goes first when several things wait for one link. A lower one still gets a turn now and then.</summary>

@@ -237,7 +237,9 @@ internal sealed class NodeRuntime
             Track = Transactions.Background.Track,
         });
         Client = new StoreClient(Transactions, _replicas, nearest, Config.NodeId);
-        Sql = new SqlEngine(Client, Config.ClusterName);
+        SqlPeers peers = new(this);
+        Sql = new SqlEngine(Client, Config.ClusterName, peers);
+        _core.Network.Register(PeerService.SqlClients, peers);
     }
 
     private Deadline StartCall(TimeSpan limit, TimeSpan longest, CancellationToken cancellationToken) =>

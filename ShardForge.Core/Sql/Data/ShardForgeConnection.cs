@@ -8,7 +8,7 @@ using ShardForge.Sql.SystemCatalog;
 namespace ShardForge.Sql;
 
 /// <summary>A session: its settings, its transaction, its sequences. Cheap to open. Not for concurrent use.</summary>
-public sealed class ShardForgeConnection : DbConnection
+public sealed partial class ShardForgeConnection : DbConnection
 {
     private readonly ShardForgeDataSource _source;
     private SqlSession? _session;
@@ -56,6 +56,7 @@ public sealed class ShardForgeConnection : DbConnection
         if (_session is not null)
             throw new InvalidOperationException("The connection is open already.");
         _session = new SqlSession(_source.Engine);
+        ConnectNotices();
     }
 
     /// <summary>Ends the session. A transaction that is open is rolled back.</summary>
@@ -96,7 +97,6 @@ public sealed class ShardForgeConnection : DbConnection
             System.Data.IsolationLevel.Serializable => SqlIsolationLevel.Serializable,
             _ => throw new NotSupportedException($"There is no isolation level {isolationLevel}."),
         };
-        Session.NoteSettings();
         Session.Transaction.Begin(new TransactionModes(0, level, IsReadOnly: null, IsDeferrable: null), isImplicit: false);
         try
         {

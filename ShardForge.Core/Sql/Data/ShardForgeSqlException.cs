@@ -12,7 +12,8 @@ public sealed class ShardForgeSqlException : DbException
 {
     private readonly SqlException _error;
 
-    internal ShardForgeSqlException(SqlException error) : base($"{error.SqlState}: {error.Message}", error) => _error = error;
+    internal ShardForgeSqlException(SqlException error)
+        : base($"{error.SqlState}: {error.Message}{(error.Where is null ? "" : $" ({error.Where})")}", error) => _error = error;
 
     /// <summary>Five characters: <c>23505</c> for a duplicate key.</summary>
     public override string SqlState => _error.SqlState;
@@ -31,6 +32,9 @@ public sealed class ShardForgeSqlException : DbException
 
     /// <summary>What may help.</summary>
     public string? Hint => _error.Hint;
+
+    /// <summary>What was being done, such as <c>COPY users, line 3, column age: "x"</c>.</summary>
+    public string? Where => _error.Where;
 
     /// <summary>The table, if the error is about one.</summary>
     public string? TableName => _error.TableName;

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Session.Advisory;
+using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
@@ -26,6 +27,14 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
             await Task.Delay(TimeSpan.FromSeconds(Math.Clamp(values[0].Float, 0, TimeSpan.FromDays(30).TotalSeconds)), run.Cancellation)
                 .ConfigureAwait(false);
             return s_void;
+        }
+
+        if (function is "pg_cancel_backend" or "pg_terminate_backend")
+        {
+            ClientSignal signal = function == "pg_cancel_backend" ? ClientSignal.Cancel : ClientSignal.Terminate;
+            int processId = (int)values[0].Integer;
+            return SqlValue.From(
+                await ClientRights.SignalAsync(run.Context.Server!, processId, signal, run.Cancellation).ConfigureAwait(false));
         }
 
         SessionLocks locks = run.Context.Server!.Session.Locks;

@@ -12,7 +12,7 @@ internal static class SessionCall
 {
     public static bool IsMeant(string name) =>
         name.StartsWith("pg_advisory_", StringComparison.Ordinal) || name.StartsWith("pg_try_advisory_", StringComparison.Ordinal)
-            || name == "pg_sleep";
+            || name is "pg_sleep" or "pg_cancel_backend" or "pg_terminate_backend";
 
     public static SlotValue Bind(PlanContext plan, FunctionCall call, BoundExpression[] arguments, Scope scope)
     {

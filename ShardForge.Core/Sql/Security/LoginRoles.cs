@@ -5,11 +5,8 @@ using ShardForge.Transactions;
 namespace ShardForge.Sql.Security;
 
 /// <summary>Finds roles outside of a statement.</summary>
-internal sealed class LoginRoles(SqlEngine engine) : ILoginRoles
+internal sealed class LoginRoles(SqlEngine engine)
 {
-    public async ValueTask<Role?> FindAsync(string name, CancellationToken cancellationToken) =>
-        (await ReadAsync(cancellationToken).ConfigureAwait(false)).Find(name);
-
     public async ValueTask<SecurityImage> ReadAsync(CancellationToken cancellationToken)
     {
         ClientTransaction transaction = await engine.Client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);

@@ -9,26 +9,33 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>What PREPARE has given a name, for as long as the session lasts.</summary>
+/// <summary>What PREPARE or the protocol has given a name, for as long as the session lasts.</summary>
 internal sealed class PreparedStatements
 {
-    private readonly Dictionary<string, Prepared> _statements = new(StringComparer.Ordinal);
+    private const int StatementsMax = 65_536;
 
-    /// <summary><paramref name="ParameterTypes"/>: given, or found out when it was prepared.</summary>
-    private sealed record Prepared(PreparedText Text, IReadOnlyList<SqlType> ParameterTypes);
+    private readonly Dictionary<string, PreparedStatement> _statements = new(StringComparer.Ordinal);
+
+    public IEnumerable<PreparedStatement> All => _statements.Values;
+
+    public PreparedStatement? Find(string name) => _statements.GetValueOrDefault(name);
+
+    public void Add(PreparedStatement statement, TimeProvider clock)
+    {
+        if (_statements.Count == StatementsMax)
+            throw new SqlException(SqlState.LimitExceeded, $"a session can have {StatementsMax} prepared statements at most");
+        if (!_statements.TryAdd(statement.Name, statement))
+            throw new SqlException(RuntimeState.DuplicatePrepared, $"prepared statement \"{statement.Name}\" already exists");
+        statement.PreparedAt = SqlSession.ToMicroseconds(clock.GetUtcNow());
+    }
 
     /// <exception cref="SqlException">The statement is wrong; there is one of that name.</exception>
     public void Add(Prepare prepare, CatalogImage catalog, EvaluationContext evaluation)
     {
-        if (_statements.ContainsKey(prepare.Name))
-        {
-            throw new SqlException(RuntimeState.DuplicatePrepared, $"prepared statement \"{prepare.Name}\" already exists",
-                prepare.Position);
-        }
-
         ParameterTable parameters = new([.. prepare.ParameterTypes.Select(TypeBinder.Resolve)], names: null);
         StatementPlan plan = StatementPlan.Create(prepare.Statement.Statement, catalog, evaluation, parameters);
-        _statements.Add(prepare.Name, new Prepared(new PreparedText([prepare.Statement], parameterNames: null), plan.ParameterTypes));
+        PreparedText text = new([prepare.Statement], parameterNames: null);
+        Add(new PreparedStatement(prepare.Name, prepare.Statement.Text, text, plan.ParameterTypes) { IsFromSql = true }, evaluation.Clock);
     }
 
     public void Remove(string? name)
@@ -42,7 +49,9 @@ internal sealed class PreparedStatements
     /// <summary>A run of the statement in the place of EXECUTE.</summary>
     public ScriptRun Open(SqlSession session, Execute execute, CancellationToken cancellationToken)
     {
-        Prepared prepared = _statements.GetValueOrDefault(execute.Name) ?? throw Missing(execute.Name);
+        PreparedStatement prepared = Find(execute.Name) ?? throw Missing(execute.Name);
+        if (!prepared.IsFromSql && !prepared.IsPlanned)
+            throw SqlException.NotSupported("EXECUTE of a statement that PREPARE would not accept");
         if (execute.Arguments.Count != prepared.ParameterTypes.Count)
         {
             throw new SqlException(SqlState.SyntaxError, $"wrong number of parameters for prepared statement \"{execute.Name}\"")
@@ -57,7 +66,8 @@ internal sealed class PreparedStatements
         };
     }
 
-    private static StatementParameter[] Compute(Execute execute, Prepared prepared, CatalogImage catalog, EvaluationContext evaluation)
+    private static StatementParameter[] Compute(
+        Execute execute, PreparedStatement prepared, CatalogImage catalog, EvaluationContext evaluation)
     {
         PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null));
         StatementParameter[] parameters = new StatementParameter[execute.Arguments.Count];
@@ -80,6 +90,6 @@ internal sealed class PreparedStatements
         return parameters;
     }
 
-    private static SqlException Missing(string name) =>
+    public static SqlException Missing(string name) =>
         new(RuntimeState.UndefinedPrepared, $"prepared statement \"{name}\" does not exist");
 }

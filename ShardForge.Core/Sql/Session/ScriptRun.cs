@@ -35,6 +35,12 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
 
     public bool IsLastOfBatch { get; init; } = true;
 
+    /// <summary>Other statements of the session may run between the rows of this one.</summary>
+    public bool MaySuspend { get; set; }
+
+    /// <summary>What the client was told about the statement when it prepared it; null: nothing.</summary>
+    public StatementDescription? Promised { get; set; }
+
     /// <summary>The snapshot of a query that is alone, while its rows are read.</summary>
     public ClientTransaction? Reading { get; set; }
 
@@ -51,6 +57,10 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
         EndReading();
         if (_next == Text.Statements.Count)
         {
+            // A query that ran alone has no commit of its own for what pg_notify has sent.
+            if (session.HasChannelWork)
+                session.Transaction.Begin(modes: null, isImplicit: true);
+            session.DeliverNotices();
             if (IsLastOfBatch && session.Transaction.IsImplicit)
                 await GuardAsync(EndImplicitAsync()).ConfigureAwait(false);
             return null;
@@ -78,6 +88,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
                     "current transaction is aborted, commands ignored until end of transaction block");
         }
 
+        bool isAlone = transaction.Status == TransactionStatus.Idle && Text.Statements.Count == 1 && IsFirstOfBatch && IsLastOfBatch;
+        if (!isAlone && statement is SetVariable or ResetVariable or SetTransaction or Listen or Unlisten or Notify)
+            transaction.Begin(modes: null, isImplicit: true);
         if (SessionStatements.CanRun(statement))
             return await SessionStatements.RunAsync(session, statement, Cancellation).ConfigureAwait(false);
         ScriptRun run = this;
@@ -90,8 +103,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
             return SessionStatements.Done("DO");
         }
 
-        bool isAlone = transaction.Status == TransactionStatus.Idle && Text.Statements.Count == 1 && IsFirstOfBatch && IsLastOfBatch;
-        if (isAlone)
+        // A statement that runs alone is repeated after a conflict, and has the modes of a new session.
+        bool hasModes = session.Settings.View is { IsReadOnlyByDefault: true } or { DefaultLevel: SqlIsolationLevel.Serializable };
+        if (isAlone && !hasModes && statement is not Copy)
             return await session.RunAloneAsync(run, index).ConfigureAwait(false);
         transaction.Begin(modes: null, isImplicit: true);
         return await session.RunInTransactionAsync(run, index).ConfigureAwait(false);
@@ -102,7 +116,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
     {
         try
         {
-            return await running.ConfigureAwait(false);
+            StatementResult result = await running.ConfigureAwait(false);
+            session.DeliverNotices();
+            return result;
         }
         catch (Exception error)
         {
@@ -119,6 +135,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
         _next = Text.Statements.Count;
         EndReading();
         session.Transaction.Fail();
+        session.DeliverNotices();
     }
 
     private void EndReading()

@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
-using System.Globalization;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
@@ -15,11 +15,15 @@ internal sealed class SessionSettings
     {
         ["application_name"] = "",
         ["bytea_output"] = "hex",
+        ["check_function_bodies"] = "on",
         ["client_encoding"] = "UTF8",
         ["client_min_messages"] = "notice",
         ["datestyle"] = "ISO, MDY",
+        ["default_table_access_method"] = "heap",
+        ["default_tablespace"] = "",
         ["default_transaction_isolation"] = "read committed",
         ["default_transaction_read_only"] = "off",
+        ["escape_string_warning"] = "on",
         ["extra_float_digits"] = "1",
         ["idle_in_transaction_session_timeout"] = "0",
         ["idle_session_timeout"] = "0",
@@ -27,9 +31,15 @@ internal sealed class SessionSettings
         ["integer_datetimes"] = "on",
         ["intervalstyle"] = "postgres",
         ["is_superuser"] = "on",
+        ["jit"] = "off",
         ["lock_timeout"] = "0",
+        ["max_connections"] = "1000",
         ["max_identifier_length"] = "63",
+        ["max_index_keys"] = "32",
+        ["max_prepared_transactions"] = "0",
+        ["password_encryption"] = "scram-sha-256",
         ["role"] = NoRole,
+        ["row_security"] = "on",
         ["scram_iterations"] = "4096",
         ["search_path"] = "\"$user\", public",
         ["server_encoding"] = "UTF8",
@@ -38,9 +48,17 @@ internal sealed class SessionSettings
         ["session_authorization"] = Role.Administrator.Name,
         ["standard_conforming_strings"] = "on",
         ["statement_timeout"] = "0",
+        ["synchronize_seqscans"] = "on",
+        ["synchronous_commit"] = "on",
+        ["temp_file_limit"] = "-1",
         ["timezone"] = "UTC",
         ["transaction_isolation"] = "read committed",
+        ["transaction_read_only"] = "off",
+        ["work_mem"] = "64MB",
+        ["xmloption"] = "content",
     }.ToImmutableSortedDictionary(StringComparer.Ordinal);
+
+    private const int SettingsMax = 10_000;
 
     /// <summary>SET ROLE NONE: the user is who has logged in.</summary>
     public const string NoRole = "none";
@@ -48,7 +66,7 @@ internal sealed class SessionSettings
     private static readonly HashSet<string> s_fixed = new(StringComparer.Ordinal)
     {
         "in_hot_standby", "integer_datetimes", "is_superuser", "max_identifier_length", "scram_iterations", "server_encoding",
-        "server_version", "server_version_num",
+        "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions",
     };
 
     private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);
@@ -58,11 +76,20 @@ internal sealed class SessionSettings
     private ImmutableSortedDictionary<string, string> _defaults = s_defaults;
     private SettingsView? _view;
 
+    /// <summary>Everything that a rollback puts back.</summary>
+    public readonly record struct State(ImmutableSortedDictionary<string, string> Values, ImmutableDictionary<string, string?> Hidden);
+
+    public State Current
+    {
+        get => new(_values, _beforeTransaction);
+        set => (Values, _beforeTransaction) = value;
+    }
+
     /// <summary>As of now. Who keeps it can go back to it.</summary>
     public ImmutableSortedDictionary<string, string> Values
     {
         get => _values;
-        set => (_values, _view) = (value, null);
+        set => (_values, _view) = (value, value == _values ? _view : null);
     }
 
     /// <summary>A few settings are written with capitals.</summary>
@@ -108,12 +135,14 @@ internal sealed class SessionSettings
         string key = name.ToLowerInvariant();
         if (!s_defaults.ContainsKey(key) && !key.Contains('.', StringComparison.Ordinal))
             throw Unknown(name);
+        if (_values.Count >= SettingsMax && !_values.ContainsKey(key))
+            throw new SqlException(SqlState.LimitExceeded, $"a session can have {SettingsMax} settings at most");
         if (s_fixed.Contains(key))
             throw new SqlException("55P02", $"parameter \"{name}\" cannot be changed");
         string value = values.Count == 0 ? key == "session_authorization" ? Login : _defaults.GetValueOrDefault(key, "")
             : string.Join(", ", values);
         ImmutableSortedDictionary<string, string> before = Values;
-        Values = before.SetItem(key, Normalize(key, value));
+        Values = before.SetItem(key, SettingValues.Normalize(key, value));
         try
         {
             _ = View;
@@ -130,59 +159,23 @@ internal sealed class SessionSettings
     /// <summary>Who has logged in. Unless somebody does, the session is the administrator's.</summary>
     public string Login { get; private set; } = Role.Administrator.Name;
 
-    public void LogIn(string role, bool isSuperuser)
+    public void LogIn(string role, bool isSuperuser, int connectionsMax)
     {
         Login = role;
-        Values = _values.SetItem("session_authorization", role).SetItem("is_superuser", isSuperuser ? "on" : "off");
+        Values = _values.SetItem("session_authorization", role).SetItem("is_superuser", SettingValues.NameOf(isSuperuser))
+            .SetItem("max_connections", FormattableString.Invariant($"{connectionsMax}"));
     }
 
-    public void ResetAll() => Values = _defaults.SetItem("session_authorization", Login);
+    /// <summary>All but the identity of the session.</summary>
+    public void ResetAll() =>
+        Values = _defaults.SetItem("session_authorization", _values["session_authorization"]).SetItem("role", _values["role"]);
+
+    public void Discard() => Values = _defaults.SetItem("session_authorization", Login);
 
     /// <summary>What a client has asked for at its login is what RESET goes back to.</summary>
     public void UseAsDefaults() => _defaults = _values;
 
-    private static string Normalize(string key, string value)
-    {
-        if (key == "timezone")
-            return SqlTimeZone.Find(value).Name;
-        if (key == "client_encoding")
-            return NormalizeEncoding(value);
-        if (key == "datestyle")
-            return NormalizeDateStyle(value);
-        if (key == "standard_conforming_strings" && value.ToLowerInvariant() is not ("on" or "true" or "1"))
-            throw SqlException.NotSupported("standard_conforming_strings = off");
-        return value;
-    }
-
-    /// <summary>Drivers compare the name that they are told. Under SQL_ASCII nothing is converted, so it means UTF-8 too.</summary>
-    private static string NormalizeEncoding(string value) => value.Replace("-", "", StringComparison.Ordinal).ToUpperInvariant() switch
-    {
-        "UTF8" or "UNICODE" => "UTF8",
-        "SQL_ASCII" => "SQL_ASCII",
-        _ => throw SqlException.NotSupported($"Client encoding {value}"),
-    };
-
-    private static string NormalizeDateStyle(string value)
-    {
-        string[] words = value.ToUpperInvariant().Split([',', ' '], StringSplitOptions.RemoveEmptyEntries);
-        string order = "MDY";
-        foreach (string word in words)
-        {
-            order = word switch
-            {
-                "ISO" => order,
-                "DMY" or "EURO" or "EUROPEAN" => "DMY",
-                "MDY" or "US" or "NONEURO" or "NONEUROPEAN" => "MDY",
-                "YMD" => "YMD",
-                "SQL" or "GERMAN" or "POSTGRES" => throw SqlException.NotSupported($"DateStyle {value}"),
-                _ => throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"DateStyle\": \"{value}\""),
-            };
-        }
-
-        return $"ISO, {order}";
-    }
-
-    private static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
+    public static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
 
     /// <summary>The settings on which values and plans depend.</summary>
     public SettingsView View => _view ??= _values == s_defaults ? s_defaultView with { } : SettingsView.Create(_values);
@@ -203,6 +196,10 @@ internal sealed record SettingsView(
     public TimeSpan LockTimeout { get; private init; }
 
     private Tuple<Catalog.CatalogImage, string[]>? _path;
+
+    public SqlIsolationLevel DefaultLevel { get; private init; }
+
+    public bool IsReadOnlyByDefault { get; private init; }
 
     /// <summary><c>$user</c> is the schema of that name, where there is one.</summary>
     public IReadOnlyList<string> GetPath(Catalog.CatalogImage catalog) =>
@@ -235,8 +232,7 @@ internal sealed record SettingsView(
             _ => throw new SqlException(SqlState.InvalidParameterValue,
                 $"invalid value for parameter \"IntervalStyle\": \"{values["intervalstyle"]}\""),
         };
-        string[] path = [.. values["search_path"].Split(',').Select(static name => name.Trim().Trim('"'))
-            .Where(static name => name.Length > 0)];
+        string[] path = SettingValues.SplitNames(values["search_path"]);
         string user = values["role"] == SessionSettings.NoRole ? values["session_authorization"] : values["role"];
         return new SettingsView(
             $"{values["timezone"]}|{order}|{style}|{values["search_path"]}|{user}|{values["session_authorization"]}",
@@ -245,26 +241,14 @@ internal sealed record SettingsView(
         {
             UserName = user,
             SessionUserName = values["session_authorization"],
+            DefaultLevel = SettingValues.LevelOf(values["default_transaction_isolation"]),
+            IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),
         };
     }
 
-    /// <summary>Milliseconds, unless a unit stands behind.</summary>
-    private static TimeSpan ParseTime(ImmutableSortedDictionary<string, string> values, string name)
-    {
-        string text = values[name];
-        string number = text.TrimEnd('m', 's', 'i', 'n', 'h', 'd', ' ');
-        if (!double.TryParse(number, NumberStyles.Float, CultureInfo.InvariantCulture, out double value) || value < 0)
-            throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"{name}\": \"{text}\"");
-        return text[number.Length..].Trim() switch
-        {
-            "" or "ms" => TimeSpan.FromMilliseconds(value),
-            "s" => TimeSpan.FromSeconds(value),
-            "min" => TimeSpan.FromMinutes(value),
-            "h" => TimeSpan.FromHours(value),
-            _ => TimeSpan.FromDays(value),
-        };
-    }
+    private static TimeSpan ParseTime(ImmutableSortedDictionary<string, string> values, string name) =>
+        TimeSpan.FromMilliseconds(SettingValues.ToMilliseconds(name, values[name]));
 }

@@ -1,6 +1,6 @@
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
@@ -10,7 +10,7 @@ internal static class SessionStatements
 {
     public static bool CanRun(Statement statement) => statement is BeginTransaction or Commit or Rollback or Savepoint or ReleaseSavepoint
         or RollbackToSavepoint or SetTransaction or SetVariable or ResetVariable or ShowVariable or Discard
-        or Deallocate or Fetch or CloseCursor or Unlisten;
+        or Deallocate or Fetch or CloseCursor or Listen or Unlisten or Notify;
 
     public static StatementResult Done(string tag) => new() { Tag = tag };
 
@@ -20,20 +20,14 @@ internal static class SessionStatements
         switch (statement)
         {
             case BeginTransaction begin:
-                if (transaction.Status == TransactionStatus.Idle)
-                    session.NoteSettings();
+                if (IsInBlock(transaction))
+                    session.Notices.Add("WARNING", RuntimeState.ActiveTransaction, "there is already a transaction in progress");
                 transaction.Begin(begin.Modes, isImplicit: false);
                 return Done("BEGIN");
             case Commit commit:
-                bool isCommitted = await session.CommitAsync(cancellationToken).ConfigureAwait(false);
-                if (commit.Chains)
-                    transaction.Begin(modes: null, isImplicit: false);
-                return Done(isCommitted ? "COMMIT" : "ROLLBACK");
+                return await EndAsync(session, commits: true, commit.Chains, cancellationToken).ConfigureAwait(false);
             case Rollback rollback:
-                session.Rollback();
-                if (rollback.Chains)
-                    transaction.Begin(modes: null, isImplicit: false);
-                return Done("ROLLBACK");
+                return await EndAsync(session, commits: false, rollback.Chains, cancellationToken).ConfigureAwait(false);
             case Savepoint savepoint:
                 await transaction.SetSavepointAsync(savepoint.Name, cancellationToken).ConfigureAwait(false);
                 return Done("SAVEPOINT");
@@ -43,37 +37,50 @@ internal static class SessionStatements
             case RollbackToSavepoint back:
                 transaction.RollbackTo(back.Name);
                 return Done("ROLLBACK");
+            case SetTransaction { OfSession: true } set:
+                SettingAccess.SetDefaultModes(session.Settings, set.Modes);
+                return Done("SET");
+            case SetTransaction or SetVariable { IsLocal: true } when transaction.Status == TransactionStatus.Idle:
+                string name = statement is SetTransaction ? "SET TRANSACTION" : "SET LOCAL";
+                session.Notices.Add("WARNING", RuntimeState.NoActiveTransaction, OnlyInBlocks(name));
+                return Done("SET");
             case SetTransaction set:
-                transaction.SetModes(set.Modes, set.OfSession);
+                transaction.SetModes(set.Modes);
                 return Done("SET");
             case SetVariable set:
-                if (SessionRole.IsMeant(set))
-                    await SessionRole.CheckAsync(session, set, cancellationToken).ConfigureAwait(false);
-
-                // Outside a transaction, a setting for the transaction is gone with the statement.
-                if (!set.IsLocal || transaction.Status != TransactionStatus.Idle)
-                    session.Settings.Set(set.Name, set.Values, set.IsLocal);
+                await SettingAccess.SetAsync(session, set.Name, SettingAccess.ValuesOf(set), set.IsLocal, cancellationToken)
+                    .ConfigureAwait(false);
                 return Done("SET");
             case ResetVariable { Name: null }:
                 session.Settings.ResetAll();
                 return Done("RESET");
             case ResetVariable reset:
-                session.Settings.Set(reset.Name!, [], isLocal: false);
+                SettingAccess.Set(session, reset.Name!, [], isLocal: false);
                 return Done("RESET");
             case ShowVariable show:
                 return Show(session, show);
-            case Unlisten:
+            case Listen listen:
+                session.Channels.Listen(listen.Channel);
+                return Done("LISTEN");
+            case Notify notify:
+                session.Channels.Notify(notify.Channel, notify.Payload ?? "");
+                return Done("NOTIFY");
+            case Unlisten unlisten:
+                session.Channels.Unlisten(unlisten.Channel);
                 return Done("UNLISTEN");
             case Discard discard:
                 if (discard.Target == DiscardTarget.All)
                 {
-                    session.Settings.ResetAll();
+                    if (IsInBlock(transaction))
+                        throw new SqlException(RuntimeState.ActiveTransaction, "DISCARD ALL cannot run inside a transaction block");
+                    session.Settings.Discard();
+                    session.Channels.Reset();
                     session.Prepared.Remove(name: null);
                     await session.Cursors.CloseAsync(name: null).ConfigureAwait(false);
                     await session.Locks.ReleaseAllAsync().ConfigureAwait(false);
                 }
 
-                return Done($"DISCARD {discard.Target.ToString().ToUpperInvariant()}");
+                return Done($"DISCARD {discard.Target.ToString().ToUpperInvariant()}".Replace("TEMPORARY", "TEMP"));
             case Deallocate deallocate:
                 session.Prepared.Remove(deallocate.Name);
                 return Done(deallocate.Name is null ? "DEALLOCATE ALL" : "DEALLOCATE");
@@ -87,11 +94,36 @@ internal static class SessionStatements
         }
     }
 
+    private static bool IsInBlock(SessionTransaction transaction) =>
+        transaction is { Status: not TransactionStatus.Idle, IsImplicit: false };
+
+    private static async ValueTask<StatementResult> EndAsync(
+        SqlSession session, bool commits, bool chains, CancellationToken cancellationToken)
+    {
+        SessionTransaction transaction = session.Transaction;
+        if (!IsInBlock(transaction))
+        {
+            if (chains)
+                throw new SqlException(RuntimeState.NoActiveTransaction, OnlyInBlocks($"{(commits ? "COMMIT" : "ROLLBACK")} AND CHAIN"));
+            session.Notices.Add("WARNING", RuntimeState.NoActiveTransaction, "there is no transaction in progress");
+        }
+
+        TransactionModes? next = chains ? new TransactionModes(0, transaction.Level, transaction.IsReadOnly, IsDeferrable: null) : null;
+        bool isCommitted = commits && await session.CommitAsync(cancellationToken).ConfigureAwait(false);
+        if (!commits)
+            session.Rollback();
+        if (chains)
+            transaction.Begin(next, isImplicit: false);
+        return Done(isCommitted ? "COMMIT" : "ROLLBACK");
+    }
+
+    private static string OnlyInBlocks(string statement) => $"{statement} can only be used in transaction blocks";
+
     private static StatementResult Show(SqlSession session, ShowVariable show)
     {
         if (show.Name is null)
             return ShowAll(session);
-        string value = show.Name == "transaction_isolation" ? NameOf(session.Transaction.Level) : session.Settings.Get(show.Name);
+        string value = SettingAccess.Find(session, show.Name) ?? throw SessionSettings.Unknown(show.Name);
         List<SqlValue[]> rows = [[SqlValue.From(value)]];
         return new StatementResult
         {
@@ -118,12 +150,4 @@ internal static class SessionStatements
 
         static ResultColumn NewColumn(string name) => new(name, SqlTypes.Text, TypeModifier.None);
     }
-
-    private static string NameOf(SqlIsolationLevel level) => level switch
-    {
-        SqlIsolationLevel.ReadUncommitted => "read uncommitted",
-        SqlIsolationLevel.ReadCommitted => "read committed",
-        SqlIsolationLevel.RepeatableRead => "repeatable read",
-        _ => "serializable",
-    };
 }

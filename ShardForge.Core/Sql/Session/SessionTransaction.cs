@@ -16,14 +16,14 @@ internal enum TransactionStatus
 }
 
 /// <summary>The transaction of a session: from BEGIN to its end, or around the statements of one text.</summary>
-internal sealed class SessionTransaction(StoreClient client)
+internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 {
     private static readonly TransactionOptions s_options =
         new() { Isolation = IsolationLevel.Serializable, Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
 
     private readonly List<(string Name, Action Undo)> _savepoints = [];
     private int _openParts;
-    private SqlIsolationLevel _defaultLevel = SqlIsolationLevel.ReadCommitted;
+    private Action? _restoreSession;
 
     public TransactionStatus Status { get; private set; }
 
@@ -56,23 +56,18 @@ internal sealed class SessionTransaction(StoreClient client)
         {
             Status = TransactionStatus.Open;
             IsImplicit = isImplicit;
-            Level = _defaultLevel;
-            IsReadOnly = false;
+            Level = session.Settings.View.DefaultLevel;
+            IsReadOnly = session.Settings.View.IsReadOnlyByDefault;
+            _restoreSession = session.Remember();
             BegunAt = client.Context.TimeProvider.GetUtcNow();
         }
 
         if (modes is not null)
-            SetModes(modes, ofSession: false);
+            SetModes(modes);
     }
 
-    public void SetModes(TransactionModes modes, bool ofSession)
+    public void SetModes(TransactionModes modes)
     {
-        if (ofSession)
-        {
-            _defaultLevel = modes.Isolation ?? _defaultLevel;
-            return;
-        }
-
         if (modes.Isolation is { } level && level != Level)
         {
             if (IsUsed)
@@ -82,6 +77,8 @@ internal sealed class SessionTransaction(StoreClient client)
             Store = null;
         }
 
+        if (IsReadOnly && modes.IsReadOnly == false && IsUsed)
+            throw new SqlException(RuntimeState.ActiveTransaction, "transaction read-write mode must be set before any query");
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
     }
 
@@ -116,10 +113,8 @@ internal sealed class SessionTransaction(StoreClient client)
 
     public void Fail()
     {
-        if (Status == TransactionStatus.Idle)
-            return;
-        if (IsImplicit && _openParts == 0)
-            Rollback();
+        if (Status == TransactionStatus.Idle || (IsImplicit && _openParts == 0))
+            session.Rollback();
         else
             Status = TransactionStatus.Failed;
     }
@@ -129,7 +124,7 @@ internal sealed class SessionTransaction(StoreClient client)
     public async ValueTask<Action> OpenPartAsync(CancellationToken cancellationToken)
     {
         TransactionStore store = await GetStoreAsync(cancellationToken).ConfigureAwait(false);
-        Action undo = store.SetSavepoint();
+        Action undo = store.SetSavepoint() + session.Remember();
         _openParts++;
         return () =>
         {
@@ -147,10 +142,18 @@ internal sealed class SessionTransaction(StoreClient client)
         bool isGood = Status != TransactionStatus.Failed;
         try
         {
-            if (!isGood || store is null)
-                return isGood;
-            await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
-            await store.Transaction.CommitAsync(cancellationToken).ConfigureAwait(false);
+            if (!isGood)
+                return false;
+            if (store is not null)
+            {
+                await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
+
+                // "Cancelled" promises that nothing was written, so a commit that has begun is waited for.
+                cancellationToken.ThrowIfCancellationRequested();
+                await store.Transaction.CommitAsync(CancellationToken.None).ConfigureAwait(false);
+            }
+
+            _restoreSession = null;
             return true;
         }
         finally
@@ -169,7 +172,9 @@ internal sealed class SessionTransaction(StoreClient client)
     /// <summary>Ends it. What was committed stays.</summary>
     public void Rollback()
     {
-        IsUsed = false;
+        _restoreSession?.Invoke();
+        _restoreSession = null;
+        IsUsed = IsReadOnly = false;
         Store?.Transaction.Rollback();
         Store = null;
         _savepoints.Clear();
@@ -183,7 +188,7 @@ internal sealed class SessionTransaction(StoreClient client)
     {
         RequireBlock("SAVEPOINT");
         TransactionStore store = await GetStoreAsync(cancellationToken).ConfigureAwait(false);
-        _savepoints.Add((name, store.SetSavepoint()));
+        _savepoints.Add((name, store.SetSavepoint() + session.Remember()));
     }
 
     public void Release(string name)

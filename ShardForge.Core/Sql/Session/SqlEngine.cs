@@ -2,6 +2,8 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
+using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.Notifications;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -11,7 +13,7 @@ namespace ShardForge.Sql.Session;
 /// SqlSession ─► StatementCache (parsed) ─► CatalogReader (definitions) ─► StatementCache (planned) ─► StatementRun ─► TransactionStore
 /// ─► StoreClient
 /// </code></remarks>
-internal sealed class SqlEngine(StoreClient client, string databaseName)
+internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers)
 {
     private int _lastProcessId;
 
@@ -32,7 +34,11 @@ internal sealed class SqlEngine(StoreClient client, string databaseName)
 
     public StatementCache Statements { get; } = new();
 
-    public ILoginRoles Roles => new LoginRoles(this);
+    public NotificationFeed Notifications { get; } = new(client);
 
-    public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId);
+    public ClusterClients Clients { get; } = new(client, peers);
+
+    public LoginRoles Roles => new(this);
+
+    public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId) & (ClusterClients.FirstProcessId - 1);
 }

@@ -1,13 +1,15 @@
-using System.Collections.Immutable;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Copying;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Session.Advisory;
+using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
@@ -33,20 +35,37 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private static readonly TransactionOptions s_changing = s_reading with { Isolation = IsolationLevel.Serializable, MaxAttempts = 1_000 };
 
     private readonly SeededRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
-    private ImmutableSortedDictionary<string, string>? _settingsBefore;
+    private SessionChannels? _channels;
+    private SessionNotices? _notices;
     private SessionLocks? _locks;
     private StatementMemory? _memory;
 
     public SqlEngine Engine { get; } = engine;
 
     /// <summary>What clients take for the process that serves them.</summary>
-    public int ProcessId { get; } = engine.TakeProcessId();
+    public int ProcessId { get; init; } = engine.TakeProcessId();
+
+    /// <summary>Null: the session is one of this process.</summary>
+    public ConnectedClient? Client { get; set; }
+
+    /// <summary>The one database, by the name that the client has used.</summary>
+    public string DatabaseName => Client?.Database ?? Engine.DatabaseName;
+
+    /// <summary>Null: COPY has nowhere to read or write.</summary>
+    public ICopyChannel? CopyChannel { get; set; }
+
+    public SessionNotices Notices => _notices ??= new SessionNotices(Settings);
+
+    public SessionChannels Channels => _channels ??= new SessionChannels(this);
+
+    /// <summary>A LISTEN, UNLISTEN or notification waits for a commit.</summary>
+    public bool HasChannelWork => _channels is { HasWork: true };
 
     public SessionSettings Settings { get; } = new();
 
-    public SessionTransaction Transaction { get; } = new(engine.Client);
+    public SessionTransaction Transaction => field ??= new SessionTransaction(Engine.Client, this);
 
-    public PreparedStatements Prepared { get; } = new();
+    public PreparedStatements Prepared => field ??= new PreparedStatements();
 
     public CursorList Cursors => field ??= new CursorList(Transaction);
 
@@ -92,6 +111,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         if (Transaction.Status == TransactionStatus.Idle)
             Settings.EndTransaction();
+        _locks?.ThrowIfLost();
         return new ScriptRun(this, text, parameters, cancellationToken)
         {
             IsFirstOfBatch = isFirstOfBatch,
@@ -106,7 +126,18 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         PreparedText text, IReadOnlyList<SqlType> types, CancellationToken cancellationToken)
     {
         Statement statement = text.Statements[0].Statement;
-        if (statement is not (Query or Insert or Update or Delete))
+        if (statement is Fetch { IsMove: false } fetch)
+            return new StatementDescription(types, Cursors.Find(fetch.Cursor)?.Columns);
+        if (statement is Execute execute && Prepared.Find(execute.Name) is { IsPlanned: true } prepared)
+            return await prepared.DescribeAsync(this, cancellationToken).ConfigureAwait(false) with { ParameterTypes = types };
+        if (statement is DeclareCursor or Explain { Statement: Query or Insert or Update or Delete or Merge })
+        {
+            Statement inner = (statement as DeclareCursor)?.Query ?? ((Explain)statement).Statement;
+            PreparedText planned = new([text.Statements[0] with { Statement = inner }], text.ParameterNames);
+            types = (await DescribeAsync(planned, types, cancellationToken).ConfigureAwait(false)).ParameterTypes;
+        }
+
+        if (statement is not (Query or Insert or Update or Delete or Merge))
             return StatementDescription.OfUnplanned(statement, types);
         if (Transaction.Status != TransactionStatus.Idle)
         {
@@ -159,6 +190,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         StatementResult result = await Engine.Client.RunInTransactionAsync(
             async (transaction, cancellationToken) =>
             {
+                _notices?.Discard();
+                _channels?.RollbackTo(mark: null);
+
                 // A definition that fills an index has to know that no row came while it did.
                 OperationId id = Engine.Client.Context.NextId();
                 SnapshotUse use = statement is Query || ++attempts > UnlockedAttemptsMax ? SnapshotUse.Statement : SnapshotUse.Alone;
@@ -166,11 +200,15 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
                     ? new SnapshotStore(transaction, id) : new CommittedStore(transaction, id, Engine.Client, use) { IsFresh = true };
                 StatementResult done = await RunUntilCurrentAsync(script, index, store, cancellationToken).ConfigureAwait(false);
                 await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
+                if (HasChannelWork)
+                    await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
                 await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
                 return done;
             },
             s_changing, script.Cancellation).ConfigureAwait(false);
         DroppedRows.Sweep(Engine.Client, store!.DroppedKeys);
+        if (HasChannelWork)
+            await Channels.CompleteCommitAsync(store).ConfigureAwait(false);
         return result;
     }
 
@@ -215,6 +253,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         {
             await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
             Action undo = store.LocksRows ? store.SetSavepoint() : static () => { };
+            object? channels = _channels?.Mark;
             try
             {
                 return await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
@@ -222,6 +261,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             catch (StatementOutdatedException) when (attempt < RestartsMax && store is CommittedStore { Use: SnapshotUse.Statement })
             {
                 undo();
+                _notices?.Discard();
+                _channels?.RollbackTo(channels);
             }
         }
     }
@@ -239,6 +280,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
 
         script.SetParameters(catalog, evaluation);
+        if (statement is Copy copy)
+        {
+            return await new CopyRunner(copy, this, script, store, new PlanContext(catalog, evaluation, script.CreateParameters()))
+                .RunAsync(cancellationToken).ConfigureAwait(false);
+        }
+
         if (CatalogStatements.CanRun(statement))
         {
             return await new CatalogStatements(this, script, store, catalog, evaluation).RunAsync(statement, cancellationToken)
@@ -254,6 +301,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             return SessionStatements.Done("SET CONSTRAINTS");
         }
 
+        if (DatabaseRunner.CanRun(statement))
+            return await new DatabaseRunner(this, store, evaluation, cancellationToken).RunAsync(statement).ConfigureAwait(false);
         if (statement is CreateTableAs create)
             return await CreateFromQueryAsync(create, script, store, catalog, evaluation, cancellationToken).ConfigureAwait(false);
         if (DefinitionRunner.CanRun(statement))
@@ -264,6 +313,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
+        if (script.MaySuspend && statement is Query paged && paged.OnlyReads() && store.Freeze() is { } frozen)
+            run = run.With(frozen);
         IAsyncEnumerable<List<SqlValue[]>> rows = ResultRows.ReadAsync(plan, run);
         if (statement is Query query && query.OnlyReads())
         {
@@ -275,6 +326,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
             return new StatementResult { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = rows };
         }
+
+        // Checked before anything is written, since the client runs the statement again after this error.
+        script.Promised?.RequireSame(ResultRows.Describe(plan));
 
         // Everything is done before anybody sees a row of it: it may still fail, or begin again.
         List<SqlValue[]> all = [];
@@ -364,7 +418,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             TransactionStart = Transaction.Status == TransactionStatus.Idle ? now : ToMicroseconds(Transaction.BegunAt),
             Clock = Engine.Client.Context.TimeProvider,
             Random = _random,
-            DatabaseName = Engine.DatabaseName,
+            DatabaseName = DatabaseName,
             Server = new ServerView(catalog, this),
         };
     }
@@ -374,56 +428,63 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     // ---- the end of a transaction
 
-    /// <summary>Settings that are changed from now on are changed back by a rollback.</summary>
-    public void NoteSettings() => _settingsBefore = Settings.Values;
+    public void DeliverNotices() => _notices?.Deliver();
+
+    /// <returns>Puts back the settings, channels and unsent notifications as they are now.</returns>
+    public Action Remember()
+    {
+        SessionSettings.State settings = Settings.Current;
+        object? channels = HasChannelWork ? Channels.Mark : null;
+        return () =>
+        {
+            Settings.Current = settings;
+            _channels?.RollbackTo(channels);
+        };
+    }
 
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)
     {
-        IReadOnlyList<byte[]> dropped = Transaction.Store?.DroppedKeys ?? [];
-        if (Transaction is { Status: TransactionStatus.Open, Store: { } store })
+        try
         {
-            try
+            bool isOpen = Transaction.Status == TransactionStatus.Open;
+            if (isOpen && HasChannelWork)
             {
-                await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
+                await Transaction.OpenAsync(cancellationToken).ConfigureAwait(false);
+                await Channels.PrepareCommitAsync(Transaction.Store!, cancellationToken).ConfigureAwait(false);
             }
-            catch
-            {
-                Rollback();
-                throw;
-            }
-        }
 
-        await Cursors.EndTransactionAsync(Transaction.Status == TransactionStatus.Open).ConfigureAwait(false);
-        bool isCommitted = await Transaction.CommitAsync(cancellationToken).ConfigureAwait(false);
-        if (isCommitted)
-            DroppedRows.Sweep(Engine.Client, dropped);
-        else
-            RestoreSettings();
-        Settings.EndTransaction();
-        Locks.EndTransaction();
-        _settingsBefore = null;
-        return isCommitted;
+            TransactionStore? store = Transaction.Store;
+            if (isOpen && store is not null)
+                await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
+            await Cursors.EndTransactionAsync(isOpen).ConfigureAwait(false);
+            if (!await Transaction.CommitAsync(cancellationToken).ConfigureAwait(false))
+                return false;
+            if (store is null)
+                return true;
+            DroppedRows.Sweep(Engine.Client, store.DroppedKeys);
+            if (HasChannelWork)
+                await Channels.CompleteCommitAsync(store).ConfigureAwait(false);
+            return true;
+        }
+        finally
+        {
+            Rollback();
+        }
     }
 
+    /// <summary>Ends the transaction. What was committed stays.</summary>
     public void Rollback()
     {
         Transaction.Rollback();
-        RestoreSettings();
         Settings.EndTransaction();
-        Locks.EndTransaction();
-    }
-
-    private void RestoreSettings()
-    {
-        if (_settingsBefore is not null)
-            Settings.Values = _settingsBefore;
-        _settingsBefore = null;
+        _channels?.RollbackTo(mark: null);
+        _locks?.EndTransaction();
     }
 
     public void Dispose()
     {
         Transaction.Rollback();
-        Locks.EndSession();
-        _memory?.Dispose();
+        _channels?.Reset();
+        _locks?.EndSession();
     }
 }

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Types;
 
@@ -20,8 +21,18 @@ internal sealed record StatementDescription(IReadOnlyList<SqlType> ParameterType
 
     private static ResultColumn TextColumn(string name) => new(name, SqlTypes.Text, TypeModifier.None);
 
-    /// <summary>Whoever knows the old columns can read the new ones.</summary>
-    public bool Matches(IReadOnlyList<ResultColumn> columns)
+    /// <exception cref="SqlException">The columns are not those that the client was told. Drivers prepare the statement again.</exception>
+    public void RequireSame(IReadOnlyList<ResultColumn> columns)
+    {
+        if (Matches(columns))
+            return;
+        throw new SqlException(SqlState.FeatureNotSupported, "cached plan must not change result type")
+        {
+            Routine = "RevalidateCachedQuery",
+        };
+    }
+
+    private bool Matches(IReadOnlyList<ResultColumn> columns)
     {
         if (Columns is null || Columns.Count != columns.Count)
             return Columns is null && columns.Count == 0;

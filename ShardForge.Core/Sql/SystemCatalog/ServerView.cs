@@ -19,6 +19,12 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
     public Role User => Catalog.Security.Find(Session.Settings.View.UserName)
         ?? new Role(uint.MaxValue, Session.Settings.View.UserName) { Attributes = RoleAttributes.None };
 
+    /// <summary>Of all nodes; null until the statement reads <c>pg_stat_activity</c>.</summary>
+    public List<Session.Clients.ClientReport>? Clients { get; set; }
+
+    /// <summary>Null until the statement reads <c>pg_database</c>.</summary>
+    public bool? IsDatabaseDropped { get; set; }
+
     public CatalogObjects Objects => Catalog.Objects;
 
     public ObjectNames Names => new(Objects);

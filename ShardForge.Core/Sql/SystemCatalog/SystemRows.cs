@@ -12,13 +12,16 @@ internal abstract class SystemRows
     private static readonly Dictionary<string, SystemRows> s_byRelation = Collect(
         [
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
-            InformationConstraints.All, InformationOthers.All,
+            InformationConstraints.All, InformationOthers.All, SessionRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];
 
     /// <summary>The rows follow from the definitions alone, so they are made once for each version of the catalog.</summary>
     public bool IsKept { get; init; }
+
+    /// <summary>Fetches into the <see cref="ServerView"/> what <see cref="Read"/> needs beyond the definitions; null: nothing.</summary>
+    public Func<ServerView, Execution.StatementRun, ValueTask>? Load { get; init; }
 
     public abstract IEnumerable<object> Read(ServerView server);
 

@@ -90,7 +90,7 @@ internal static class ServerEncoding
         }
     }
 
-    private static SqlException Invalid(string name, Exception? cause) =>
+    public static SqlException Invalid(string name, Exception? cause) =>
         new(SqlState.CharacterNotInRepertoire, $"invalid byte sequence for encoding \"{name.ToUpperInvariant()}\"", innerException: cause);
 
     /// <exception cref="SqlException">22023: there is no such encoding; 22P05: it lacks a character.</exception>
@@ -113,7 +113,7 @@ internal static class ServerEncoding
 
     private static bool IsOwn(string plainName) => plainName is "utf8" or "unicode" or "sqlascii";
 
-    private static System.Text.Encoding Find(string name, string role)
+    public static System.Text.Encoding Find(string name, string role)
     {
         string plain = Plain(name);
         if (IsOwn(plain))

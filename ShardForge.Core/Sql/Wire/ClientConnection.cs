@@ -1,36 +1,68 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Net;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Wire.Login;
 using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire;
 
 /// <summary>One client from its socket to its end: encryption, login, session.</summary>
+[SuppressMessage("Design", "CA1001", Justification = "The sources have no timers; a signal may arrive after the connection has ended.")]
 internal sealed class ClientConnection(ListenerContext context, Socket socket)
 {
     // For the last words to a client that may not listen.
     private static readonly TimeSpan s_farewellLimit = TimeSpan.FromSeconds(2);
 
-    /// <summary>Ends without an exception, whatever the client does.</summary>
-    public async Task RunAsync(CancellationToken stopping)
+    private readonly CancellationTokenSource _closing = new();
+    private readonly CancellationTokenSource _aborted = new();
+
+    public RunningStatement Running { get; } = new(context.TimeProvider);
+
+    /// <summary>Ends the wait for the client's next request.</summary>
+    public CancellationToken Closing => _closing.Token;
+
+    /// <summary>Ends every wait.</summary>
+    public CancellationToken Aborted => _aborted.Token;
+
+    /// <summary>Ends the connection with 57P01 once the request that it works on is answered.</summary>
+    public void Close() => _ = _closing.CancelAsync();
+
+    /// <summary>Ends the connection with 57P01 now.</summary>
+    public void Abort()
     {
+        Close();
+        _ = _aborted.CancelAsync();
+        Running.Abort();
+    }
+
+    /// <summary>Ends without an exception, whatever the client does.</summary>
+    public async Task RunAsync(Action loggedIn)
+    {
+        // Leaves the thread that accepts connections.
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         try
         {
             using ClientChannel channel = new(socket);
             try
             {
-                await ServeAsync(channel, stopping).ConfigureAwait(false);
+                if (await LogInAsync(channel).ConfigureAwait(false) is not (StartupRequest request, Role role))
+                    return;
+                loggedIn();
+                await ServeAsync(channel, request, role).ConfigureAwait(false);
             }
-            catch (SqlException error)
+            catch (Exception error) when (error is SqlException or ShardForgeException)
             {
+                await SayFarewellAsync(channel, ErrorTranslation.Translate(error)!).ConfigureAwait(false);
+            }
+            catch (OperationCanceledException) when (Closing.IsCancellationRequested)
+            {
+                SqlException error = new(WireState.Stopping, "terminating connection due to administrator command");
                 await SayFarewellAsync(channel, error).ConfigureAwait(false);
-            }
-            catch (OperationCanceledException) when (stopping.IsCancellationRequested)
-            {
-                await SayFarewellAsync(channel, RunningStatement.NodeStops()).ConfigureAwait(false);
             }
         }
         catch (Exception error) when (error is IOException or SocketException or ObjectDisposedException or AuthenticationException
@@ -42,55 +74,58 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         {
             context.ReportFault(error);
         }
+        finally
+        {
+            socket.Dispose();
+        }
     }
 
-    private async Task ServeAsync(ClientChannel channel, CancellationToken stopping)
+    /// <returns>Null: the client has left, or came only to cancel a statement.</returns>
+    private async Task<(StartupRequest, Role)?> LogInAsync(ClientChannel channel)
     {
-        StartupRequest? request;
-        Role role;
-        using (CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider))
-        using (CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, stopping))
-        {
-            request = await ClientHandshake.RunAsync(channel, context.Options, context.CancelKeys, either.Token).ConfigureAwait(false);
-            if (request is null)
-                return;
-            if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
-                throw new SqlException(Execution.RuntimeState.CannotConnectNow, "the database system is starting up");
-            role = await context.Login.AdmitAsync(request, channel, either.Token).ConfigureAwait(false);
-        }
+        using CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider);
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, Closing);
+        if (await ClientHandshake.RunAsync(channel, context.Options, context.Cancels, either.Token).ConfigureAwait(false)
+            is not { } request)
+            return null;
+        if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
+            throw new SqlException(Execution.RuntimeState.CannotConnectNow, "the database system is starting up");
+        return (request, await context.Login.AdmitAsync(request, channel, either.Token).ConfigureAwait(false));
+    }
 
+    private async Task ServeAsync(ClientChannel channel, StartupRequest request, Role role)
+    {
+        ClusterClients clients = context.Engine.Clients;
+        using SqlSession session = new(context.Engine) { ProcessId = clients.TakeProcessId() };
+        session.Client = new ConnectedClient(session, request.Database, socket.RemoteEndPoint as IPEndPoint, Signal);
+        session.Settings.LogIn(role.Name, role.IsSuperuser, context.Options.ConnectionsMax);
+        foreach ((string name, string value) in request.Settings)
+            await SettingAccess.SetAsync(session, name, [value], isLocal: false, Closing).ConfigureAwait(false);
+        session.Settings.UseAsDefaults();
         if (!context.TryEnter())
             throw new SqlException(WireState.TooManyConnections, "sorry, too many clients already");
+        clients.Add(session.Client);
         try
         {
-            await ServeSessionAsync(channel, request, role, stopping).ConfigureAwait(false);
+            // A client is listed before it counts, so of two that come together for the last place at most one gets in.
+            if (role is { IsSuperuser: false, ConnectionLimit: >= 0 }
+                && (await clients.RunAsync(new ClientRequest(User: role.Name), Closing).ConfigureAwait(false)).Count > role.ConnectionLimit)
+                throw new SqlException(WireState.TooManyConnections, $"too many connections for role \"{role.Name}\"");
+            await new ClientSession(this, channel, session, context).RunAsync().ConfigureAwait(false);
         }
         finally
         {
+            clients.Remove(session.Client);
             context.Leave();
         }
     }
 
-    private async Task ServeSessionAsync(ClientChannel channel, StartupRequest request, Role role, CancellationToken stopping)
+    private void Signal(ClientSignal signal)
     {
-        using SqlSession session = new(context.Engine);
-        session.Settings.LogIn(role.Name, role.IsSuperuser);
-        foreach ((string name, string value) in request.Settings)
-            session.Settings.Set(name, [value], isLocal: false);
-        session.Settings.UseAsDefaults();
-        using RunningStatement running = new(context.TimeProvider);
-        using CancellationTokenRegistration stop = stopping.UnsafeRegister(
-            static running => ((RunningStatement)running!).Cancel(StatementEnd.NodeStops), running);
-        int cancelKey = context.CancelKeys.Add(session.ProcessId, running);
-        try
-        {
-            ClientSession client = new(channel, session, running, context.TimeProvider, context.ReportFault);
-            await client.RunAsync(session.ProcessId, cancelKey, stopping).ConfigureAwait(false);
-        }
-        finally
-        {
-            context.CancelKeys.Remove(session.ProcessId);
-        }
+        if (signal == ClientSignal.Terminate)
+            Abort();
+        else
+            Running.Cancel();
     }
 
     private async Task SayFarewellAsync(ClientChannel channel, SqlException error)

@@ -10,46 +10,69 @@ namespace ShardForge.Sql.Wire;
 /// <remarks>Answers are sent at the end of a batch, and when there is nothing more to read: so those to the messages of a batch go
 /// together. The end of a batch never waits for the next one, which may run for long: a client cancels that only when it knows that the
 /// one before is done.</remarks>
-internal sealed class ClientSession(
-    ClientChannel channel, SqlSession session, RunningStatement running, TimeProvider timeProvider, Action<Exception> reportFault)
+internal sealed class ClientSession(ClientConnection connection, ClientChannel channel, SqlSession session, ListenerContext context)
 {
-    // A value may have 64 MiB, and twice as much as hexadecimal text.
-    private const int MessageBytesMax = 160 * 1024 * 1024;
-
     private const string MessageTypes = "QPBDECHSdcfF";
 
-    private readonly SimpleQuery _simple = new(session, channel.Writer, running);
-    private readonly ExtendedQuery _extended = new(session, channel, running);
+    private readonly MessageReader _reader = channel.Reader;
+    private readonly MessageWriter _writer = channel.Writer;
+    private readonly SimpleQuery _simple = new(session, channel.Writer, connection.Running);
+    private readonly ExtendedQuery _extended = new(session, channel, connection.Running);
     private readonly SettingReports _reports = new(session.Settings);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
 
+    private bool IsInTransaction => session.Transaction.Status != TransactionStatus.Idle;
+
+    private bool TakesNotifications => _hasEndedBatch && !IsInTransaction && !session.Channels.Listening.IsEmpty;
+
+    private TimeSpan IdleLimit => IsInTransaction ? session.Settings.View.IdleInTransactionTimeout : session.Settings.View.IdleTimeout;
+
+    /// <summary>A batch that has begun may be sent to its end while the node stops.</summary>
+    private CancellationToken EndOfWaiting => _hasEndedBatch ? connection.Closing : connection.Aborted;
+
     /// <summary>Until the client leaves.</summary>
     /// <exception cref="SqlException">The connection cannot go on, and the client is still to be told.</exception>
-    public async Task RunAsync(int processId, int cancelKey, CancellationToken stopping)
+    public async Task RunAsync()
     {
+        Greet();
         try
         {
-            _reports.WriteChanges(channel.Writer);
-            channel.Writer.Begin('K');
-            channel.Writer.WriteInt32(processId);
-            channel.Writer.WriteInt32(cancelKey);
-            channel.Writer.End();
-            WriteReady();
-            while (await ReadAsync(stopping).ConfigureAwait(false) && channel.Reader.Type != 'X')
+            while (true)
             {
-                if (!MessageTypes.Contains((char)channel.Reader.Type, StringComparison.Ordinal))
-                    throw new SqlException(WireState.ProtocolViolation, $"invalid frontend message type {channel.Reader.Type}");
-                if (_skipsToSync && channel.Reader.Type != 'S')
+                if (_hasEndedBatch || _writer.IsFull || !_reader.HasMessage)
+                    await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
+                EndOfWaiting.ThrowIfCancellationRequested();
+                while (!_reader.TryRead(MessageReader.BytesMax))
+                {
+                    if (!_reader.Advance(await ReceiveAsync().ConfigureAwait(false)))
+                        return;
+                }
+
+                char type = (char)_reader.Type;
+                if (type == 'X')
+                    return;
+                if (!MessageTypes.Contains(type, StringComparison.Ordinal))
+                    throw new SqlException(WireState.ProtocolViolation, $"invalid frontend message type {_reader.Type}");
+
+                // The first three are what is left of a COPY that has failed.
+                if (type is 'd' or 'c' or 'f' || (_skipsToSync && type != 'S'))
                     continue;
+                _hasEndedBatch = _skipsToSync = false;
                 try
                 {
-                    await HandleAsync((char)channel.Reader.Type, channel.Reader.Body, stopping).ConfigureAwait(false);
+                    await HandleAsync(type, _reader.Body, connection.Aborted).ConfigureAwait(false);
                 }
                 catch (Exception error) when (error is not (IOException or ObjectDisposedException))
                 {
-                    await FailAsync(error, stopping).ConfigureAwait(false);
+                    Fail(error);
                 }
+
+                if (type is not ('Q' or 'S' or 'F'))
+                    continue;
+                if (!IsInTransaction)
+                    await _extended.ClosePortalsAsync().ConfigureAwait(false);
+                WriteReady();
             }
         }
         finally
@@ -58,105 +81,111 @@ internal sealed class ClientSession(
         }
     }
 
-    private async ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken stopping)
+    private void Greet()
     {
-        switch (type)
-        {
-            case 'Q':
-                await _simple.RunAsync(new MessageBody(body).ReadText(), stopping).ConfigureAwait(false);
-                WriteReady();
-                break;
-            case 'P':
-                await _extended.ParseAsync(body, stopping).ConfigureAwait(false);
-                break;
-            case 'B':
-                await _extended.BindAsync(body, stopping).ConfigureAwait(false);
-                break;
-            case 'D':
-                await _extended.DescribeAsync(body, stopping).ConfigureAwait(false);
-                break;
-            case 'E':
-                await _extended.ExecuteAsync(body, stopping).ConfigureAwait(false);
-                break;
-            case 'C':
-                await _extended.CloseAsync(body).ConfigureAwait(false);
-                break;
-            case 'H':
-                await channel.Writer.FlushAsync(stopping).ConfigureAwait(false);
-                break;
-            case 'S':
-                _skipsToSync = false;
-                await _extended.SyncAsync(stopping).ConfigureAwait(false);
-                WriteReady();
-                break;
-            case 'd' or 'c' or 'f':
-                // What is left of a COPY that has failed.
-                break;
-            default:
-                throw SqlException.NotSupported("The function call protocol");
-        }
+        session.CopyChannel = new WireCopyChannel(_reader, _writer, connection.Aborted);
+        session.Notices.Receiver = _writer.WriteNotice;
+        _reports.WriteChanges(_writer);
+        _writer.Begin('K');
+        _writer.WriteInt32(session.ProcessId);
+        _writer.WriteInt32(session.Client!.CancelKey);
+        _writer.End();
+        WriteReady();
     }
 
+    private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
+    {
+        'Q' => _simple.RunAsync(new MessageBody(body).ReadText(), aborted),
+        'P' => _extended.ParseAsync(body, aborted),
+        'B' => _extended.BindAsync(body, aborted),
+        'D' => _extended.DescribeAsync(body, aborted),
+        'E' => _extended.ExecuteAsync(body, aborted),
+        'C' => _extended.CloseAsync(body),
+        'H' => _writer.FlushAsync(aborted),
+        'S' => _extended.SyncAsync(aborted),
+        _ => throw SqlException.NotSupported("The function call protocol"),
+    };
+
     /// <summary>The client is told, and what it has sent on the belief that all goes well is not done.</summary>
-    private async ValueTask FailAsync(Exception error, CancellationToken stopping)
+    private void Fail(Exception error)
     {
         SqlException? translated = ErrorTranslation.Translate(error);
         if (translated is null)
         {
-            reportFault(error);
+            context.ReportFault(error);
             translated = new SqlException(Execution.RuntimeState.InternalError, $"{error.GetType().Name}: {error.Message}");
         }
 
-        translated = running.Explain(translated);
-        stopping.ThrowIfCancellationRequested();
+        // Drivers repeat the work after 57P01, so it must not hide that a commit may have happened.
+        if (connection.Aborted.IsCancellationRequested && translated.SqlState == Execution.RuntimeState.OutcomeUnknown)
+            throw translated;
+        connection.Aborted.ThrowIfCancellationRequested();
         session.Transaction.Fail();
-        channel.Writer.WriteError(translated);
-        if (channel.Reader.Type is (byte)'Q' or (byte)'S' or (byte)'F')
-            WriteReady();
-        else
-            _skipsToSync = true;
-        if (session.Transaction.Status == TransactionStatus.Idle)
-            await _extended.ClosePortalsAsync().ConfigureAwait(false);
+        _writer.WriteError(connection.Running.Explain(translated));
+        _skipsToSync = true;
     }
 
     private void WriteReady()
     {
-        _reports.WriteChanges(channel.Writer);
-        channel.Writer.Begin('Z');
-        channel.Writer.WriteByte((byte)(session.Transaction.Status switch
+        (_hasEndedBatch, _skipsToSync) = (true, false);
+        session.Client!.BecomeIdle();
+        WriteNotifications();
+        _reports.WriteChanges(_writer);
+        _writer.Begin('Z');
+        _writer.WriteByte((byte)(session.Transaction.Status switch
         {
             TransactionStatus.Failed => 'E',
             TransactionStatus.Open => 'T',
             _ => 'I',
         }));
-        channel.Writer.End();
-        _hasEndedBatch = true;
+        _writer.End();
     }
 
-    // ---- reading, which is waiting
-
-    private async ValueTask<bool> ReadAsync(CancellationToken stopping)
+    private void WriteNotifications()
     {
-        if (_hasEndedBatch || !channel.Reader.HasMessage)
-            await channel.Writer.FlushAsync(stopping).ConfigureAwait(false);
-        _hasEndedBatch = false;
-        SettingsView settings = session.Settings.View;
-        bool isInTransaction = session.Transaction.Status != TransactionStatus.Idle;
-        TimeSpan timeout = isInTransaction ? settings.IdleInTransactionTimeout : settings.IdleTimeout;
-        if (timeout == TimeSpan.Zero || channel.Reader.HasMessage)
-            return await channel.Reader.ReadAsync(MessageBytesMax, stopping).ConfigureAwait(false);
+        while (TakesNotifications && !_writer.IsFull && session.Channels.TryTake() is { } notification)
+        {
+            _writer.Begin('A');
+            _writer.WriteInt32(notification.ProcessId);
+            _writer.WriteText(notification.Channel);
+            _writer.WriteText(notification.Payload);
+            _writer.End();
+        }
+    }
 
-        using CancellationTokenSource clock = new(timeout, timeProvider);
-        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, stopping);
+    // ---- waiting for the client
+
+    private ValueTask<int> ReceiveAsync() =>
+        IdleLimit == TimeSpan.Zero && !TakesNotifications ? _reader.ReceiveAsync(EndOfWaiting) : WatchAndReceiveAsync();
+
+    /// <summary>Waits for the client, the idle limit and notifications at once.</summary>
+    private async ValueTask<int> WatchAndReceiveAsync()
+    {
+        using CancellationTokenSource clock = new(IdleLimit == TimeSpan.Zero ? Timeout.InfiniteTimeSpan : IdleLimit, context.TimeProvider);
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, EndOfWaiting);
+        Task<int> receiving = _reader.ReceiveAsync(either.Token).AsTask();
         try
         {
-            return await channel.Reader.ReadAsync(MessageBytesMax, either.Token).ConfigureAwait(false);
+            while (TakesNotifications
+                && await Task.WhenAny(receiving, session.Channels.Inbox.WaitAsync()).ConfigureAwait(false) != receiving)
+            {
+                WriteNotifications();
+                await _writer.FlushAsync(either.Token).ConfigureAwait(false);
+            }
+
+            return await receiving.ConfigureAwait(false);
         }
-        catch (OperationCanceledException) when (!stopping.IsCancellationRequested)
+        catch (OperationCanceledException) when (clock.IsCancellationRequested)
         {
-            throw isInTransaction
+            throw IsInTransaction
                 ? new SqlException(WireState.IdleInTransactionTimeout, "terminating connection due to idle-in-transaction timeout")
                 : new SqlException(WireState.IdleTimeout, "terminating connection due to idle-session timeout");
+        }
+        finally
+        {
+            // The reader's buffer must not go back to its pool while the socket may write into it.
+            await either.CancelAsync().ConfigureAwait(false);
+            await ((Task)receiving).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 }

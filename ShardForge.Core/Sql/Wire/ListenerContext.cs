@@ -20,7 +20,7 @@ internal sealed partial class ListenerContext(
 
     public TimeProvider TimeProvider { get; } = engine.Client.Context.TimeProvider;
 
-    public CancelKeys CancelKeys { get; } = new(engine.Client.Context.TimeProvider);
+    public CancelRequests Cancels { get; } = new(engine.Clients, engine.Client.Context.TimeProvider);
 
     public ClientLogin Login { get; } = new(options, engine);
 
@@ -57,6 +57,7 @@ internal sealed partial class ListenerContext(
 
     public void ReportFault(Exception error) => LogFault(logger, error);
 
-    [LoggerMessage(EventId = 10001, Level = LogLevel.Error, Message = "A client of the PostgreSQL listener met an error that no statement has")]
+    [LoggerMessage(EventId = 10001, Level = LogLevel.Error,
+        Message = "A client of the PostgreSQL listener met an error that no statement has")]
     private static partial void LogFault(ILogger logger, Exception error);
 }

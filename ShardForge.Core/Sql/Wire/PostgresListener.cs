@@ -11,9 +11,9 @@ namespace ShardForge.Sql.Wire;
 /// The sockets are bound at once; clients that come before the cluster is ready are told so (57P03).</remarks>
 internal sealed class PostgresListener : IAsyncDisposable
 {
-    private const int Backlog = 512;
+    private const int Backlog = 4_096;
 
-    // Connections that have not logged in yet cost little, and must not keep out those that will.
+    // Connections that have not logged in yet must not keep out those that will: above this number the oldest is closed.
     private const int WaitingMax = 1_000;
 
     private static readonly TimeSpan s_acceptRetry = TimeSpan.FromMilliseconds(100);
@@ -21,7 +21,8 @@ internal sealed class PostgresListener : IAsyncDisposable
     private readonly ListenerContext _context;
     private readonly List<Socket> _sockets = [];
     private readonly List<Task> _accepting = [];
-    private readonly ConcurrentDictionary<Task, bool> _clients = new();
+    private readonly ConcurrentDictionary<ClientConnection, Task> _clients = new();
+    private readonly LinkedList<ClientConnection> _waiting = new();
     private readonly CancellationTokenSource _stopping = new();
     private readonly Lock _gate = new();
     private string? _unixPath;
@@ -91,16 +92,12 @@ internal sealed class PostgresListener : IAsyncDisposable
 
     private async Task AcceptAsync(Socket socket)
     {
-        await Task.Yield();
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         while (!_stopping.IsCancellationRequested)
         {
             try
             {
-                Socket client = await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false);
-                if (_clients.Count >= _context.Options.ConnectionsMax + WaitingMax)
-                    client.Dispose();
-                else
-                    Track(new ClientConnection(_context, client).RunAsync(_stopping.Token));
+                Serve(new ClientConnection(_context, await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false)));
             }
             catch (SocketException)
             {
@@ -115,12 +112,35 @@ internal sealed class PostgresListener : IAsyncDisposable
         }
     }
 
-    private void Track(Task client)
+    private void Serve(ClientConnection client)
     {
-        _clients.TryAdd(client, true);
-        _ = client.ContinueWith(
-            static (done, clients) => ((ConcurrentDictionary<Task, bool>)clients!).TryRemove(done, out _), _clients,
+        LinkedListNode<ClientConnection> waiting = new(client);
+        ClientConnection? oldest = null;
+        lock (_gate)
+        {
+            _waiting.AddLast(waiting);
+            if (_waiting.Count > Math.Max(WaitingMax, _context.Options.ConnectionsMax))
+            {
+                oldest = _waiting.First!.Value;
+                _waiting.RemoveFirst();
+            }
+        }
+
+        oldest?.Abort();
+        Task running = _clients[client] = client.RunAsync(loggedIn: () => EndWaiting(waiting));
+        _ = running.ContinueWith(
+            done =>
+            {
+                EndWaiting(waiting);
+                _clients.TryRemove(client, out _);
+            },
             CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+    }
+
+    private void EndWaiting(LinkedListNode<ClientConnection> waiting)
+    {
+        lock (_gate)
+            waiting.List?.Remove(waiting);
     }
 
     private void CloseSockets()
@@ -131,7 +151,7 @@ internal sealed class PostgresListener : IAsyncDisposable
             File.Delete(_unixPath);
     }
 
-    /// <summary>Clients are told that the node stops (57P01); what they had not committed is rolled back.</summary>
+    /// <summary>Running statements get time to end; then clients are told (57P01), and open transactions are rolled back.</summary>
     public ValueTask DisposeAsync()
     {
         lock (_gate)
@@ -143,7 +163,16 @@ internal sealed class PostgresListener : IAsyncDisposable
         await _stopping.CancelAsync().ConfigureAwait(false);
         CloseSockets();
         await Task.WhenAll(_accepting).ConfigureAwait(false);
-        await Task.WhenAll(_clients.Keys).ConfigureAwait(false);
+        Task ended = Task.WhenAll(_clients.Values);
+        foreach (ClientConnection client in _clients.Keys)
+            client.Close();
+
+        // Real time: a stop must end even if the clock of a test stands still.
+        await ended.WaitAsync(_context.Options.StopTimeout, TimeProvider.System, CancellationToken.None)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        foreach (ClientConnection client in _clients.Keys)
+            client.Abort();
+        await ended.ConfigureAwait(false);
         _stopping.Dispose();
     }
 }

@@ -38,6 +38,9 @@ public sealed record PostgresListenerOptions
     /// <summary>How long a client may take from the connection to the end of its login. Default 1 minute.</summary>
     public TimeSpan LoginTimeout { get; init; } = TimeSpan.FromMinutes(1);
 
+    /// <summary>How long statements that are running may go on when the node stops; then they are cancelled. Default 5 seconds.</summary>
+    public TimeSpan StopTimeout { get; init; } = TimeSpan.FromSeconds(5);
+
     /// <summary>The file of the Unix socket; null: there is none.</summary>
     internal string? FindUnixPath(int port) =>
         UnixSocketDirectory is null ? null : Path.Combine(UnixSocketDirectory, FormattableString.Invariant($".s.PGSQL.{port}"));
@@ -49,6 +52,8 @@ public sealed record PostgresListenerOptions
         Require(ConnectionsMax is >= 1 and <= 100_000, nameof(ConnectionsMax), $"is {ConnectionsMax}; allowed are 1 to 100,000");
         Require(LoginTimeout > TimeSpan.Zero && LoginTimeout <= TimeSpan.FromHours(1), nameof(LoginTimeout),
             $"is {LoginTimeout}; it has to be above zero and at most an hour");
+        Require(StopTimeout >= TimeSpan.Zero && StopTimeout <= TimeSpan.FromHours(1), nameof(StopTimeout),
+            $"is {StopTimeout}; it has to be between zero and an hour");
         Require(AdministratorPassword is null or { Length: > 0 }, nameof(AdministratorPassword), "is empty; leave it null for none");
         Require(ServerCertificate is not null || IPAddress.IsLoopback(EndPoint!.Address), nameof(ServerCertificate),
             $"is null, and clients of other machines could connect to {EndPoint}: their passwords and data would travel openly. Give a "

@@ -1,38 +1,34 @@
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>Why a statement ends early.</summary>
-internal enum StatementEnd
-{
-    Timeout,
-    User,
-    NodeStops,
-}
-
-/// <summary>What ends the statement that a connection runs: its client by another connection, the clock, or the end of the node.</summary>
+/// <summary>What ends the statement that a connection runs: a request to cancel, the clock, or the end of the connection.</summary>
 /// <remarks>A portal that was left half-way goes on with the same token: so there is a new one only when the old one was used.</remarks>
-internal sealed class RunningStatement(TimeProvider timeProvider) : IDisposable
+[SuppressMessage("Design", "CA1001", Justification = "End stops the timer; a signal may still arrive after the connection has ended.")]
+internal sealed class RunningStatement(TimeProvider timeProvider)
 {
     private readonly Lock _gate = new();
     private CancellationTokenSource _source = new(Timeout.InfiniteTimeSpan, timeProvider);
-    private StatementEnd _reason;
+    private Cause _cause;
     private bool _isRunning;
     private bool _hasClock;
+
+    private enum Cause
+    {
+        Timeout,
+        Request,
+        Abort,
+    }
 
     /// <summary><paramref name="timeout"/>: zero: none.</summary>
     public CancellationToken Begin(TimeSpan timeout)
     {
         lock (_gate)
         {
-            if (_source.IsCancellationRequested && _reason != StatementEnd.NodeStops)
-            {
-                _source.Dispose();
-                _source = new CancellationTokenSource(Timeout.InfiniteTimeSpan, timeProvider);
-                _reason = StatementEnd.Timeout;
-            }
-
+            if (!_isRunning && _source.IsCancellationRequested && _cause != Cause.Abort)
+                (_source, _cause) = (new CancellationTokenSource(Timeout.InfiniteTimeSpan, timeProvider), Cause.Timeout);
             _isRunning = true;
             SetClock(timeout);
             return _source.Token;
@@ -57,46 +53,32 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : IDisposable
         _hasClock = timeout > TimeSpan.Zero;
     }
 
-    /// <summary>A client that comes too late has cancelled nothing.</summary>
-    public void Cancel(StatementEnd reason)
+    /// <summary>A request that comes too late cancels nothing.</summary>
+    public void Cancel() => Cancel(Cause.Request);
+
+    /// <summary>Cancels this statement and every later one.</summary>
+    public void Abort() => Cancel(Cause.Abort);
+
+    private void Cancel(Cause cause)
     {
-        CancellationTokenSource source;
         lock (_gate)
         {
-            if (!_isRunning && reason != StatementEnd.NodeStops)
+            if (_cause == Cause.Abort || (!_isRunning && cause == Cause.Request))
                 return;
-            _reason = reason;
-            source = _source;
-        }
+            _cause = cause;
 
-        try
-        {
-            source.Cancel();
-        }
-        catch (ObjectDisposedException)
-        {
-            // The connection ended in the same moment.
+            // The token is cancelled at once, and the statement's callbacks run on another thread, outside the lock.
+            _ = _source.CancelAsync();
         }
     }
 
     /// <summary>The error of a cancelled statement, with what has cancelled it.</summary>
     public SqlException Explain(SqlException error)
     {
-        if (error.SqlState != RuntimeState.Cancelled)
-            return error;
         lock (_gate)
         {
-            return _reason switch
-            {
-                StatementEnd.Timeout => new SqlException(error.SqlState, "canceling statement due to statement timeout"),
-                StatementEnd.NodeStops => NodeStops(),
-                _ => error,
-            };
+            return error.SqlState == RuntimeState.Cancelled && _cause == Cause.Timeout && _source.IsCancellationRequested
+                ? new SqlException(error.SqlState, "canceling statement due to statement timeout") : error;
         }
     }
-
-    public static SqlException NodeStops() =>
-        new(WireState.Stopping, "terminating connection due to administrator command");
-
-    public void Dispose() => _source.Dispose();
 }

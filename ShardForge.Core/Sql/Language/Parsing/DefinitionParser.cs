@@ -420,7 +420,8 @@ internal sealed class DefinitionParser(Grammar grammar)
         if (kind == ObjectKind.Database && (_tokens.Is("with") || _tokens.Is("(")))
         {
             _tokens.Accept("with");
-            _grammar.Options.ParseListed();
+            _tokens.ListInBrackets(() => _tokens.Expect("force"));
+            return new Drop(position, kind, names, ifExists, IsCascade: false) { IsForced = true };
         }
 
         return new Drop(position, kind, names, ifExists, _grammar.Options.AcceptCascade()) { IsConcurrent = isConcurrent };

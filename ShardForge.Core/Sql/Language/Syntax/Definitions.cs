@@ -244,6 +244,9 @@ internal sealed record Drop(int Position, ObjectKind Kind, IReadOnlyList<ObjectN
 {
     /// <summary>Of an index.</summary>
     public bool IsConcurrent { get; init; }
+
+    /// <summary>Of a database: its clients are disconnected.</summary>
+    public bool IsForced { get; init; }
 }
 
 /// <summary><paramref name="Column"/>: of a comment on a column; <paramref name="Name"/> is its table then, as for a constraint.

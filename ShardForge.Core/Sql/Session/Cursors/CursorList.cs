@@ -19,7 +19,7 @@ internal sealed class CursorList(SessionTransaction transaction)
 
     public void Add(string name, Cursor cursor) => _cursors[name] = cursor;
 
-    private Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor)
+    public Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor)
         && (cursor.Transaction is null || cursor.Transaction == transaction.Store) ? cursor : null;
 
     private Cursor Get(string name) =>

@@ -1,3 +1,5 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using static ShardForge.Sql.SystemCatalog.Cell;
@@ -13,7 +15,7 @@ internal static class SessionFunctions
     public static void AddTo(FunctionCatalog catalog)
     {
         catalog.Add("version() text",
-            static (_, _) => Text($"PostgreSQL {Session.SessionSettings.DefaultOf("server_version")} (ShardForge {s_version})"),
+            static (_, _) => Text($"PostgreSQL {SessionSettings.DefaultOf("server_version")} (ShardForge {s_version})"),
                 Volatility.Stable);
         catalog.Add("current_database() name", static (_, context) => Text(context.DatabaseName), Volatility.Stable);
         catalog.Add("current_schema() name", static (_, context) => Text(SchemasOf(context).FirstOrDefault()), Volatility.Stable);
@@ -21,6 +23,7 @@ internal static class SessionFunctions
             ? SchemasOf(context).Prepend(SystemRelation.PgCatalog).Distinct() : SchemasOf(context)), Volatility.Stable);
         catalog.AddBound("pg_typeof(any) regtype", static types => (_, _) => Number(types[0].Oid), Volatility.Stable, isStrict: false);
         AddSettings(catalog);
+        AddNotifications(catalog);
         AddConnection(catalog);
     }
 
@@ -30,16 +33,32 @@ internal static class SessionFunctions
 
     private static void AddSettings(FunctionCatalog catalog)
     {
-        Add(catalog, "current_setting(text) text", static (arguments, server, _) => Text(server.Session.Settings.Get(arguments[0].Text)));
-        Add(catalog, "current_setting(text, bool) text", static (arguments, server, _) =>
-            Text(arguments[1].Boolean ? server.Session.Settings.Find(arguments[0].Text) : server.Session.Settings.Get(arguments[0].Text)));
+        foreach (string parameters in (string[])["text", "text, bool"])
+        {
+            Add(catalog, $"current_setting({parameters}) text", static (arguments, server, _) =>
+                Text(SettingAccess.Find(server.Session, arguments[0].Text)
+                    ?? (FlagOf(arguments, 1) ? null : throw SessionSettings.Unknown(arguments[0].Text))));
+        }
+
         catalog.AddNullable("set_config(text, text, bool) text", static (arguments, context) =>
         {
-            Session.SessionSettings settings = ServerOf(context).Session.Settings;
-            settings.Set(arguments[0].Text, arguments[1].IsNull ? [] : [arguments[1].Text], isLocal: !arguments[2].IsNull
-                && arguments[2].Boolean);
-            return Text(settings.Get(arguments[0].Text));
+            ServerView server = ServerOf(context);
+            string name = arguments[0].Text ?? throw new SqlException(SqlState.NullNotAllowed, "SET requires parameter name");
+            SettingAccess.Set(
+                server.Session, name, arguments[1].IsNull ? [] : [arguments[1].Text], arguments[2].Boolean, server.Catalog.Security);
+            return Text(SettingAccess.Find(server.Session, name));
         }, Volatility.Volatile);
+    }
+
+    private static void AddNotifications(FunctionCatalog catalog)
+    {
+        catalog.AddNullable("pg_notify(text, text) void", static (arguments, context) =>
+        {
+            ServerOf(context).Session.Channels.Notify(arguments[0].Text ?? "", arguments[1].Text ?? "");
+            return Text("");
+        }, Volatility.Volatile);
+        catalog.AddRows("pg_listening_channels() text", static _ => static (_, context) =>
+            ServerOf(context).Session.Channels.Listening.Select(static channel => new[] { Text(channel) }));
     }
 
     private static void AddConnection(FunctionCatalog catalog)

@@ -21,6 +21,8 @@ internal static class WaitingFunctions
         }
 
         Add(catalog, "pg_advisory_unlock_all() void");
+        Add(catalog, "pg_cancel_backend(int4) bool");
+        Add(catalog, "pg_terminate_backend(int4) bool");
         Add(catalog, "pg_sleep(float8) void");
     }
 

@@ -14,8 +14,9 @@ internal sealed class SystemScanNode(
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        await default(ValueTask).ConfigureAwait(false);
         ServerView server = run.Context.Server!;
+        if (relation.Rows.Load is { } load)
+            await load(server, run).ConfigureAwait(false);
         SystemTable table = server.Objects.GetTable(relation, server);
         (int Column, int Slot)[] used = [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(
             static each => each.UsedSlot >= 0)];

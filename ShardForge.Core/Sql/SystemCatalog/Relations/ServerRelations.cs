@@ -11,6 +11,9 @@ internal static class ServerRelations
     /// <summary>PostgreSQL's number for UTF-8.</summary>
     public const int Utf8 = 6;
 
+    // Of the database under the name that the session has not used.
+    private const uint OtherNameOid = 4;
+
     private const uint DefaultTablespace = 1_663;
 
     private sealed record Tablespace(uint Oid, string Name);
@@ -21,9 +24,11 @@ internal static class ServerRelations
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
-        ["pg_database"] = new SystemRows<string>(static server => [server.Session.Engine.DatabaseName])
+        ["pg_database"] = new SystemRows<string>(static server => server.IsDatabaseDropped == true
+            ? [server.Session.DatabaseName] : new[] { server.Session.Engine.DatabaseName, server.Session.DatabaseName }.Distinct())
         {
-            ["oid"] = static _ => Number(GrantTargets.DatabaseOid),
+            Load = static async (server, run) =>
+                server.IsDatabaseDropped ??= await DatabaseRunner.IsDroppedAsync(run.Store, run.Cancellation).ConfigureAwait(false),
             ["datname"] = static name => Text(name),
             ["datdba"] = static _ => Number(Role.Administrator.Oid),
             ["encoding"] = static _ => Number(Utf8),
@@ -33,7 +38,7 @@ internal static class ServerRelations
             ["dattablespace"] = static _ => Number(DefaultTablespace),
             ["datcollate"] = static _ => Text("C"),
             ["datctype"] = static _ => Text("C.UTF-8"),
-        },
+        }.With("oid", static (name, context) => Number(name == context.DatabaseName ? GrantTargets.DatabaseOid : OtherNameOid)),
         ["pg_tablespace"] = new SystemRows<Tablespace>(static _ => s_tablespaces)
         {
             IsKept = true,

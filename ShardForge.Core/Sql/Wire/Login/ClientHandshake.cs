@@ -17,7 +17,7 @@ internal static class ClientHandshake
 
     /// <returns>Null: there is nothing more to do for this client.</returns>
     public static async Task<StartupRequest?> RunAsync(
-        ClientChannel channel, PostgresListenerOptions options, CancelKeys cancelKeys, CancellationToken cancellationToken)
+        ClientChannel channel, PostgresListenerOptions options, CancelRequests cancels, CancellationToken cancellationToken)
     {
         if (await channel.PeekAsync(cancellationToken).ConfigureAwait(false) == TlsRecord)
         {
@@ -32,7 +32,7 @@ internal static class ClientHandshake
             int code = new MessageBody(channel.Reader.Body).ReadInt32();
             if (code == CancelCode)
             {
-                await CancelAsync(channel, cancelKeys, cancellationToken).ConfigureAwait(false);
+                await CancelAsync(channel, cancels, cancellationToken).ConfigureAwait(false);
                 return null;
             }
 
@@ -56,11 +56,11 @@ internal static class ClientHandshake
         return null;
     }
 
-    private static Task CancelAsync(ClientChannel channel, CancelKeys cancelKeys, CancellationToken cancellationToken)
+    private static Task CancelAsync(ClientChannel channel, CancelRequests cancels, CancellationToken cancellationToken)
     {
         MessageBody body = new(channel.Reader.Body);
         body.ReadInt32();
-        return cancelKeys.CancelAsync(body.ReadInt32(), body.ReadInt32(), cancellationToken);
+        return cancels.CancelAsync(body.ReadInt32(), body.ReadInt32(), cancellationToken);
     }
 
     private static async Task AnswerTlsAsync(ClientChannel channel, PostgresListenerOptions options, CancellationToken cancellationToken)

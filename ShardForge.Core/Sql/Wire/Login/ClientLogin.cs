@@ -10,7 +10,6 @@ namespace ShardForge.Sql.Wire.Login;
 /// <summary>Says who may come in. One for a listener.</summary>
 internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine engine)
 {
-    private const string CommonDatabase = "postgres";
     private const int PasswordBytesMax = 64 * 1024;
 
     // Whoever tries passwords one after the other gets no further than this.
@@ -26,15 +25,18 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
     /// <exception cref="SqlException">The client is not let in, and has not been told yet.</exception>
     public async Task<Role> AdmitAsync(StartupRequest request, ClientChannel channel, CancellationToken cancellationToken)
     {
-        Role? role = await engine.Roles.FindAsync(request.User, cancellationToken).ConfigureAwait(false);
+        SecurityImage security = await engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
+        Role? role = security.Find(request.User);
         if (!(options.TrustLocal && channel.IsLocal))
             await CheckPasswordAsync(request.User, role, channel, cancellationToken).ConfigureAwait(false);
         if (role is null)
             throw new SqlException(WireState.InvalidAuthorization, $"role \"{request.User}\" does not exist");
         if (!role.Has(RoleAttributes.Login))
             throw new SqlException(WireState.InvalidAuthorization, $"role \"{request.User}\" is not permitted to log in");
-        if (request.Database != engine.DatabaseName && request.Database != CommonDatabase)
-            throw new SqlException(WireState.UnknownDatabase, $"database \"{request.Database}\" does not exist");
+        if (!await DatabaseRunner.ExistsAsync(engine, request.Database, cancellationToken).ConfigureAwait(false))
+            throw DatabaseRunner.Missing(request.Database);
+        if (!security.May(role, GrantTargets.DatabaseOid, Privileges.Connect, ofPublic: Privileges.Connect))
+            throw SecurityRunner.Denied($"permission denied for database \"{request.Database}\"");
         channel.Writer.Begin('R');
         channel.Writer.WriteInt32((int)AuthenticationKind.Ok);
         channel.Writer.End();

@@ -18,6 +18,7 @@ internal static class ErrorMessages
         Write(writer, 'D', error.Detail);
         Write(writer, 'H', error.Hint);
         Write(writer, 'P', error.Position > 0 ? error.Position.ToString(CultureInfo.InvariantCulture) : null);
+        Write(writer, 'W', error.Where);
         Write(writer, 's', error.SchemaName);
         Write(writer, 't', error.TableName);
         Write(writer, 'c', error.ColumnName);
@@ -28,11 +29,22 @@ internal static class ErrorMessages
         writer.End();
     }
 
+    public static void WriteNotice(this MessageWriter writer, ShardForgeNotice notice)
+    {
+        writer.Begin('N');
+        Write(writer, 'S', notice.Severity);
+        Write(writer, 'V', notice.Severity);
+        Write(writer, 'C', notice.SqlState);
+        Write(writer, 'M', notice.Message);
+        writer.WriteByte(0);
+        writer.End();
+    }
+
     private static void Write(MessageWriter writer, char field, string? value)
     {
         if (value is null)
             return;
         writer.WriteByte((byte)field);
-        writer.WriteText(value);
+        writer.WriteText(value.Replace('\0', ' '));
     }
 }

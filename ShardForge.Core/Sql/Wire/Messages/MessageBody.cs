@@ -10,7 +10,8 @@ internal ref struct MessageBody(ReadOnlyMemory<byte> body)
 {
     private ReadOnlySpan<byte> _rest = body.Span;
 
-    public readonly bool IsEmpty => _rest.IsEmpty;
+    /// <summary>Of what is not read yet.</summary>
+    public readonly int Length => _rest.Length;
 
     public byte ReadByte() => Take(1)[0];
 
@@ -24,7 +25,8 @@ internal ref struct MessageBody(ReadOnlyMemory<byte> body)
         int length = _rest.IndexOf((byte)0);
         if (length < 0)
             throw new SqlException(WireState.ProtocolViolation, "invalid string in message");
-        return TextFormat.ReadText(Take(length + 1)[..length]);
+        ReadOnlySpan<byte> text = Take(length + 1)[..length];
+        return text.IsEmpty ? "" : TextFormat.ReadText(text);
     }
 
     public ReadOnlySpan<byte> Take(int count)

@@ -12,6 +12,9 @@ namespace ShardForge.Sql.Wire.Messages;
 /// A length is only announced: the buffer grows with the bytes that have arrived, never by what was promised.</remarks>
 internal sealed class MessageReader(Stream stream) : IDisposable
 {
+    /// <summary>Of a message after the login: a value may have 64 MiB, and twice as much as hexadecimal text.</summary>
+    public const int BytesMax = 160 * 1024 * 1024;
+
     private const int BufferBytes = 8 * 1024;
     private const int KeptBytesMax = 64 * 1024;
     private const int LengthBytes = 4;
@@ -50,19 +53,46 @@ internal sealed class MessageReader(Stream stream) : IDisposable
 
     private async ValueTask<bool> ReadAsync(int typeBytes, int bytesMax, CancellationToken cancellationToken)
     {
-        Forget();
-        if (!await FillAsync(typeBytes + LengthBytes, cancellationToken).ConfigureAwait(false))
+        while (!TryRead(bytesMax, typeBytes))
+        {
+            if (!Advance(await ReceiveAsync(cancellationToken).ConfigureAwait(false)))
+                return false;
+        }
+
+        return true;
+    }
+
+    /// <summary>Moves to the next message if all of it has arrived.</summary>
+    public bool TryRead(int bytesMax, int typeBytes = 1)
+    {
+        if (_end - _next < typeBytes + LengthBytes)
             return false;
-        byte type = typeBytes == 0 ? (byte)0 : _buffer[_next];
         int length = BinaryPrimitives.ReadInt32BigEndian(_buffer.AsSpan(_next + typeBytes));
         if (length < LengthBytes || length - LengthBytes > bytesMax)
             throw new SqlException(WireState.ProtocolViolation, "invalid message length");
-        if (!await FillAsync(typeBytes + length, cancellationToken).ConfigureAwait(false))
+        if (_end - _next < typeBytes + length)
             return false;
-        Type = type;
+        Type = typeBytes == 0 ? (byte)0 : _buffer[_next];
         _bodyStart = _next + typeBytes + LengthBytes;
         _next += typeBytes + length;
         return true;
+    }
+
+    /// <summary>Waits for more bytes, whose number the caller gives to <see cref="Advance"/>. In two steps, a wait allocates
+    /// nothing.</summary>
+    public ValueTask<int> ReceiveAsync(CancellationToken cancellationToken)
+    {
+        Forget();
+        if (_end == _buffer.Length)
+            MakeRoom();
+        return stream.ReadAsync(_buffer.AsMemory(_end), cancellationToken);
+    }
+
+    /// <returns>False: the client has gone.</returns>
+    public bool Advance(int count)
+    {
+        _end += count;
+        return count > 0;
     }
 
     /// <summary>Gives back what a large message took.</summary>
@@ -76,21 +106,6 @@ internal sealed class MessageReader(Stream stream) : IDisposable
             return;
         ArrayPool<byte>.Shared.Return(_buffer);
         _buffer = ArrayPool<byte>.Shared.Rent(BufferBytes);
-    }
-
-    private async ValueTask<bool> FillAsync(int count, CancellationToken cancellationToken)
-    {
-        while (_end - _next < count)
-        {
-            if (_end == _buffer.Length)
-                MakeRoom();
-            int read = await stream.ReadAsync(_buffer.AsMemory(_end), cancellationToken).ConfigureAwait(false);
-            if (read == 0)
-                return false;
-            _end += read;
-        }
-
-        return true;
     }
 
     private void MakeRoom()

@@ -16,11 +16,10 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
 
     private byte[] _buffer = ArrayPool<byte>.Shared.Rent(BufferBytes);
     private int _count;
+    private bool _isTorn;
     private int _messageStart = None;
 
     public bool IsFull => _count >= FullBytes;
-
-    public bool HasData => _count > 0;
 
     /// <summary>A message that was not ended is dropped: its writer has failed.</summary>
     public void Begin(char type)
@@ -109,7 +108,12 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
     {
         if (_count == 0)
             return;
+        cancellationToken.ThrowIfCancellationRequested();
+        if (_isTorn)
+            throw new IOException("An earlier write to the client stopped within a message.");
+        _isTorn = true;
         await stream.WriteAsync(_buffer.AsMemory(0, _count), cancellationToken).ConfigureAwait(false);
+        _isTorn = false;
         _count = 0;
         if (_buffer.Length <= KeptBytesMax)
             return;

@@ -14,8 +14,10 @@ namespace ShardForge.Sql.Wire.Queries;
 /// conflict.</remarks>
 internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, RunningStatement running)
 {
-    private readonly Dictionary<string, PreparedQuery> _queries = new(StringComparer.Ordinal);
+    private const int PortalsMax = 4_096;
+
     private readonly Dictionary<string, Portal> _portals = new(StringComparer.Ordinal);
+    private PreparedStatement? _unnamed;
 
     // The client has asked for the columns of this one, and runs it next: they are known then.
     private Portal? _describedNext;
@@ -27,23 +29,25 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     public async ValueTask ParseAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
-        (string name, PreparedQuery query) = ReadQuery(message);
-        if (name.Length > 0 && _queries.ContainsKey(name))
-            throw new SqlException(WireState.DuplicateStatement, $"prepared statement \"{name}\" already exists");
-        if (!query.IsEmpty)
-            CheckTransaction(query.Text.Statements[0].Statement);
+        PreparedStatement query = ReadQuery(message);
+        CheckTransaction(query);
 
         // Else the next step finds what is wrong with it.
-        if (channel.Reader.NextType is not ((byte)'B' or (byte)'D'))
+        if (query.Name.Length > 0 || channel.Reader.NextType is not ((byte)'B' or (byte)'D'))
             await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
-        _queries[name] = query;
+        if (query.Name.Length == 0)
+            _unnamed = query;
+        else
+            session.Prepared.Add(query, session.Engine.Client.Context.TimeProvider);
         Writer.Write('1');
     }
 
-    private (string Name, PreparedQuery Query) ReadQuery(ReadOnlyMemory<byte> message)
+    private PreparedStatement ReadQuery(ReadOnlyMemory<byte> message)
     {
         MessageBody body = new(message);
         string name = body.ReadText();
+        if (name.Length == 0)
+            _unnamed = null;
         string text = body.ReadText();
         SqlType[] types = new SqlType[body.ReadInt16()];
         for (int i = 0; i < types.Length; i++)
@@ -60,13 +64,14 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         body.CheckEnd();
         PreparedText prepared = session.Engine.Statements.Get(text, parameterNames: null);
         return prepared.Statements.Count <= 1
-            ? (name, new PreparedQuery(prepared, types))
+            ? new PreparedStatement(name, text, prepared, types)
             : throw new SqlException(SqlState.SyntaxError, "cannot insert multiple commands into a prepared statement");
     }
 
-    private void CheckTransaction(Statement statement)
+    private void CheckTransaction(PreparedStatement query)
     {
-        if (session.Transaction.Status == TransactionStatus.Failed && statement is not (Commit or Rollback or RollbackToSavepoint))
+        if (session.Transaction.Status == TransactionStatus.Failed
+            && query.Text.Statements is [{ Statement: not (Commit or Rollback or RollbackToSavepoint) }])
         {
             throw new SqlException(RuntimeState.FailedTransaction,
                 "current transaction is aborted, commands ignored until end of transaction block");
@@ -77,45 +82,24 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     public async ValueTask BindAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
-        (string portalName, string queryName, FormatCodes formats, int count) = ReadBinding(message);
-        PreparedQuery query = FindQuery(queryName);
-        if (portalName.Length > 0 && _portals.ContainsKey(portalName))
-            throw new SqlException(WireState.DuplicateCursor, $"cursor \"{portalName}\" already exists");
-        if (query.NeedsDescription(formats, count))
+        BindMessage bind = new(message);
+        PreparedStatement query = FindQuery(bind.StatementName);
+        CheckTransaction(query);
+        if (bind.PortalName.Length > 0 && _portals.ContainsKey(bind.PortalName))
+            throw new SqlException(WireState.DuplicateCursor, $"cursor \"{bind.PortalName}\" already exists");
+        if (bind.PortalName.Length > 0 && _portals.Count >= PortalsMax)
+            throw new SqlException(SqlState.LimitExceeded, $"a session can have {PortalsMax} open portals at most");
+        if (bind.NeedsDescription(query))
             await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
-        query.CheckCount(count, queryName);
-        Portal portal = ReadPortal(message, query);
-        await ClosePortalAsync(portalName).ConfigureAwait(false);
-        _portals[portalName] = portal;
+        Portal portal = bind.CreatePortal(query);
+        await ClosePortalAsync(bind.PortalName).ConfigureAwait(false);
+        _portals[bind.PortalName] = portal;
         Writer.Write('2');
     }
 
-    private static (string Portal, string Query, FormatCodes Formats, int Count) ReadBinding(ReadOnlyMemory<byte> message)
-    {
-        MessageBody body = new(message);
-        return (body.ReadText(), body.ReadText(), FormatCodes.Read(ref body), body.ReadInt16());
-    }
-
-    private static Portal ReadPortal(ReadOnlyMemory<byte> message, PreparedQuery query)
-    {
-        MessageBody body = new(message);
-        body.ReadText();
-        body.ReadText();
-        FormatCodes formats = FormatCodes.Read(ref body);
-        int count = body.ReadInt16();
-        formats.Check(count, $"bind message has {formats.Count} parameter formats but {count} parameters");
-        StatementParameter[] parameters = count == 0 ? [] : new StatementParameter[count];
-        for (int i = 0; i < count; i++)
-            parameters[i] = query.ReadParameter(ref body, i, formats.IsBinary(i));
-        FormatCodes resultFormats = FormatCodes.Read(ref body);
-        body.CheckEnd();
-        return new Portal(query, parameters, resultFormats);
-    }
-
-    private PreparedQuery FindQuery(string name) => _queries.TryGetValue(name, out PreparedQuery? query)
-        ? query
-        : throw new SqlException(WireState.UnknownStatement,
-            name.Length == 0 ? "unnamed prepared statement does not exist" : $"prepared statement \"{name}\" does not exist");
+    private PreparedStatement FindQuery(string name) => name.Length > 0
+        ? session.Prepared.Find(name) ?? throw PreparedStatements.Missing(name)
+        : _unnamed ?? throw new SqlException(WireState.UnknownStatement, "unnamed prepared statement does not exist");
 
     private Portal FindPortal(string name) => _portals.TryGetValue(name, out Portal? portal)
         ? portal : throw new SqlException(WireState.UnknownCursor, $"portal \"{name}\" does not exist");
@@ -135,9 +119,8 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             return;
         }
 
-        PreparedQuery query = FindQuery(name);
-        if (!query.IsEmpty)
-            CheckTransaction(query.Text.Statements[0].Statement);
+        PreparedStatement query = FindQuery(name);
+        CheckTransaction(query);
         StatementDescription description = await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
         Writer.Begin('t');
         Writer.WriteInt16(description.ParameterTypes.Count);
@@ -161,8 +144,17 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             return;
         }
 
-        formats.Check(columns.Count, $"bind message has {formats.Count} result formats but query has {columns.Count} columns");
+        CheckFormats(formats, columns.Count);
         ResultCursor.WriteColumns(Writer, columns, formats);
+    }
+
+    private static void CheckFormats(FormatCodes formats, int columnCount)
+    {
+        if (!formats.Fits(columnCount))
+        {
+            throw new SqlException(
+                WireState.ProtocolViolation, $"bind message has {formats.Count} result formats but query has {columnCount} columns");
+        }
     }
 
     private static (char Kind, string Name) ReadTarget(ReadOnlyMemory<byte> message)
@@ -192,14 +184,18 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             return;
         }
 
+        CheckTransaction(portal.Query);
+        session.Client!.BeginQuery(portal.Query.Source);
         CancellationToken cancellationToken = running.Begin(session.Settings.View.StatementTimeout);
         try
         {
             if (portal.Script is null)
-                await BeginAsync(portal, described == portal, cancellationToken).ConfigureAwait(false);
+                await BeginAsync(portal, described == portal, maySuspend: rowsMax > 0, cancellationToken).ConfigureAwait(false);
             else if (portal.IsDone && portal.Cursor is null)
                 throw new SqlException(RuntimeState.NotInRequiredState, $"portal \"{name}\" cannot be run");
             await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false);
+            if (portal.Query.Text.Statements[0].Statement is Commit or Rollback)
+                await ClosePortalsAsync().ConfigureAwait(false);
         }
         finally
         {
@@ -216,24 +212,18 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         return (name, Math.Max(rowsMax, 0));
     }
 
-    private async ValueTask BeginAsync(Portal portal, bool isDescribed, CancellationToken cancellationToken)
+    private async ValueTask BeginAsync(Portal portal, bool isDescribed, bool maySuspend, CancellationToken cancellationToken)
     {
         bool isLast = channel.Reader.NextType == 'S';
         ScriptRun script = session.Start(portal.Query.Text, portal.Parameters, !_hasExecuted, isLast, cancellationToken);
+        script.MaySuspend = maySuspend;
+        script.Promised = portal.Query.IsPlanned ? portal.Query.Description : null;
         _hasExecuted = true;
         portal.Begin(script);
         StatementResult result = (await script.NextAsync().ConfigureAwait(false))!;
-        if (portal.Query.Description is { } known && !known.Matches(result.HasRows ? result.Columns : []))
-        {
-            // Drivers know this one, and prepare the statement again.
-            throw new SqlException(SqlState.FeatureNotSupported, "cached plan must not change result type")
-            {
-                Routine = "RevalidateCachedQuery",
-            };
-        }
-
-        portal.Formats.Check(result.Columns.Count,
-            $"bind message has {portal.Formats.Count} result formats but query has {result.Columns.Count} columns");
+        script.Promised?.RequireSame(result.HasRows ? result.Columns : []);
+        if (result.HasRows)
+            CheckFormats(portal.Formats, result.Columns.Count);
         if (isDescribed)
             WriteColumns(result.HasRows ? result.Columns : null, portal.Formats);
         portal.Open(result);
@@ -273,10 +263,12 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     public async ValueTask CloseAsync(ReadOnlyMemory<byte> message)
     {
         (char kind, string name) = ReadTarget(message);
-        if (kind == 'S')
-            _queries.Remove(name);
-        else
+        if (kind == 'P')
             await ClosePortalAsync(name).ConfigureAwait(false);
+        else if (name.Length == 0)
+            _unnamed = null;
+        else if (session.Prepared.Find(name) is not null)
+            session.Prepared.Remove(name);
         Writer.Write('3');
     }
 
@@ -291,21 +283,20 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     {
         _hasExecuted = false;
         _describedNext = null;
-        bool isImplicit = session.Transaction.IsImplicit;
-        if (isImplicit || session.Transaction.Status != TransactionStatus.Open)
-            await ClosePortalsAsync().ConfigureAwait(false);
-        if (isImplicit)
-            await session.CommitAsync(cancellationToken).ConfigureAwait(false);
+
+        // A query that was not read to its end may have called pg_notify.
+        if (session.HasChannelWork)
+            session.Transaction.Begin(modes: null, isImplicit: true);
+        if (!session.Transaction.IsImplicit)
+            return;
+        await ClosePortalsAsync().ConfigureAwait(false);
+        await session.CommitAsync(cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Portals live as long as their transaction.</summary>
     public async ValueTask ClosePortalsAsync()
     {
-        if (_portals.Count == 0)
-            return;
-        Portal[] portals = [.. _portals.Values];
-        _portals.Clear();
-        foreach (Portal portal in portals)
-            await portal.DisposeAsync().ConfigureAwait(false);
+        foreach (string name in _portals.Keys)
+            await ClosePortalAsync(name).ConfigureAwait(false);
     }
 }

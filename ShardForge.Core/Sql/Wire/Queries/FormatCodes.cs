@@ -36,9 +36,5 @@ internal readonly struct FormatCodes
         _ => _areBinary![index],
     };
 
-    public void Check(int valueCount, string message)
-    {
-        if (Count > 1 && Count != valueCount)
-            throw new SqlException(WireState.ProtocolViolation, message);
-    }
+    public bool Fits(int valueCount) => Count <= 1 || Count == valueCount;
 }

@@ -3,9 +3,9 @@ using ShardForge.Sql.Session;
 namespace ShardForge.Sql.Wire.Queries;
 
 /// <summary>A statement with its values, ready to run or half-way through its rows.</summary>
-internal sealed class Portal(PreparedQuery query, StatementParameter[] parameters, FormatCodes formats) : IAsyncDisposable
+internal sealed class Portal(PreparedStatement query, StatementParameter[] parameters, FormatCodes formats) : IAsyncDisposable
 {
-    public PreparedQuery Query { get; } = query;
+    public PreparedStatement Query { get; } = query;
 
     public StatementParameter[] Parameters { get; } = parameters;
 

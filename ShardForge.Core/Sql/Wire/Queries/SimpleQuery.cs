@@ -8,6 +8,7 @@ internal sealed class SimpleQuery(SqlSession session, MessageWriter writer, Runn
 {
     public async ValueTask RunAsync(string text, CancellationToken stopping)
     {
+        session.Client!.BeginQuery(text);
         try
         {
             using ScriptRun script = session.Start(text, [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true,

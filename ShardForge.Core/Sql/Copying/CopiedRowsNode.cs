@@ -1,0 +1,22 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Copying;
+
+/// <summary>The source of the insert that COPY FROM runs for each batch. Unlike other plans, this one belongs to a single run.</summary>
+internal sealed class CopiedRowsNode : PlanNode
+{
+    /// <summary>The next batch.</summary>
+    public List<SqlValue[]> Rows { get; private set; } = [];
+
+    public bool IsFull => Rows.Count >= BatchRowsMax;
+
+    public override string Describe() => "Copy";
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        List<SqlValue[]>[] batch = [Rows];
+        Rows = new List<SqlValue[]>(Rows.Count);
+        return batch.ToAsyncEnumerable();
+    }
+}

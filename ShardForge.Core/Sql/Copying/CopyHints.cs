@@ -1,0 +1,59 @@
+using System.Text;
+using System.Text.Unicode;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Copying;
+
+/// <summary>Names the likely cause when COPY FROM refuses a file that a spreadsheet or an editor has saved. Hints never change what is
+/// read.</summary>
+internal static class CopyHints
+{
+    private const int LookedAtBytesMax = 64 * 1024;
+
+    /// <summary><paramref name="rowNumber"/>: from 1, the header included.</summary>
+    public static string? ForLine(ReadOnlySpan<byte> line, long rowNumber, Column[] columns, CopyOptions options)
+    {
+        if (rowNumber == 1 && line is [0xFF, 0xFE, ..] or [0xFE, 0xFF, ..] or [_, 0, _, 0, ..] or [0, _, 0, _, ..])
+            return "The data is in UTF-16. Save the file as UTF-8.";
+        if (rowNumber == 1 && line is [0x50, 0x4B, 3, 4, ..] or [0x1F, 0x8B, ..])
+            return "The data is a workbook or a compressed file. Save or unpack it as CSV.";
+        if (!Utf8.IsValid(line))
+            return "Save the file as UTF-8, or name its encoding, for example ENCODING 'WIN1252'.";
+        string text = Encoding.UTF8.GetString(line[..Math.Min(line.Length, LookedAtBytesMax)]);
+        char delimiter = (char)options.Delimiter;
+        if (text.Trim(' ', '\t', '\u001A', delimiter).Length == 0)
+            return "The line is empty, and COPY reads every line as a row. Remove it.";
+        if (text.StartsWith("sep=", StringComparison.OrdinalIgnoreCase) || text.StartsWith('#'))
+            return "COPY knows no comments or directives. Remove the line.";
+        string[] fields = text.Split(delimiter);
+        foreach (char other in ",;\t|")
+        {
+            if (fields.Length != columns.Length && columns.Length > 1 && other != delimiter && text.Count(other) == columns.Length - 1)
+                return $"The fields seem to have another delimiter. Use DELIMITER {(other == '\t' ? @"E'\t'" : $"'{other}'")}.";
+        }
+
+        if (columns.Length > 0 && fields[0].Trim(' ', '"').Equals(columns[0].Name, StringComparison.OrdinalIgnoreCase)
+            && (rowNumber > 1 || options.Header == CopyHeader.None))
+        {
+            return rowNumber == 1
+                ? "The line seems to name the columns. Use HEADER."
+                : "The line seems to name the columns, and HEADER skips only the first line. Remove titles and repeated headers.";
+        }
+
+        return fields.Length > columns.Length && fields[^1].Length == 0 ? "The line ends with a delimiter. Remove the empty column." : null;
+    }
+
+    public static string? ForValue(string text, Column column, CopyOptions options)
+    {
+        if (column.Type.IsString)
+            return null;
+        if (text.Length == 0 && options.IsCsv && options.Null.Length == 0)
+            return $"To read a quoted empty value as NULL, use FORCE_NULL ({column.Name}).";
+        if (text.ToUpperInvariant() is "" or "NULL" or "NA" or "N/A" or "#N/A" or "NONE" or "-")
+            return $"If this stands for a missing value, use NULL '{text}'.";
+        return column.Type.Category == TypeCategory.Numeric && text.Any(char.IsAsciiDigit)
+            && text.AsSpan().ContainsAny(",'$€£%(\u00A0\u202F")
+            ? "Write numbers with a decimal point, and without thousands separators or units." : null;
+    }
+}

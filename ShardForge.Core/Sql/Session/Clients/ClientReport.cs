@@ -1,0 +1,42 @@
+using System.Text.Json.Serialization;
+
+namespace ShardForge.Sql.Session.Clients;
+
+/// <summary>A row of <c>pg_stat_activity</c>. Times are microseconds since 2000-01-01 UTC.</summary>
+internal sealed record ClientReport(int ProcessId, string User, string Database, string Application)
+{
+    /// <summary>Null: the client is connected to this node.</summary>
+    [JsonIgnore]
+    public string? Node { get; init; }
+
+    public string? Address { get; init; }
+
+    public int? Port { get; init; }
+
+    public long? ConnectedAt { get; init; }
+
+    public long? TransactionAt { get; init; }
+
+    public long? QueryAt { get; init; }
+
+    public long? StateAt { get; init; }
+
+    public string? State { get; init; }
+
+    public string? Query { get; init; }
+}
+
+/// <summary>Sent between nodes: never give a number a second meaning.</summary>
+internal enum ClientSignal
+{
+    None = 0,
+    Cancel = 1,
+    Terminate = 2,
+}
+
+/// <summary>Selects the clients of a node that match every part that is not null, to report or signal them.</summary>
+internal sealed record ClientRequest(int? ProcessId = null, int? CancelKey = null, string? User = null, ClientSignal Signal = default);
+
+[JsonSerializable(typeof(ClientRequest))]
+[JsonSerializable(typeof(List<ClientReport>))]
+internal sealed partial class ClientJson : JsonSerializerContext;

@@ -1,0 +1,38 @@
+using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog;
+
+namespace ShardForge.Sql.Session.Clients;
+
+/// <summary>What a role may learn about other clients, and do to them.</summary>
+internal static class ClientRights
+{
+    /// <summary>What clients of other roles do, and where they are, is hidden.</summary>
+    public static ClientReport Restrict(ServerView server, ClientReport client) =>
+        IsIn(server, client.User) || IsIn(server, "pg_read_all_stats") || IsIn(server, "pg_monitor")
+            ? client
+            : new ClientReport(client.ProcessId, client.User, client.Database, client.Application) { Query = "<insufficient privilege>" };
+
+    public static async Task<bool> SignalAsync(ServerView server, int processId, ClientSignal signal, CancellationToken cancellationToken)
+    {
+        ClusterClients clients = server.Session.Engine.Clients;
+        if (await clients.RunAsync(new ClientRequest(processId), cancellationToken).ConfigureAwait(false) is not [ClientReport client, ..])
+        {
+            server.Session.Notices.Add("WARNING", "01000", $"PID {processId} is not a PostgreSQL backend process");
+            return false;
+        }
+
+        bool isAllowed = server.Catalog.Security.Find(client.User) is { IsSuperuser: true }
+            ? server.User.IsSuperuser : IsIn(server, client.User) || IsIn(server, "pg_signal_backend");
+        if (!isAllowed)
+            throw SecurityRunner.Denied($"permission denied to {(signal == ClientSignal.Cancel ? "cancel query" : "terminate process")}");
+        bool isSent = await clients.SignalAsync(client, signal, cancellationToken).ConfigureAwait(false);
+
+        // The signal may have been for this session itself.
+        cancellationToken.ThrowIfCancellationRequested();
+        return isSent;
+    }
+
+    private static bool IsIn(ServerView server, string role) =>
+        server.User.IsSuperuser
+        || (server.Catalog.Security.Find(role) is { } group && server.Catalog.Security.IsMember(server.User, group));
+}

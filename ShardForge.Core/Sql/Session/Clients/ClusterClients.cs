@@ -1,0 +1,77 @@
+using System.Collections.Concurrent;
+using System.Text.Json;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Clients;
+
+/// <summary>The other nodes of the cluster, as far as they know SQL.</summary>
+internal interface ISqlPeers
+{
+    IEnumerable<string> Nodes { get; }
+
+    /// <summary>Calls <see cref="ClusterClients.Answer"/> on a node. Empty: the node did not answer in time.</summary>
+    Task<byte[]> AskAsync(string node, byte[] request, CancellationToken cancellationToken);
+}
+
+/// <summary>The clients of all listeners of the cluster. Each node keeps its own and asks the others; a node that cannot be reached counts
+/// as having none. Safe for concurrent use.</summary>
+/// <remarks>Process ids of clients have bit 30 set, which those of sessions in the process have not. Each node counts from a random
+/// number, so two nodes rarely use one id at a time; a signal names the cancel key, or node and role, as well.</remarks>
+internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
+{
+    public const int FirstProcessId = 1 << 30;
+
+    private readonly ConcurrentDictionary<ConnectedClient, bool> _local = new();
+    private readonly Lazy<int> _offset = new(() => (int)(store.Context.NextRandom() * FirstProcessId));
+    private int _count;
+
+    public int TakeProcessId() => FirstProcessId | ((_offset.Value + Interlocked.Increment(ref _count)) & (FirstProcessId - 1));
+
+    public void Add(ConnectedClient client) => _local[client] = true;
+
+    public void Remove(ConnectedClient client) => _local.TryRemove(client, out _);
+
+    /// <summary>Runs a request on this node.</summary>
+    public List<ClientReport> RunHere(ClientRequest request)
+    {
+        List<ClientReport> reports = [];
+        foreach (ConnectedClient client in _local.Keys.Where(client => client.Matches(request)))
+        {
+            reports.Add(client.Report());
+            if (request.Signal is ClientSignal.Cancel or ClientSignal.Terminate)
+                client.Signal(request.Signal);
+        }
+
+        return reports;
+    }
+
+    /// <summary>Runs a request on every node; one about a single client that is here goes no further.</summary>
+    public async Task<List<ClientReport>> RunAsync(ClientRequest request, CancellationToken cancellationToken)
+    {
+        List<ClientReport> reports = RunHere(request);
+        if (request.ProcessId is not null && reports.Count > 0)
+            return reports;
+        List<ClientReport>[] others =
+            await Task.WhenAll(peers.Nodes.Select(node => RunAsync(node, request, cancellationToken))).ConfigureAwait(false);
+        return [.. reports, .. others.SelectMany(static some => some)];
+    }
+
+    /// <returns>False: the client has left, or its node did not answer.</returns>
+    public async Task<bool> SignalAsync(ClientReport client, ClientSignal signal, CancellationToken cancellationToken)
+    {
+        ClientRequest request = new(client.ProcessId, User: client.User, Signal: signal);
+        return (client.Node is null ? RunHere(request) : await RunAsync(client.Node, request, cancellationToken).ConfigureAwait(false))
+            .Count > 0;
+    }
+
+    private async Task<List<ClientReport>> RunAsync(string node, ClientRequest request, CancellationToken cancellationToken)
+    {
+        byte[] question = JsonSerializer.SerializeToUtf8Bytes(request, ClientJson.Default.ClientRequest);
+        byte[] answer = await peers.AskAsync(node, question, cancellationToken).ConfigureAwait(false);
+        return answer.Length == 0
+            ? [] : JsonSerializer.Deserialize(answer, ClientJson.Default.ListClientReport)!.ConvertAll(each => each with { Node = node });
+    }
+
+    public byte[] Answer(ReadOnlySpan<byte> request) => JsonSerializer.SerializeToUtf8Bytes(
+        RunHere(JsonSerializer.Deserialize(request, ClientJson.Default.ClientRequest)!), ClientJson.Default.ListClientReport);
+}

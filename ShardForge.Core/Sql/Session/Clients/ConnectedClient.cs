@@ -1,0 +1,64 @@
+using System.Net;
+using System.Security.Cryptography;
+
+namespace ShardForge.Sql.Session.Clients;
+
+/// <summary>A session of the listener as other sessions see it.</summary>
+/// <remarks>The session's own thread writes and any thread reads, without a lock: a report may mix two neighbouring moments.</remarks>
+internal sealed class ConnectedClient(SqlSession session, string database, IPEndPoint? address, Action<ClientSignal> signal)
+{
+    private const int QueryLengthMax = 1_023;
+
+    private readonly SessionTransaction _transaction = session.Transaction;
+    private readonly long _connectedAt = Now(session);
+    private string _query = "";
+    private bool _isActive;
+    private long _queryAt;
+    private long _stateAt = Now(session);
+
+    public int ProcessId => session.ProcessId;
+
+    /// <summary>The name by which the client has asked for the database.</summary>
+    public string Database { get; } = database;
+
+    /// <summary>The secret with which the client cancels a statement, through another connection.</summary>
+    public int CancelKey { get; } = BitConverter.ToInt32(RandomNumberGenerator.GetBytes(sizeof(int)));
+
+    public Action<ClientSignal> Signal { get; } = signal;
+
+    public void BeginQuery(string text)
+    {
+        _query = text.Length <= QueryLengthMax ? text : text[..(QueryLengthMax - (char.IsLowSurrogate(text[QueryLengthMax]) ? 1 : 0))];
+        _stateAt = _queryAt = Now(session);
+        _isActive = true;
+    }
+
+    public void BecomeIdle() => (_isActive, _stateAt) = (false, Now(session));
+
+    public bool Matches(ClientRequest request) => (request.ProcessId ?? ProcessId) == ProcessId
+        && (request.CancelKey ?? CancelKey) == CancelKey && (request.User is null || request.User == session.Settings.Login);
+
+    public ClientReport Report()
+    {
+        TransactionStatus status = _transaction.Status;
+        return new ClientReport(ProcessId, session.Settings.Login, Database, session.Settings.Get("application_name"))
+        {
+            Address = address?.Address.ToString(),
+            Port = address?.Port ?? -1,
+            ConnectedAt = _connectedAt,
+            TransactionAt = status == TransactionStatus.Open ? SqlSession.ToMicroseconds(_transaction.BegunAt)
+                : _isActive ? _queryAt : null,
+            QueryAt = _queryAt == 0 ? null : _queryAt,
+            StateAt = _stateAt,
+            Query = _query,
+            State = _isActive ? "active" : status switch
+            {
+                TransactionStatus.Open => "idle in transaction",
+                TransactionStatus.Failed => "idle in transaction (aborted)",
+                _ => "idle",
+            },
+        };
+    }
+
+    private static long Now(SqlSession session) => SqlSession.ToMicroseconds(session.Engine.Client.Context.TimeProvider.GetUtcNow());
+}

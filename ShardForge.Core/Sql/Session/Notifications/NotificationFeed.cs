@@ -1,0 +1,156 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Notifications;
+
+/// <summary>Brings committed notifications to the sessions of this node, in the order of their commits. Safe for concurrent use.</summary>
+/// <remarks><code>
+/// SessionChannels ─► NotificationRows ─► (commit, change feed) ─► NotificationFeed ─► NotificationInbox ─► SessionChannels
+/// </code>
+/// One watch serves the node while any session listens. It goes on from its position after a change of leader.</remarks>
+internal sealed class NotificationFeed(StoreClient client)
+{
+    private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan s_deliveryLimit = TimeSpan.FromSeconds(2);
+
+    private readonly Lock _gate = new();
+
+    // A listener gets what is committed after its timestamp.
+    private readonly Dictionary<string, Dictionary<NotificationInbox, Timestamp>> _channels = new(StringComparer.Ordinal);
+    private TaskCompletionSource? _progress;
+    private Timestamp _position;
+
+    // Null: no watch runs. Completed once the watch has its first position.
+    private TaskCompletionSource? _opened;
+
+    /// <summary>Everything that is committed on the channel after this call reaches the inbox.</summary>
+    public async ValueTask SubscribeAsync(string channel, NotificationInbox inbox, CancellationToken cancellationToken)
+    {
+        Timestamp since = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        TaskCompletionSource opened;
+        bool isFirst;
+        lock (_gate)
+        {
+            _channels.TryAdd(channel, []);
+            _channels[channel][inbox] = since;
+            isFirst = _opened is null;
+            opened = _opened ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        }
+
+        if (isFirst)
+            client.Context.Background.Track(WatchAsync(opened));
+        await opened.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    public void Unsubscribe(string channel, NotificationInbox inbox)
+    {
+        lock (_gate)
+        {
+            if (_channels.TryGetValue(channel, out Dictionary<NotificationInbox, Timestamp>? listeners)
+                && listeners.Remove(inbox) && listeners.Count == 0)
+                _channels.Remove(channel);
+        }
+    }
+
+    /// <summary>Waits, for a bounded time, until the listeners of this node have the notifications of a commit. Programs written for
+    /// PostgreSQL expect them with the answer to the listener's next statement.</summary>
+    public async ValueTask WaitForDeliveryAsync(Timestamp commit, List<ShardForgeNotification> sent)
+    {
+        using CancellationTokenSource limit = new(s_deliveryLimit);
+        while (!limit.IsCancellationRequested)
+        {
+            Task progress;
+            lock (_gate)
+            {
+                if (_position >= commit || !sent.Exists(each => _channels.ContainsKey(each.Channel)))
+                    return;
+                progress = (_progress ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+            }
+
+            await progress.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private async Task WatchAsync(TaskCompletionSource opened)
+    {
+        CancellationToken stopping = client.Context.Stopping;
+        FeedPosition position = FeedPosition.Now;
+        while (true)
+        {
+            try
+            {
+                await foreach (ChangeSet set in
+                    client.WatchAsync(NotificationRows.Range, position, WatchOptions.Default, stopping).ConfigureAwait(false))
+                {
+                    position = set.Position;
+                    opened.TrySetResult();
+                    Deliver(set);
+                    if (TryEnd())
+                        return;
+                }
+            }
+            catch (ShardForgeException error) when (error.IsTransient && !position.IsNow && !stopping.IsCancellationRequested)
+            {
+                await Task.Delay(s_retryPause, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+            catch (Exception error)
+            {
+                Fail(opened, error);
+                return;
+            }
+        }
+    }
+
+    private void Deliver(ChangeSet set)
+    {
+        Timestamp commit = set.Position.Timestamp;
+        foreach (KeyChange change in set.Changes.Where(static change => change.Value is not null))
+        {
+            ShardForgeNotification notification = NotificationRows.Read(change.Key, change.Value!);
+            KeyValuePair<NotificationInbox, Timestamp>[] listeners;
+            lock (_gate)
+                listeners = _channels.GetValueOrDefault(notification.Channel)?.ToArray() ?? [];
+            foreach ((NotificationInbox inbox, Timestamp since) in listeners)
+            {
+                if (commit > since)
+                    inbox.Add(notification);
+            }
+        }
+
+        TaskCompletionSource? progress;
+        lock (_gate)
+            (_position, progress, _progress) = (commit, _progress, null);
+        progress?.SetResult();
+    }
+
+    private bool TryEnd()
+    {
+        lock (_gate)
+        {
+            if (_channels.Count == 0)
+                _opened = null;
+            return _opened is null;
+        }
+    }
+
+    private void Fail(TaskCompletionSource opened, Exception cause)
+    {
+        NotificationInbox[] inboxes;
+        lock (_gate)
+        {
+            if (_opened != opened)
+                return;
+            inboxes = [.. _channels.Values.SelectMany(static listeners => listeners.Keys)];
+            _channels.Clear();
+            _opened = null;
+        }
+
+        // Before the first position, all listeners are still in their LISTEN, which fails.
+        if (opened.TrySetException(cause))
+            return;
+        string reason = client.Context.Stopping.IsCancellationRequested ? "the node stops" : cause.Message;
+        foreach (NotificationInbox inbox in inboxes)
+            inbox.Fail(new SqlException(RuntimeState.CannotConnectNow, $"notifications have ended: {reason}", innerException: cause));
+    }
+}

@@ -1,0 +1,43 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session.Notifications;
+
+/// <summary>Notifications as rows that their transaction writes, and that expire by themselves.</summary>
+/// <remarks><code>
+/// 61 notifications   (transaction, number)   process id, channel, payload
+/// </code>
+/// Keys are never used twice, so senders do not conflict. All rows are in one slot, so a listening node watches one shard.</remarks>
+internal static class NotificationRows
+{
+    // As long as the change feed can go back by default.
+    private const long LifeMilliseconds = 10 * 60 * 1_000;
+
+    private static readonly Table s_table = SystemTables.Define(
+        61, "notifications", 2, ("transaction", SqlTypes.Uuid), ("number", SqlTypes.Int4), ("process_id", SqlTypes.Int4),
+        ("channel", SqlTypes.Text), ("payload", SqlTypes.Text));
+
+    public static PlacedRange Range { get; } = SystemTables.RangeOf(s_table.Id, s_table.Id);
+
+    /// <summary>Equal notifications of one transaction are sent once, in the place of the first.</summary>
+    public static void Write(TransactionStore store, IEnumerable<ShardForgeNotification> notifications)
+    {
+        SqlValue transaction = SqlValue.From(store.NextRowId());
+        long number = 0;
+        foreach (ShardForgeNotification each in notifications.DistinctBy(static each => (each.Channel, each.Payload)))
+        {
+            SqlValue[] row =
+            [
+                transaction, SqlValue.From(number++), SqlValue.From((long)each.ProcessId), SqlValue.From(each.Channel),
+                SqlValue.From(each.Payload),
+            ];
+            store.Transaction.Put(s_table.Storage.KeyOf(row), s_table.Storage.ValueOf(row, transaction: 0), LifeMilliseconds);
+        }
+    }
+
+    public static ShardForgeNotification Read(byte[] key, byte[] value)
+    {
+        SqlValue[] row = s_table.Storage.Read(key, value);
+        return new ShardForgeNotification((int)row[2].Integer, row[3].Text, row[4].Text);
+    }
+}

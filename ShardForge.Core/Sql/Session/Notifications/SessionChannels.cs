@@ -1,0 +1,124 @@
+using System.Collections.Immutable;
+using System.Text;
+using ShardForge.Sql.Language;
+
+namespace ShardForge.Sql.Session.Notifications;
+
+/// <summary>LISTEN, UNLISTEN and NOTIFY of one session. All three count from the commit of their transaction.</summary>
+internal sealed class SessionChannels(SqlSession session)
+{
+    private const int NameBytesMax = 63;
+    private const int PayloadBytesMax = 7_999;
+    private const int ChannelsMax = 10_000;
+    private const int RowOverheadBytes = 64;
+
+    private readonly HashSet<string> _subscribed = new(StringComparer.Ordinal);
+    private Work _work = new([], [], 0);
+
+    /// <summary>What a commit would make true. Immutable, so that a rollback or savepoint puts an earlier one back.</summary>
+    private sealed record Work(ImmutableList<string> Channels, ImmutableList<ShardForgeNotification> Unsent, long UnsentBytes);
+
+    public NotificationInbox Inbox { get; private set; } = new();
+
+    /// <summary>As of the last commit.</summary>
+    public ImmutableList<string> Listening { get; private set; } = [];
+
+    public bool HasWork => !_work.Unsent.IsEmpty || _work.Channels != Listening;
+
+    private NotificationFeed Feed => session.Engine.Notifications;
+
+    public void Listen(string channel)
+    {
+        if (_work.Channels.Contains(channel))
+            return;
+        if (_work.Channels.Count == ChannelsMax)
+            throw new SqlException(SqlState.LimitExceeded, $"a session can listen on {ChannelsMax} channels at most");
+        _work = _work with { Channels = _work.Channels.Add(channel) };
+    }
+
+    /// <summary><paramref name="channel"/>: null: all.</summary>
+    public void Unlisten(string? channel) => _work = _work with { Channels = channel is null ? [] : _work.Channels.Remove(channel) };
+
+    public void Notify(string channel, string payload)
+    {
+        int nameBytes = Encoding.UTF8.GetByteCount(channel), payloadBytes = Encoding.UTF8.GetByteCount(payload);
+        string? fault = nameBytes == 0 ? "channel name cannot be empty"
+            : nameBytes > NameBytesMax ? "channel name too long" : payloadBytes > PayloadBytesMax ? "payload string too long" : null;
+        if (fault is not null)
+            throw new SqlException(SqlState.InvalidParameterValue, fault);
+        long bytes = _work.UnsentBytes + RowOverheadBytes + nameBytes + payloadBytes;
+        if (bytes > session.Engine.Client.Context.Limits.TransactionBytesMax)
+            throw new SqlException(SqlState.LimitExceeded, "the notifications of the transaction exceed Limits.TransactionBytesMax");
+        _work = new Work(_work.Channels, _work.Unsent.Add(new ShardForgeNotification(session.ProcessId, channel, payload)), bytes);
+    }
+
+    /// <summary>For <see cref="RollbackTo"/>.</summary>
+    public object Mark => _work;
+
+    /// <summary><paramref name="mark"/>: null: the start of the transaction.</summary>
+    public void RollbackTo(object? mark)
+    {
+        if (mark is null && !HasWork)
+            return;
+        _work = (Work?)mark ?? new Work(Listening, [], 0);
+        DropSubscriptions();
+    }
+
+    /// <summary>Subscriptions begin before the commit, so that a session hears what it sends in the transaction of its LISTEN.</summary>
+    public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
+    {
+        foreach (string channel in _work.Channels)
+        {
+            if (_subscribed.Add(channel))
+                await Feed.SubscribeAsync(channel, Inbox, cancellationToken).ConfigureAwait(false);
+        }
+
+        NotificationRows.Write(store, _work.Unsent);
+    }
+
+    public ValueTask CompleteCommitAsync(TransactionStore store)
+    {
+        List<ShardForgeNotification> sent = [.. _work.Unsent];
+        Listening = _work.Channels;
+        RollbackTo(new Work(Listening, [], 0));
+        return store.Transaction.Committed is { } commit ? Feed.WaitForDeliveryAsync(commit, sent) : default;
+    }
+
+    /// <returns>Null: none is waiting.</returns>
+    /// <exception cref="SqlException">Notifications were lost; the session listens on no channel any more.</exception>
+    public ShardForgeNotification? TryTake()
+    {
+        try
+        {
+            while (Inbox.TryTake() is { } notification)
+            {
+                if (_subscribed.Contains(notification.Channel))
+                    return notification;
+            }
+
+            return null;
+        }
+        catch (SqlException)
+        {
+            Reset();
+            throw;
+        }
+    }
+
+    public void Reset()
+    {
+        Listening = [];
+        RollbackTo(new Work([], [], 0));
+    }
+
+    private void DropSubscriptions()
+    {
+        foreach (string channel in _subscribed.Except(Listening).ToArray())
+        {
+            _subscribed.Remove(channel);
+            Feed.Unsubscribe(channel, Inbox);
+            if (_subscribed.Count == 0)
+                Inbox = new NotificationInbox();
+        }
+    }
+}

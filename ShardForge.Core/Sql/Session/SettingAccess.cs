@@ -1,0 +1,62 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Security;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>The one way by which a client reads and changes settings: SET, <c>set_config</c> and the login all come through here, so that
+/// none of them gets around the check of a role.</summary>
+internal static class SettingAccess
+{
+    public static string? Find(SqlSession session, string name)
+    {
+        string key = name.ToLowerInvariant();
+        if (key is not ("transaction_isolation" or "transaction_read_only"))
+            return session.Settings.Find(key);
+        SessionTransaction transaction = session.Transaction;
+        return transaction.Status == TransactionStatus.Idle ? session.Settings.Find($"default_{key}")
+            : key == "transaction_isolation" ? SettingValues.NameOf(transaction.Level) : SettingValues.NameOf(transaction.IsReadOnly);
+    }
+
+    /// <summary>Each value of <c>SET search_path</c> is one name, whatever characters it has.</summary>
+    public static IReadOnlyList<string> ValuesOf(SetVariable set) =>
+        set.Name == "search_path" ? [.. set.Values.Select(Identifiers.Quote)] : set.Values;
+
+    public static async ValueTask SetAsync(
+        SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, CancellationToken cancellationToken)
+    {
+        SecurityImage? security = SessionRole.IsMeant(name.ToLowerInvariant(), values)
+            ? await SessionRole.ReadRolesAsync(session, cancellationToken).ConfigureAwait(false) : null;
+        Set(session, name, values, isLocal, security);
+    }
+
+    /// <summary><paramref name="values"/>: empty: the default, for which <paramref name="security"/> is not needed.</summary>
+    public static void Set(SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, SecurityImage? security = null)
+    {
+        string key = name.ToLowerInvariant();
+        if (SessionRole.IsMeant(key, values))
+            SessionRole.Check(session, key, string.Join(", ", values), security!);
+        if (key is not ("transaction_isolation" or "transaction_read_only"))
+        {
+            session.Settings.Set(name, values, isLocal);
+            if (key == "session_authorization")
+                session.Settings.Set("role", [SessionSettings.NoRole], isLocal);
+            return;
+        }
+
+        string value = SettingValues.Normalize(key, values.Count == 0 ? session.Settings.Get($"default_{key}") : values[0]);
+        if (session.Transaction.Status == TransactionStatus.Idle)
+            return;
+        session.Transaction.SetModes(key == "transaction_isolation"
+            ? new TransactionModes(0, SettingValues.LevelOf(value), IsReadOnly: null, IsDeferrable: null)
+            : new TransactionModes(0, Isolation: null, value == "on", IsDeferrable: null));
+    }
+
+    public static void SetDefaultModes(SessionSettings settings, TransactionModes modes)
+    {
+        if (modes.Isolation is { } level)
+            settings.Set("default_transaction_isolation", [SettingValues.NameOf(level)], isLocal: false);
+        if (modes.IsReadOnly is { } isReadOnly)
+            settings.Set("default_transaction_read_only", [SettingValues.NameOf(isReadOnly)], isLocal: false);
+    }
+}

@@ -1,0 +1,130 @@
+using System.Globalization;
+using System.Text.RegularExpressions;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Types.Times;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>Checks the values of settings, and spells them as SHOW does.</summary>
+internal static partial class SettingValues
+{
+    // In the order of SqlIsolationLevel.
+    private static readonly string[] s_levels = ["read uncommitted", "read committed", "repeatable read", "serializable"];
+
+    private static readonly (string Name, double Size)[] s_times =
+        [("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000), ("ms", 1), ("us", 0.001)];
+
+    private static readonly (string Name, double Size)[] s_sizes =
+        [("TB", 1 << 30), ("GB", 1 << 20), ("MB", 1 << 10), ("kB", 1), ("B", 1.0 / 1024)];
+
+    public static string NameOf(SqlIsolationLevel level) => s_levels[(int)level];
+
+    public static string NameOf(bool flag) => flag ? "on" : "off";
+
+    public static SqlIsolationLevel LevelOf(string name) => (SqlIsolationLevel)Array.IndexOf(s_levels, name);
+
+    public static long ToMilliseconds(string key, string value) => Parse(key, value, s_times, min: 0);
+
+    public static long ToKilobytes(string key, string value) => Parse(key, value, s_sizes, min: key == "work_mem" ? 64 : -1);
+
+    /// <exception cref="SqlException">22023: PostgreSQL has no such value; 0A000: the value would not have its effect here.</exception>
+    public static string Normalize(string key, string value) => key switch
+    {
+        "timezone" => SqlTimeZone.Find(value).Name,
+        "client_encoding" => NormalizeEncoding(value),
+        "datestyle" => NormalizeDateStyle(value),
+        "intervalstyle" => OneOf("IntervalStyle", value, "postgres", "postgres_verbose", "sql_standard", "iso_8601"),
+        "client_min_messages" =>
+            OneOf(key, value, "debug", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "notice", "warning", "error"),
+        "default_transaction_isolation" or "transaction_isolation" => OneOf(key, value, s_levels),
+        "xmloption" => OneOf(key, value, "content", "document"),
+
+        // Every commit is as durable as the strongest of these asks.
+        "synchronous_commit" when value is "local" or "remote_write" or "remote_apply" => value,
+        "check_function_bodies" or "default_transaction_read_only" or "escape_string_warning" or "jit" or "row_security"
+            or "synchronize_seqscans" or "synchronous_commit" or "transaction_read_only" => ToFlag(key, value),
+        "standard_conforming_strings" => RequireDefault(key, ToFlag(key, value)),
+        "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),
+        "default_table_access_method" or "default_tablespace" or "password_encryption" => RequireDefault(key, value),
+        "extra_float_digits" => Parse(key, value, [], min: -15, max: 3) > 0 ? value : RequireDefault(key, value),
+        "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout" =>
+            Show(ToMilliseconds(key, value), s_times),
+        "work_mem" or "temp_file_limit" => Show(ToKilobytes(key, value), s_sizes),
+        _ => value,
+    };
+
+    /// <summary><c>a, "B c"</c> gives <c>a</c> and <c>B c</c>.</summary>
+    public static string[] SplitNames(string list) =>
+    [
+        .. ListedName().Matches(list).Select(static match => match.Value is ['"', .. string quoted, '"']
+            ? quoted.Replace("\"\"", "\"") : Identifiers.Fold(match.Value))
+            .Where(static name => name.Length > 0),
+    ];
+
+    [GeneratedRegex("""(?:"[^"]*")+|[^\s,]+""")]
+    private static partial Regex ListedName();
+
+    private static string OneOf(string key, string value, params string[] allowed) =>
+        Array.Find(allowed, each => each.Equals(value, StringComparison.OrdinalIgnoreCase)) ?? throw Invalid(key, value);
+
+    private static string RequireDefault(string key, string value) =>
+        value == SessionSettings.DefaultOf(key) ? value : throw SqlException.NotSupported($"{key} = {value}");
+
+    private static string ToFlag(string key, string value) => value.ToLowerInvariant() switch
+    {
+        "on" or "true" or "t" or "yes" or "y" or "1" => "on",
+        "off" or "false" or "f" or "no" or "n" or "0" => "off",
+        _ => throw new SqlException(SqlState.InvalidParameterValue, $"parameter \"{key}\" requires a Boolean value"),
+    };
+
+    private static long Parse(string key, string value, (string Name, double Size)[] units, int min, int max = int.MaxValue)
+    {
+        int end = value.AsSpan().LastIndexOfAnyInRange('0', '9') + 1;
+        string unit = value[end..].Trim();
+        double size = unit.Length == 0 ? 1 : Array.Find(units, each => each.Name == unit).Size;
+        if (size == 0 || !double.TryParse(value.AsSpan(0, end), NumberStyles.Float, CultureInfo.InvariantCulture, out double number))
+            throw Invalid(key, value);
+        double amount = Math.Round(number * size);
+        return amount >= min && amount <= max ? (long)amount : throw new SqlException(
+            SqlState.InvalidParameterValue, $"{value} is outside the valid range for parameter \"{key}\" ({min} .. {max})");
+    }
+
+    /// <summary>In the largest unit that leaves no fraction.</summary>
+    private static string Show(long amount, (string Name, double Size)[] units)
+    {
+        (string name, double size) = amount <= 0 ? ("", 1) : Array.Find(units, each => amount % each.Size == 0);
+        return string.Create(CultureInfo.InvariantCulture, $"{amount / size}{name}");
+    }
+
+    /// <summary>Drivers compare the name that they are told. Under SQL_ASCII nothing is converted, so it means UTF-8 too.</summary>
+    private static string NormalizeEncoding(string value) => string.Concat(value.Where(char.IsAsciiLetterOrDigit)).ToUpperInvariant() switch
+    {
+        "UTF8" or "UNICODE" => "UTF8",
+        "SQLASCII" => "SQL_ASCII",
+        _ => throw SqlException.NotSupported($"Client encoding {value}"),
+    };
+
+    private static string NormalizeDateStyle(string value)
+    {
+        string[] words = value.ToUpperInvariant().Split([',', ' '], StringSplitOptions.RemoveEmptyEntries);
+        string order = "MDY";
+        foreach (string word in words)
+        {
+            order = word switch
+            {
+                "ISO" => order,
+                "DMY" or "EURO" or "EUROPEAN" => "DMY",
+                "MDY" or "US" or "NONEURO" or "NONEUROPEAN" => "MDY",
+                "YMD" => "YMD",
+                "SQL" or "GERMAN" or "POSTGRES" => throw SqlException.NotSupported($"DateStyle {value}"),
+                _ => throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"DateStyle\": \"{value}\""),
+            };
+        }
+
+        return $"ISO, {order}";
+    }
+
+    private static SqlException Invalid(string key, string value) =>
+        new(SqlState.InvalidParameterValue, $"invalid value for parameter \"{key}\": \"{value}\"");
+}

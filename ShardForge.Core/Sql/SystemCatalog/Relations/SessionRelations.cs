@@ -1,0 +1,65 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Types;
+using static ShardForge.Sql.SystemCatalog.Cell;
+
+namespace ShardForge.Sql.SystemCatalog.Relations;
+
+/// <summary>The relations of <c>pg_catalog</c> that describe sessions.</summary>
+internal static class SessionRelations
+{
+    public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_stat_activity"] = new SystemRows<ClientReport>(
+            static server => server.Clients!.Select(client => ClientRights.Restrict(server, client)))
+        {
+            Load = LoadClientsAsync,
+            ["datid"] = static _ => Number(GrantTargets.DatabaseOid),
+            ["pid"] = static client => Number(client.ProcessId),
+            ["usename"] = static client => Text(client.User),
+            ["application_name"] = static client => Text(client.Application),
+            ["client_addr"] = static client => Text(client.Address),
+            ["client_port"] = static client => Optional(client.Port),
+            ["backend_start"] = static client => Optional(client.ConnectedAt),
+            ["xact_start"] = static client => Optional(client.TransactionAt),
+            ["query_start"] = static client => Optional(client.QueryAt),
+            ["state_change"] = static client => Optional(client.StateAt),
+            ["state"] = static client => Text(client.State),
+            ["query"] = static client => Text(client.Query),
+            ["backend_type"] = static client => Text(client.State is null ? null : "client backend"),
+            ["datname"] = static client => Text(client.Database),
+        }.With("usesysid", static (client, context) => Optional(context.Server!.Catalog.Security.Find(client.User)?.Oid)),
+        ["pg_prepared_statements"] = new SystemRows<PreparedStatement>(static server => [.. server.Session.Prepared.All])
+        {
+            ["name"] = static statement => Text(statement.Name),
+            ["statement"] = static statement => Text(statement.Source),
+            ["prepare_time"] = static statement => Number(statement.PreparedAt),
+            ["parameter_types"] = static statement => TypeList(statement.ParameterTypes),
+            ["result_types"] = static statement => TypeList(statement.Description?.Columns?.Select(static column => column.Type)),
+            ["from_sql"] = static statement => Flag(statement.IsFromSql),
+        },
+    };
+
+    private static async ValueTask LoadClientsAsync(ServerView server, StatementRun run)
+    {
+        if (server.Clients is not null)
+            return;
+        SqlSession own = server.Session;
+        server.Clients = await own.Engine.Clients.RunAsync(new ClientRequest(), run.Cancellation).ConfigureAwait(false);
+        if (own.Client is not null)
+            return;
+        server.Clients.Add(new ClientReport(own.ProcessId, own.Settings.Login, own.DatabaseName, own.Settings.Get("application_name"))
+        {
+            State = "active",
+            TransactionAt = run.Context.TransactionStart,
+            QueryAt = run.Context.StatementStart,
+        });
+    }
+
+    private static SqlValue Optional(long? number) => number is null ? SqlValue.Null : Number(number.Value);
+
+    private static SqlValue TypeList(IEnumerable<SqlType>? types) =>
+        types is null ? SqlValue.Null : Cell.Array(SqlTypes.RegType, types.Select(static type => Number(type.Oid)));
+}

@@ -1,0 +1,69 @@
+using System.Buffers;
+using ShardForge.Sql.Copying;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Wire.Messages;
+
+namespace ShardForge.Sql.Wire.Queries;
+
+/// <summary>The COPY messages of the protocol.</summary>
+/// <remarks><paramref name="aborted"/>: only the end of the connection interrupts a write, which would leave half a message.</remarks>
+internal sealed class WireCopyChannel(MessageReader reader, MessageWriter writer, CancellationToken aborted) : ICopyChannel
+{
+    public ValueTask BeginInputAsync(bool isBinary, int columnCount)
+    {
+        WriteResponse('G', isBinary, columnCount);
+        return writer.FlushAsync(aborted);
+    }
+
+    public async ValueTask<ReadOnlyMemory<byte>> ReadAsync(CancellationToken cancellationToken)
+    {
+        while (await reader.ReadAsync(MessageReader.BytesMax, cancellationToken).ConfigureAwait(false))
+        {
+            switch ((char)reader.Type)
+            {
+                case 'd' when !reader.Body.IsEmpty:
+                    return reader.Body;
+                case 'c':
+                    return default;
+                case 'f':
+                    throw new SqlException(RuntimeState.Cancelled, $"COPY from stdin failed: {new MessageBody(reader.Body).ReadText()}");
+                case 'd' or 'H' or 'S':
+                    // Drivers send Flush and Sync behind every statement, before they know that it is a COPY.
+                    break;
+                default:
+                    throw new SqlException(
+                        WireState.ProtocolViolation, $"unexpected message type 0x{reader.Type:X2} during COPY from stdin");
+            }
+        }
+
+        throw new EndOfStreamException("The client left during COPY.");
+    }
+
+    public void BeginOutput(bool isBinary, int columnCount) => WriteResponse('H', isBinary, columnCount);
+
+    public ValueTask WriteAsync(ReadOnlySpan<byte> row, CancellationToken cancellationToken)
+    {
+        writer.Begin('d');
+        writer.Write(row);
+        writer.End();
+        return writer.IsFull ? writer.FlushAsync(aborted) : default;
+    }
+
+    public ValueTask EndOutputAsync(CancellationToken cancellationToken)
+    {
+        writer.Write('c');
+        return default;
+    }
+
+    private void WriteResponse(char type, bool isBinary, int columnCount)
+    {
+        byte format = (byte)(isBinary ? 1 : 0);
+        writer.Begin(type);
+        writer.WriteByte(format);
+        writer.WriteInt16(columnCount);
+        for (int i = 0; i < columnCount; i++)
+            writer.WriteInt16(format);
+        writer.End();
+    }
+}
