@@ -7,6 +7,7 @@ using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Replication;
 using ShardForge.Routing;
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Session;
 using ShardForge.Transactions;
 
@@ -180,7 +181,10 @@ internal sealed class NodeRuntime
         _status = new StatusReport(_core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch);
         _splits = new ShardSplits(_core, _maps, _replicas, Router, Transactions);
         _core.Network.Register(PeerService.Shard,
-            new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider));
+            new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)
+            {
+                DecodeProgram = ProgramCodec.TryDecode,
+            });
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();
         _saying = _core.Tasks.Watch("waits for other nodes, told in the log", _status.RunAsync());

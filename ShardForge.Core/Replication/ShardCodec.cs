@@ -6,7 +6,7 @@ namespace ShardForge.Replication;
 /// <remarks><code>
 /// request   | version 1 | kind 1 | shard 4 | epoch 8 | body |                                    little-endian
 ///   get     | read at? | key | decided |
-///   scan    | range | read at 8 | order 1 | after 8 if it has one | entries max 4 | bytes max 4 | decided |
+///   scan    | range | read at 8 | order 1 | after 8, program if it has them | entries max 4 | bytes max 4 | decided |
 ///   write   | id 16 | known timestamp 8 | flags 1 | step 1 | change 1 | age 8 | commit at 8 | prewrite? | writes | expected value? | start? | read keys | read ranges | locked at? | lives? |
 ///   many    | read at 8 | bytes max 4 | keys | decided |
 ///   changes | watch id 16 | range | slots | after 8 | up to 8 | bytes max 4 |
@@ -18,7 +18,7 @@ namespace ShardForge.Replication;
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
 ///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives; bits 4-7 must be 0
-///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after; bits 4-7 must be 0
+///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after, bit 4 has a program; bits 5-7 must be 0
 ///     prewrite  | primary | others | explicit 1 |
 ///     locked at when the pessimistic lock of each of the writes was taken, a timestamp 8, where flag bit 2 is set
 ///     lives     milliseconds 8 to the expiry for each of the writes, where flag bit 3 is set
@@ -36,7 +36,7 @@ namespace ShardForge.Replication;
 /// refused by the handshake's protocol version. Versions of the format: 1 (this one).</remarks>
 internal static class ShardCodec
 {
-    private const byte Version = 1, RetryFlag = 1, ConditionFlag = 2, LockedAtFlag = 4, LifeFlag = 8, AfterFlag = 8;
+    private const byte Version = 1, RetryFlag = 1, ConditionFlag = 2, LockedAtFlag = 4, LifeFlag = 8, AfterFlag = 8, ProgramFlag = 16;
 
     private enum Kind : byte
     {
@@ -110,9 +110,13 @@ internal static class ShardCodec
             case ScanRequest scan:
                 writer.Range(scan.Range);
                 writer.UInt64(scan.ReadAt.Value);
-                writer.Byte((byte)((scan.Reverse ? 1 : 0) | ((int)scan.Content << 1) | (scan.After is null ? 0 : AfterFlag)));
+                byte[]? program = scan.EncodedProgram ?? scan.Program?.Encoded;
+                writer.Byte((byte)((scan.Reverse ? 1 : 0) | ((int)scan.Content << 1) | (scan.After is null ? 0 : AfterFlag)
+                    | (program is null ? 0 : ProgramFlag)));
                 if (scan.After is { } after)
                     writer.UInt64(after.Value);
+                if (program is not null)
+                    writer.Bytes(program);
                 writer.Int32(scan.EntriesMax);
                 writer.Int32(scan.BytesMax);
                 writer.Decided(scan.Decided);
@@ -293,7 +297,7 @@ internal static class ShardCodec
         byte order = reader.Byte();
         ScanContent content = (ScanContent)((order >> 1) & 3);
         bool hasAfter = (order & AfterFlag) != 0;
-        if ((order & ~(7 | AfterFlag)) != 0 || (hasAfter && content != ScanContent.Versions))
+        if ((order & ~(7 | AfterFlag | ProgramFlag)) != 0 || (hasAfter && content != ScanContent.Versions))
             throw new InvalidDataException($"A scan of order 0x{order:X2}.");
         Timestamp? after = hasAfter ? reader.Timestamp() : null;
         return new ScanRequest
@@ -303,6 +307,7 @@ internal static class ShardCodec
             Reverse = (order & 1) != 0,
             Content = content,
             After = after,
+            EncodedProgram = (order & ProgramFlag) != 0 ? reader.Bytes() : null,
             EntriesMax = reader.NotNegative(),
             BytesMax = reader.NotNegative(),
             Decided = reader.Decided(),

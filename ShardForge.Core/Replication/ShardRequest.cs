@@ -127,8 +127,11 @@ internal sealed record ScanRequest : ReadRequest
     /// </summary>
     public Timestamp? After { get; init; }
 
-    /// <summary>With <see cref="ScanContent.Values"/>: takes the entries, where the leader is on this node.</summary>
+    /// <summary>With <see cref="ScanContent.Values"/>: takes the entries. Only for nodes that know name spaces.</summary>
     public Reads.IScanProgram? Program { get; init; }
+
+    /// <summary>The program as it came from another node. Its result goes back as the one entry of the page, with an empty key.</summary>
+    public byte[]? EncodedProgram { get; init; }
 
     public required int EntriesMax { get; init; }
 

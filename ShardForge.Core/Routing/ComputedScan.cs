@@ -10,14 +10,18 @@ namespace ShardForge.Routing;
 /// shard 2   page 1 ─► page 2                    a shard's next page begins when its last one is shown
 /// shard 3   page 1
 /// </code>
-/// So the results come in an order that depends on the data alone, which is not that of the keys. A shard that is split meanwhile is followed
-/// by its parts (R40), as in <see cref="MergedScan"/>.</remarks>
+/// The shard that is furthest behind is shown next, so the order of the results depends on the data alone, and a reader that wants the
+/// order of the keys holds back one page of each shard at most. A shard that is split meanwhile is followed by its parts (R40), as in
+/// <see cref="MergedScan"/>.</remarks>
 internal sealed class ComputedScan(Router router, ScanSettings settings, Timestamp readAt, IScanProgram program)
 {
     /// <summary>A thread works on each, and a page of results waits for each.</summary>
     private const int PagesAtOnceMax = 16;
 
     private const int PageEntriesMax = 16_384;
+
+    private static readonly Comparer<Part> s_order = Comparer<Part>.Create(static (x, y) =>
+        x.Rest.Start.Span.SequenceCompareTo(y.Rest.Start.Span) is not 0 and int order ? order : x.Shard.Slots.First - y.Shard.Slots.First);
 
     private sealed record Part(ShardRoute Shard, KeyRange Rest);
 
@@ -27,30 +31,37 @@ internal sealed class ComputedScan(Router router, ScanSettings settings, Timesta
         KeyRange range, [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        Queue<Task<Page>> running = [];
-        Queue<Part> waiting = new(await FindPartsAsync(range, SlotRange.All, cancellationToken).ConfigureAwait(false));
+        Dictionary<Part, Task<Page>> running = new(ReferenceEqualityComparer.Instance);
+        SortedSet<Part> parts = new(await FindPartsAsync(range, SlotRange.All, cancellationToken).ConfigureAwait(false), s_order);
         try
         {
-            while (true)
+            StartFirst(parts, running, ending.Token);
+            while (parts.Min is { } first)
             {
-                while (running.Count < PagesAtOnceMax && waiting.TryDequeue(out Part? part))
-                    running.Enqueue(Task.Run(() => ReadAsync(part, ending.Token), ending.Token));
-                if (!running.TryDequeue(out Task<Page>? first))
-                    break;
-                Page page = await first.ConfigureAwait(false);
-                foreach (Part next in page.Next)
-                    waiting.Enqueue(next);
+                Page page = await running[first].ConfigureAwait(false);
+                running.Remove(first);
+                parts.Remove(first);
+                parts.UnionWith(page.Next);
+                StartFirst(parts, running, ending.Token);
                 if (page.Result is null)
                     continue;
-                while (running.Count < PagesAtOnceMax && waiting.TryDequeue(out Part? part))
-                    running.Enqueue(Task.Run(() => ReadAsync(part, ending.Token), ending.Token));
+                page.Result.NoteRest(parts.Min?.Rest.Start);
                 yield return page.Result;
             }
         }
         finally
         {
             await ending.CancelAsync().ConfigureAwait(false);
-            await ((Task)Task.WhenAll(running)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await ((Task)Task.WhenAll(running.Values)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private void StartFirst(SortedSet<Part> parts, Dictionary<Part, Task<Page>> running, CancellationToken cancellationToken)
+    {
+        foreach (Part part in parts.Take(PagesAtOnceMax))
+        {
+            if (!running.ContainsKey(part))
+                running.Add(part, Task.Run(() => ReadAsync(part, cancellationToken), cancellationToken));
         }
     }
 
@@ -83,11 +94,16 @@ internal sealed class ComputedScan(Router router, ScanSettings settings, Timesta
             return new Page(null, await FindPartsAsync(part.Rest, part.Shard.Slots, cancellationToken).ConfigureAwait(false));
         }
 
-        if (response.Computed is { } computed)
+        if ((response.Entries is [{ Key: [] } only] ? program.Decode(only.Value) : response.Computed) is { } computed)
             return new Page(computed, response.HasMore ? [part with { Rest = From(part.Rest, response.Value!) }] : []);
         IScanResult result = program.Begin();
-        foreach (KeyValuePair<byte[], byte[]> entry in response.Entries)
-            result.Add(entry.Key, entry.Value);
+        for (int i = 0; i < response.Entries.Count; i++)
+        {
+            if (i > 0 && result.IsFull)
+                return new Page(result, [part with { Rest = From(part.Rest, response.Entries[i].Key) }]);
+            result.Add(response.Entries[i].Key, response.Entries[i].Value);
+        }
+
         return new Page(result, response.HasMore ? [part with { Rest = From(part.Rest, [.. response.Entries[^1].Key, 0]) }] : []);
     }
 

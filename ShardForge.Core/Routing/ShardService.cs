@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Replication;
+using ShardForge.Replication.Reads;
 
 namespace ShardForge.Routing;
 
@@ -12,6 +13,9 @@ namespace ShardForge.Routing;
 internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShardLink link, Action<Timestamp> learn,
     TimeProvider timeProvider) : IPeerRequestHandler
 {
+    /// <summary>Reads the program of a scan; null: this build cannot run it.</summary>
+    public Func<byte[], CancellationToken, IScanProgram?> DecodeProgram { get; init; } = static (_, _) => null;
+
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         ShardCall call;
@@ -34,7 +38,9 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
         using Deadline deadline = new(timeout, timeProvider, cancellationToken);
         try
         {
-            ShardResponse response = await replica.ExecuteAsync(call, deadline.Token).ConfigureAwait(false);
+            ShardResponse response = call.Request is ScanRequest { EncodedProgram: not null } scan
+                ? await ComputeAsync(replica, call, scan, deadline.Token).ConfigureAwait(false)
+                : await replica.ExecuteAsync(call, deadline.Token).ConfigureAwait(false);
             if (request.Kind == PeerRequestKind.OneWay)
                 return PeerReply.Empty;
             if (mayRelay && response is { Status: ShardStatus.NotLeader, LeaderNode: { } leader } && !IsSelfOr(request.From, leader))
@@ -52,6 +58,18 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
 
         ShardResponse NotEnded(ShardStatus ofRead, string why) =>
             new() { Status = call.Request is WriteRequest ? ShardStatus.OutcomeUnknown : ofRead, Message = why };
+    }
+
+    private async ValueTask<ShardResponse> ComputeAsync(
+        IShardReplica replica, ShardCall call, ScanRequest scan, CancellationToken cancellationToken)
+    {
+        // It takes milliseconds, in which the link goes on with other requests.
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        ShardCall computing = call with { Request = scan with { Program = DecodeProgram(scan.EncodedProgram!, cancellationToken) } };
+        ShardResponse response = await replica.ExecuteAsync(computing, cancellationToken).ConfigureAwait(false);
+        return response.Computed is null ? response
+            : response.Computed.TryEncode() is { } result ? response with { Entries = [new([], result)] }
+            : await replica.ExecuteAsync(call, cancellationToken).ConfigureAwait(false);
     }
 
     private bool IsSelfOr(string other, string node) =>

@@ -378,6 +378,10 @@ internal sealed class ClientTransaction
         cancellationToken.ThrowIfCancellationRequested();
         if (_context.TimeLeft(_options, _begun) == TimeSpan.Zero)
             throw TransactionContext.TimedOut(_options, null);
+
+        // A cancelled statement says that nothing was written, so its commit is seen to its end.
+        if (_options.IsPatient)
+            cancellationToken = CancellationToken.None;
         KeyWrite[] committed = [];
         try
         {

@@ -1,17 +1,34 @@
 namespace ShardForge.Replication.Reads;
 
-/// <summary>What a scan makes of the entries where they are, instead of copies of them. It does not travel: a leader on another node sends the
-/// entries, and the client runs it.</summary>
-/// <remarks>Threads: pages are worked on side by side, each by one thread.</remarks>
+/// <summary>What a scan makes of the entries where they are, instead of copies of them.</summary>
+/// <remarks>A leader on another node gets the program as bytes and answers with bytes. Where the program cannot travel, or fails there,
+/// that leader sends the entries, and the client runs the program. Threads: pages are worked on side by side, each by one thread.</remarks>
 internal interface IScanProgram
 {
+    /// <summary>For a leader on another node; null: it does not travel.</summary>
+    byte[]? Encoded => null;
+
     /// <summary>Begins a page. One whose scan fails is left, and begun again.</summary>
     IScanResult Begin();
+
+    /// <summary>Reads what <see cref="IScanResult.TryEncode"/> gave on another node.</summary>
+    IScanResult Decode(ReadOnlySpan<byte> result) => throw new InvalidDataException("The result of a program that was not sent.");
 }
 
 /// <summary>What came out of one page.</summary>
 internal interface IScanResult
 {
+    /// <summary>It holds enough: the page ends here.</summary>
+    bool IsFull => false;
+
     /// <summary>The next entry, in key order. Its bytes are there for the time of the call.</summary>
     void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
+
+    /// <summary>For the node that sent the program; null: the program has failed, and that node is to meet the error itself.</summary>
+    byte[]? TryEncode() => null;
+
+    /// <summary>Told before the result is shown: no later result of the scan is made of a key below this one; null: it is the last.</summary>
+    void NoteRest(ReadOnlyMemory<byte>? lowestKey)
+    {
+    }
 }

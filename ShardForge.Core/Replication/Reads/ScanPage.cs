@@ -7,8 +7,12 @@ namespace ShardForge.Replication.Reads;
 /// <summary>A page of a scan while it is filled, up to its bounds.</summary>
 internal sealed class ScanPage(ScanRequest request)
 {
+    // A program keeps little of what it reads.
+    private const int ProgramPageTimes = 8;
+
     private readonly ArrayBufferWriter<byte>? _expiries = request.Content == ScanContent.ValuesAndExpiries ? new() : null;
     private readonly IScanResult? _computed = request.Program?.Begin();
+    private readonly long _bytesMax = request.Program is null ? request.BytesMax : (long)ProgramPageTimes * request.BytesMax;
     private long _bytes;
     private int _count;
     private byte[]? _next;
@@ -38,7 +42,7 @@ internal sealed class ScanPage(ScanRequest request)
             value = default;
         bool isWhole = request.Content == ScanContent.Versions;
         int entryBytes = key.Length + value.Length + (isWhole ? StoredVersion.HeaderBytes : 0);
-        if (_count >= request.EntriesMax || (_count > 0 && _bytes + entryBytes > request.BytesMax))
+        if (_count >= request.EntriesMax || (_count > 0 && (_bytes + entryBytes > _bytesMax || _computed is { IsFull: true })))
         {
             EndBefore(key);
             return false;

@@ -26,6 +26,7 @@ internal sealed class TableStorage
     private readonly SqlType[] _storedTypes;
     private readonly int[] _keyPlaces;
     private readonly byte[] _rowPrefix;
+    private RowDecoder? _wholeRows;
 
     public TableStorage(Table table)
     {
@@ -50,6 +51,9 @@ internal sealed class TableStorage
     }
 
     public Table Table { get; }
+
+    /// <summary>Beside the primary key.</summary>
+    public TableIndex[] UniqueIndexes => field ??= [.. Table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
 
     /// <summary>Made at the first use, when the catalog that its expressions need is complete.</summary>
     public IndexLayout LayoutOf(TableIndex index)
@@ -96,47 +100,23 @@ internal sealed class TableStorage
         return RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored);
     }
 
-    /// <summary>Reads the columns that are asked for.</summary>
-    /// <remarks><paramref name="places"/>: for each column of the table, where its value goes in <paramref name="target"/>; -1: nobody
-    /// asks.</remarks>
-    public void Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, ReadOnlySpan<int> places, Span<SqlValue> target)
+    /// <summary>What reads the columns that are asked for.</summary>
+    /// <remarks><paramref name="places"/>: for each column of the table, where its value goes; -1: nobody asks.</remarks>
+    public RowDecoder CreateDecoder(int[] places)
     {
-        ReadKey(key, places, target);
-        RowReader reader = new(value);
-        for (int i = 0; i < _storedOrdinals.Length; i++)
-        {
-            int place = places[_storedOrdinals[i]];
-            if (place < 0)
-                continue;
-            StoredColumn found = reader.Read(_storedIds[i], _storedTypes[i], out SqlValue read);
-            target[place] = found == StoredColumn.Missing ? Table.Columns[_storedOrdinals[i]].MissingValue : read;
-        }
-    }
-
-    private void ReadKey(ReadOnlySpan<byte> key, ReadOnlySpan<int> places, Span<SqlValue> target)
-    {
-        int left = 0;
-        foreach (int ordinal in _keyOrdinals)
-        {
-            if (_keyPlaces[ordinal] >= 0 && places[ordinal] >= 0)
-                left = _keyPlaces[ordinal] + 1;
-        }
-
-        ReadOnlySpan<byte> rest = left == 0 ? default : NamespaceKey.BytesOf(key)[_rowPrefix.Length..];
-        for (int i = 0; i < left; i++)
-        {
-            SqlValue read = KeyEncoding.Read(ref rest, _keyColumns[i]);
-            if (_keyPlaces[_keyOrdinals[i]] >= 0 && places[_keyOrdinals[i]] is >= 0 and int place)
-                target[place] = read;
-        }
+        KeyField[] key = [.. _keyOrdinals.Select((ordinal, i) => new KeyField(_keyColumns[i], _keyPlaces[ordinal] < 0 ? -1 : places[ordinal]))];
+        IEnumerable<StoredField> stored = from ordinal in _storedOrdinals
+                                          where places[ordinal] >= 0
+                                          let column = Table.Columns[ordinal]
+                                          select new StoredField(column.Id, column.Type, places[ordinal], column.MissingValue);
+        return new RowDecoder(_rowPrefix.Length, key[..(Array.FindLastIndex(key, static field => field.Place >= 0) + 1)], [.. stored]);
     }
 
     /// <summary>A whole row, in the order of the columns.</summary>
     public SqlValue[] Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
-        int[] places = [.. Enumerable.Range(0, Table.Columns.Count)];
-        SqlValue[] row = new SqlValue[places.Length];
-        Read(key, value, places, row);
+        SqlValue[] row = new SqlValue[_keyPlaces.Length];
+        (_wholeRows ??= CreateDecoder([.. Enumerable.Range(0, row.Length)])).Read(key, value, row);
         return row;
     }
 

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Numerics;
+using System.Runtime.InteropServices;
 using System.Text;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
@@ -169,11 +170,8 @@ internal static class KeyEncoding
 
     internal static void Complement(ArrayBufferWriter<byte> key, int start)
     {
-        byte[] bytes = key.WrittenSpan[start..].ToArray();
-        for (int i = 0; i < bytes.Length; i++)
-            bytes[i] = (byte)~bytes[i];
-        Truncate(key, start);
-        key.Write(bytes);
+        foreach (ref byte each in MemoryMarshal.AsMemory(key.WrittenMemory).Span[start..])
+            each = (byte)~each;
     }
 
     private static void Truncate(ArrayBufferWriter<byte> key, int length)
@@ -249,6 +247,8 @@ internal static class KeyEncoding
 
     private static byte[] ReadEscaped(ref ReadOnlySpan<byte> key)
     {
+        if (key.IndexOfAny(TextEnd, TextEscape) is >= 0 and int end && key[end] == TextEnd)
+            return Take(ref key, end + 1)[..end].ToArray();
         List<byte> bytes = [];
         for (int i = 0; i < key.Length; i++)
         {

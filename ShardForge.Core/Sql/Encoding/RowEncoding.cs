@@ -20,42 +20,43 @@ internal static class RowEncoding
     internal const int HeaderBytes = 5;
 
     private const byte Version = 0x01;
+    private const int StackColumnsMax = 128, KeptBytesMax = 64 * 1024;
+
+    [ThreadStatic]
+    private static ArrayBufferWriter<byte>? s_body;
 
     /// <summary><paramref name="columnIds"/>: ascending.</summary>
     public static byte[] Encode(uint transaction, ReadOnlySpan<int> columnIds, ReadOnlySpan<SqlType> types, ReadOnlySpan<SqlValue> values)
     {
-        ArrayBufferWriter<byte> body = new(64);
-        List<int> valueIds = new(values.Length);
-        List<int> nullIds = [];
-        List<int> ends = new(values.Length);
+        ArrayBufferWriter<byte> body = s_body ?? new();
+        s_body = null;
+        body.ResetWrittenCount();
+        Span<int> ends = values.Length <= StackColumnsMax ? stackalloc int[values.Length] : new int[values.Length];
+        int count = 0;
         for (int i = 0; i < values.Length; i++)
         {
             if (values[i].IsNull)
-            {
-                nullIds.Add(columnIds[i]);
                 continue;
-            }
-
             StoredValue.Write(body, types[i], values[i]);
-            valueIds.Add(columnIds[i]);
-            ends.Add(body.WrittenCount);
+            ends[count++] = body.WrittenCount;
         }
 
         int largest = Math.Max(body.WrittenCount, columnIds.IsEmpty ? 0 : columnIds[^1]);
         int width = largest <= byte.MaxValue ? 1 : largest <= ushort.MaxValue ? 2 : 4;
-        byte[] row = new byte[HeaderBytes + (width * (2 + valueIds.Count + nullIds.Count + ends.Count)) + body.WrittenCount];
+        byte[] row = new byte[HeaderBytes + (width * (2 + values.Length + count)) + body.WrittenCount];
         row[0] = (byte)(Version | (width / 2 << 4));
         BinaryPrimitives.WriteUInt32LittleEndian(row.AsSpan(1), transaction);
-        int at = HeaderBytes;
-        Put(row, ref at, width, valueIds.Count);
-        Put(row, ref at, width, nullIds.Count);
-        foreach (List<int> list in new[] { valueIds, nullIds, ends })
-        {
-            foreach (int number in list)
-                Put(row, ref at, width, number);
-        }
-
+        int idsAt = HeaderBytes;
+        Put(row, ref idsAt, width, count);
+        Put(row, ref idsAt, width, values.Length - count);
+        int at = idsAt + (width * count);
+        for (int i = 0; i < values.Length; i++)
+            Put(row, ref values[i].IsNull ? ref at : ref idsAt, width, columnIds[i]);
+        foreach (int end in ends[..count])
+            Put(row, ref at, width, end);
+        Invariant.Check(at + body.WrittenCount == row.Length);
         body.WrittenSpan.CopyTo(row.AsSpan(at));
+        s_body = body.Capacity <= KeptBytesMax ? body : null;
         return row;
     }
 

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Numerics;
+using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
@@ -43,12 +44,7 @@ internal static class StoredValue
         switch (type.Format)
         {
             case BooleanFormat or IntegerFormat or OidFormat or DateFormat or MicrosecondsFormat:
-                if (bytes.Length > 8)
-                    throw Damaged(type);
-                long value = bytes.Length > 0 && bytes[0] >= 0x80 ? -1 : 0;
-                foreach (byte each in bytes)
-                    value = (value << 8) | each;
-                return SqlValue.From(value);
+                return bytes.Length <= sizeof(long) ? SqlValue.From(ReadInteger(bytes)) : throw Damaged(type);
             case NumericFormat:
                 return SqlValue.From(ReadNumeric(bytes));
             case TextFormat and not InternalCharFormat:
@@ -58,6 +54,18 @@ internal static class StoredValue
             default:
                 return type.Format.Read(bytes);
         }
+    }
+
+    public static bool IsInteger(SqlType type) =>
+        type.Format is IntegerFormat or BooleanFormat or OidFormat or DateFormat or MicrosecondsFormat;
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static long ReadInteger(ReadOnlySpan<byte> bytes)
+    {
+        long value = bytes.Length > 0 ? (sbyte)bytes[0] : 0;
+        for (int i = 1; i < bytes.Length; i++)
+            value = (value << 8) | bytes[i];
+        return value;
     }
 
     private static void WriteInteger(ArrayBufferWriter<byte> output, long value)
@@ -87,7 +95,11 @@ internal static class StoredValue
             throw Damaged(SqlTypes.Numeric);
         ReadOnlySpan<byte> digits = bytes[length..];
         if (scale < SpecialScale)
-            return SqlNumeric.Create(new BigInteger(digits, isUnsigned: false, isBigEndian: true), (int)scale);
+        {
+            return SqlNumeric.Create(
+                digits.Length <= sizeof(int) ? ReadInteger(digits) : new BigInteger(digits, isUnsigned: false, isBigEndian: true), (int)scale);
+        }
+
         return digits switch
         {
             [0] => SqlNumeric.NaN,

@@ -1,4 +1,6 @@
 using ShardForge.Sql.Execution.Aggregates;
+using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -9,7 +11,11 @@ namespace ShardForge.Sql.Execution;
 /// <remarks><paramref name="keys"/>: null: all rows are one group, which is there without rows too.</remarks>
 internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpression>? keys, IReadOnlyList<AggregateCall> calls) : PlanNode
 {
+    private const int StateBytes = 128;
+
     private readonly PlanNode _input = calls.All(static call => call.IsOrderFree) ? input.InAnyOrder() : input;
+    private readonly BoundExpression[] _keys = [.. keys ?? []];
+    private bool? _isInParts;
 
     public override IReadOnlyList<PlanNode> Inputs => [_input];
 
@@ -17,29 +23,66 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        Dictionary<SqlValue[], GroupState> groups = new(new RowComparer(keys is null ? [] : keys.Select(static key => key.Type)));
-        List<GroupState> inOrder = [];
+        GroupTable groups = new(_keys);
         using StatementMemory.Share memory = run.Memory.Open();
-        if (keys is null)
-            inOrder.Add(groups[[]] = new GroupState(Copy(seed), calls));
-        SqlValue[] key = new SqlValue[keys?.Count ?? 0];
-        await foreach (List<SqlValue[]> rows in _input.ReadAsync(run, seed).ConfigureAwait(false))
+        KeyedRows? spilled = null;
+        try
         {
-            foreach (SqlValue[] row in rows)
+            if (keys is null)
+                groups.Add(new GroupState(Copy(seed), calls));
+            bool isInParts = _isInParts ??= PureExpressions.AreAll(_keys) && calls.All(static call => call.PartialType is not null);
+            IAsyncEnumerable<List<SqlValue[]>> source = isInParts && _input.RunsStages
+                ? _input.ReadThroughAsync(new GroupStage(_keys, [.. calls]), run, seed) : _input.ReadAsync(run, seed);
+            await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
             {
-                for (int i = 0; i < key.Length; i++)
-                    key[i] = keys![i].Evaluate(row, run);
-                if (!groups.TryGetValue(key, out GroupState? group))
+                foreach (SqlValue[] row in rows)
                 {
-                    memory.Add(row);
-                    inOrder.Add(groups[Copy(key)] = group = new GroupState(row, calls));
+                    if (groups.Find(row, run) is { } group)
+                    {
+                        group.AddOrMerge(row, run);
+                    }
+                    else if (memory.IsFull)
+                    {
+                        spilled ??= new KeyedRows(run, Array.ConvertAll(_keys, static key => key.Type));
+                        spilled.Add(groups.Key, WithWidth(row, seed.Length + (isInParts ? 2 * calls.Count : 0)));
+                    }
+                    else
+                    {
+                        memory.Add(StatementMemory.SizeOf(row) + (StateBytes * (1 + calls.Count)));
+                        groups.Add(new GroupState(WithWidth(row, seed.Length), calls)).AddOrMerge(row, run);
+                    }
                 }
-
-                group.Add(row, run);
             }
+
+            IEnumerable<GroupState> all = spilled is null ? groups.InOrder : groups.InOrder.Concat(ReadSpilled(spilled, run, seed.Length));
+            foreach (List<SqlValue[]> rows in InBatches(all.Select(group => group.Finish(run)), run))
+                yield return rows;
+        }
+        finally
+        {
+            spilled?.Dispose();
+        }
+    }
+
+    // Groups for which there was no room: their rows come one group after the other.
+    private IEnumerable<GroupState> ReadSpilled(KeyedRows spilled, StatementRun run, int width)
+    {
+        GroupState? group = null;
+        foreach ((SqlValue[] row, bool isFirst) in spilled.Read())
+        {
+            if (isFirst && group is not null)
+                yield return group;
+            if (isFirst)
+                group = new GroupState(WithWidth(row, width), calls);
+            group!.AddOrMerge(row, run);
         }
 
-        if (inOrder.Count > 0)
-            yield return inOrder.ConvertAll(group => group.Finish(run));
+        yield return group!;
+    }
+
+    private static SqlValue[] WithWidth(SqlValue[] row, int width)
+    {
+        Array.Resize(ref row, width);
+        return row;
     }
 }

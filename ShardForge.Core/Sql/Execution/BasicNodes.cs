@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -49,6 +50,11 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
     public override string Describe() => "Filter";
 
     public override PlanNode InAnyOrder() => new FilterNode(input.InAnyOrder(), conditions);
+
+    public override bool RunsStages => input.RunsStages && PureExpressions.AreAll(conditions);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        input.ReadThroughAsync(new FilterStage(conditions, stage), run, seed);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {

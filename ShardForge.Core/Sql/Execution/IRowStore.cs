@@ -17,6 +17,9 @@ internal interface IRowStore
 
     IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
 
+    /// <summary>The rows as they are now, whatever the transaction writes from now on; null: nobody can see that later.</summary>
+    IRowStore? Freeze() => null;
+
     /// <summary>Runs a program over a range, in no order.</summary>
     /// <returns>Null: only a scan will do.</returns>
     IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) => null;

@@ -30,13 +30,48 @@ internal sealed record KeyBound(BoundExpression Value, bool IsInclusive);
 /// them.</summary>
 internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> Conditions, KeyBound? Low, KeyBound? High)
 {
+    [ThreadStatic]
+    private static ArrayBufferWriter<byte>? s_prefix;
+
     /// <summary>Every column is given: no range is left, but keys.</summary>
     public bool IsExact => Conditions.Count == Index.Columns.Count;
+
+    /// <summary>Each condition has one value.</summary>
+    public bool IsSingle
+    {
+        get
+        {
+            for (int i = 0; i < Conditions.Count; i++)
+            {
+                if (Conditions[i] is not { ArrayOfValues: null, Values.Count: 1 })
+                    return false;
+            }
+
+            return true;
+        }
+    }
+
+    /// <summary>The one prefix of a range that <see cref="IsSingle"/>; it lives until the thread's next call.</summary>
+    /// <returns>False: a value is NULL, which is equal to nothing.</returns>
+    public bool TryEncodeSingle(KeyColumn[] columns, SqlValue[] seed, StatementRun run, out ReadOnlySpan<byte> prefix)
+    {
+        // Taken away while it is in use: a function in a condition may run a query of its own.
+        ArrayBufferWriter<byte> key = s_prefix ?? new();
+        s_prefix = null;
+        key.ResetWrittenCount();
+        int count = 0;
+        for (; count < Conditions.Count && Conditions[count].Values[0].Evaluate(seed, run) is { IsNull: false } value; count++)
+            KeyEncoding.Append(key, columns[count], value);
+        prefix = (s_prefix = key).WrittenSpan;
+        return count == Conditions.Count;
+    }
 
     /// <summary>The encoded columns that have conditions, in the order of the index, each combination once.</summary>
     public List<byte[]> BuildPrefixes(TableStorage storage, SqlValue[] seed, StatementRun run)
     {
         KeyColumn[] columns = storage.KeyColumnsOf(Index);
+        if (IsSingle)
+            return TryEncodeSingle(columns, seed, run, out ReadOnlySpan<byte> only) ? [only.ToArray()] : [];
         List<byte[]> prefixes = [[]];
         for (int i = 0; i < Conditions.Count; i++)
         {

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
@@ -40,6 +41,20 @@ internal abstract class PlanNode
 
     /// <summary>The same step for somebody who reads all of its rows, and to whom their order makes no difference.</summary>
     public virtual PlanNode InAnyOrder() => this;
+
+    /// <summary>Whether <see cref="ReadThroughAsync"/> takes a stage down to where the rows are stored.</summary>
+    public virtual bool RunsStages => false;
+
+    /// <summary>What a stage makes of all its rows, which it gets in any order. EXPLAIN ANALYZE has each step give its own rows.</summary>
+    public IAsyncEnumerable<List<SqlValue[]>> ReadThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        run.Profile is null && RunsStages ? RunThroughAsync(stage, run, seed) : ApplyAsync(stage, ReadAsync(run, seed), run);
+
+    protected virtual IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        ApplyAsync(stage, RunAsync(run, seed), run);
+
+    protected static IAsyncEnumerable<List<SqlValue[]>> ApplyAsync(
+        RowStage stage, IAsyncEnumerable<List<SqlValue[]>> batches, StatementRun run) =>
+        batches.SelectMany(rows => RowProgram.Apply(stage, rows, run));
 
     protected static IEnumerable<List<SqlValue[]>> InBatches(IEnumerable<SqlValue[]> rows, StatementRun run)
     {

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -16,8 +17,12 @@ internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, Boun
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        using ExternalSorter sorter = new(run, keys, LimitNode.CountWanted(limit, offset, run, seed));
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        long wanted = LimitNode.CountWanted(limit, offset, run, seed);
+        using ExternalSorter sorter = new(run, keys, wanted);
+        IAsyncEnumerable<List<SqlValue[]>> source =
+            wanted is > 0 and <= TopStage.CountMax && input.RunsStages && keys.All(static key => PureExpressions.Is(key.Value))
+                ? input.ReadThroughAsync(new TopStage(keys, (int)wanted), run, seed) : input.ReadAsync(run, seed);
+        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
                 sorter.Add(row);

@@ -1,6 +1,7 @@
-using System.Runtime.CompilerServices;
-using ShardForge.Replication.Reads;
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -18,11 +19,15 @@ internal sealed class TableScanNode : PlanNode
 {
     private const int RowsKeptMax = 65_536;
 
+    // A filter that passes fewer than one of so many rows goes to the shards.
+    private const int RareOneIn = 8;
+
     private readonly Table _table;
     private readonly ScopeTable _names;
     private readonly IndexRange _range;
     private readonly IReadOnlyList<BoundExpression> _filter;
     private int[]? _places;
+    private bool? _isCovered, _isFilterPure, _isPureLookup;
 
     /// <param name="table">Which one.</param>
     /// <param name="names">Tells which columns are used, and where they go.</param>
@@ -74,7 +79,7 @@ internal sealed class TableScanNode : PlanNode
         string name = _names.Name == _table.Name ? _table.Name : $"{_table.Name} {_names.Name}";
         string direction = IsReverse ? " Backward" : "";
         if (!_range.Index.IsPrimary)
-            return $"Index Scan{direction} using {_range.Index.Name} on {name}";
+            return $"Index {(IsCovered ? "Only " : "")}Scan{direction} using {_range.Index.Name} on {name}";
         if (_range.IsExact)
             return $"Key Lookup on {name}";
         return _range.Conditions.Count == 0 && _range.Low is null && _range.High is null
@@ -85,49 +90,82 @@ internal sealed class TableScanNode : PlanNode
     // Which columns are used is known once the whole statement is planned.
     private int[] Places => _places ??= [.. _names.Columns.Select(static column => column.UsedSlot)];
 
+    private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Places);
+
+    private IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
+
+    // The entries of the index have all that is needed, so no row is read.
+    private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && Layout.Covers(Places);
+
+    private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
+
+    public override bool RunsStages => _range.Index.IsPrimary && !_range.IsExact && KeySlot < 0 && Wanted.Limit is null && IsFilterPure;
+
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
+        if (IsInAnyOrder && RunsStages)
+            return RunThroughAsync(CollectStage.Instance, run, seed);
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
             prefixes.Reverse();
-        if (_range.Index.IsPrimary && _range.IsExact)
-            return GetAsync(prefixes.ConvertAll(prefix => _table.Storage.KeyOfPrimary(prefix)), run, seed);
-
-        // An entry is placed by its columns as ascending ones, so a descending index does not tell where it is.
-        bool isPlaced = _range.Index.IsUnique && _range.IsExact && !_range.Index.Columns.Any(static column => column.IsDescending);
-        if (isPlaced)
-            return LookUpAsync(prefixes, run, seed);
-        return IsInAnyOrder && _range.Index.IsPrimary
-            ? ComputeAsync(prefixes, run, seed, run.Cancellation) : ScanAsync(prefixes, run, seed, run.Cancellation);
+        return _range.IsExact && (_range.Index.IsPrimary || _range.Index.IsUnique)
+            ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
     }
 
-    /// <summary>A unique value has one entry, in one shard.</summary>
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        RowProgram program = new(Decoder, [.. _filter], stage, seed, run);
+        return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
+            .ToAsyncEnumerable().SelectMany(range => ProgramScans.RunAsync(program, range));
+    }
+
+    private PlacedRange? RangeOf(byte[] prefix, StatementRun run, SqlValue[] seed) =>
+        _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys
+            ? new PlacedRange(keys, Layout.SlotsOf(prefix, _range.Conditions.Count)) : null;
+
+    /// <summary>A value of the primary key or of a unique index has one entry, in one shard.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)
     {
-        byte[]?[] entries = await run.Store.GetManyAsync(
-            values.ConvertAll(value => (ReadOnlyMemory<byte>)_table.Storage.KeyOfUnique(_range.Index, value)), run.Cancellation)
-                .ConfigureAwait(false);
-        List<byte[]> keys = [.. entries.OfType<byte[]>().Select(primaryKey => _table.Storage.KeyOfPrimary(primaryKey))];
-        await foreach (List<SqlValue[]> rows in GetAsync(keys, run, seed).ConfigureAwait(false))
-            yield return rows;
+        for (int first = 0; first < values.Count; first += BatchRowsMax)
+        {
+            ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[Math.Min(BatchRowsMax, values.Count - first)];
+            for (int i = 0; i < keys.Length; i++)
+                keys[i] = Layout.KeyOf(values[first + i]);
+            byte[]?[] entries = await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+            List<SqlValue[]> rows = new(keys.Length);
+            List<ReadOnlyMemory<byte>>? rowKeys = null;
+            for (int i = 0; i < keys.Length; i++)
+            {
+                if (entries[i] is { } entry)
+                    AddEntry(rows, ref rowKeys, keys[i].Span, entry, run, seed);
+            }
+
+            if (rowKeys is not null)
+                await AddRowsAsync(rows, rowKeys, run, seed).ConfigureAwait(false);
+            if (rows.Count > 0)
+                yield return rows;
+        }
     }
 
     /// <summary>Rows are found by their whole keys, so those for many outer rows can be asked for at once.</summary>
     public bool IsKeyLookup => _range.Index.IsPrimary && _range.IsExact;
 
     /// <summary>It reads one row by its key, and computes nothing but <see cref="PureExpressions"/>.</summary>
-    public bool IsPureLookup => IsKeyLookup && PureExpressions.AreAll(_filter)
-        && _range.Conditions.All(static condition => condition is { ArrayOfValues: null, Values: [var value] } && PureExpressions.Is(value));
+    public bool IsPureLookup => _isPureLookup ??= IsKeyLookup && IsFilterPure && _range.IsSingle
+        && _range.Conditions.All(static condition => PureExpressions.AreAll(condition.Values));
 
     /// <summary>Of a look-up of one row; null: a column is compared with NULL.</summary>
     public byte[]? SingleKeyOf(StatementRun run, SqlValue[] seed) =>
-        _range.BuildPrefixes(_table.Storage, seed, run) is [var prefix] ? _table.Storage.KeyOfPrimary(prefix) : null;
+        _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> columns) ? Layout.KeyOf(columns) : null;
 
     /// <summary>Puts the columns of a stored row to their places.</summary>
     /// <returns>Whether it passes the filter.</returns>
     public bool TryRead(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] row, StatementRun run)
     {
-        _table.Storage.Read(key, value, Places, row);
+        if (IsCovered)
+            Layout.Read(key, value, Places, row);
+        else
+            Decoder.Read(key, value, row);
         return FilterNode.Holds(_filter, row, run);
     }
 
@@ -169,123 +207,101 @@ internal sealed class TableScanNode : PlanNode
         return found;
     }
 
-    private async IAsyncEnumerable<List<SqlValue[]>> GetAsync(List<byte[]> keys, StatementRun run, SqlValue[] seed)
+    private async ValueTask AddRowsAsync(List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, StatementRun run, SqlValue[] seed)
     {
-        for (int first = 0; first < keys.Count; first += BatchRowsMax)
-        {
-            List<byte[]> some = keys.Count <= BatchRowsMax ? keys : keys.GetRange(first, Math.Min(BatchRowsMax, keys.Count - first));
-            List<SqlValue[]> rows = await ReadRowsAsync(some, run, seed).ConfigureAwait(false);
-            if (rows.Count > 0)
-                yield return rows;
-        }
-    }
-
-    private async ValueTask<List<SqlValue[]>> ReadRowsAsync(List<byte[]> keys, StatementRun run, SqlValue[] seed)
-    {
-        ReadOnlyMemory<byte>[] asked = new ReadOnlyMemory<byte>[keys.Count];
-        for (int i = 0; i < asked.Length; i++)
-            asked[i] = keys[i];
-        byte[]?[] values = await run.Store.GetManyAsync(asked, run.Cancellation).ConfigureAwait(false);
-        List<SqlValue[]> rows = new(values.Length);
+        byte[]?[] values = await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+        rows.EnsureCapacity(values.Length);
         for (int i = 0; i < values.Length; i++)
         {
             if (values[i] is { } value)
-                AddRow(rows, keys[i], value, run, seed);
+                AddRow(rows, keys[i].Span, value, run, seed);
         }
-
-        return rows;
     }
 
-    private void AddRow(List<SqlValue[]> rows, byte[] key, byte[] value, StatementRun run, SqlValue[] seed)
+    /// <summary>An entry is a row, or names one that is still to be read.</summary>
+    private void AddEntry(
+        List<SqlValue[]> rows, ref List<ReadOnlyMemory<byte>>? rowKeys, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
     {
+        if (_range.Index.IsPrimary || IsCovered)
+            AddRow(rows, key, value, run, seed);
+        else
+            (rowKeys ??= []).Add(Layout.RowKeyOf(key, value));
+    }
+
+    private void AddRow(List<SqlValue[]> rows, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+    {
+        run.Cancellation.ThrowIfCancellationRequested();
         SqlValue[] row = Copy(seed);
-        _table.Storage.Read(key, value, Places, row);
         if (KeySlot >= 0)
-            (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key), SqlValue.From(value));
-        if (FilterNode.Holds(_filter, row, run))
+            (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
+        if (TryRead(key, value, row, run))
             rows.Add(row);
     }
 
-    private async IAsyncEnumerable<List<SqlValue[]>> ScanAsync(
-        List<byte[]> prefixes, StatementRun run, SqlValue[] seed, [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    private async IAsyncEnumerable<List<SqlValue[]>> ScanAsync(List<byte[]> prefixes, StatementRun run, SqlValue[] seed)
     {
         ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed) };
         List<SqlValue[]> rows = [];
-        List<byte[]> keys = [];
+        List<ReadOnlyMemory<byte>>? keys = null;
         int batchRows = Math.Clamp(options.Limit ?? 1, 1, BatchRowsMax);
+        long batchBytes = 0;
         foreach (byte[] prefix in prefixes)
         {
-            if (_range.RangeOf(_table.Storage, prefix, seed, run) is not { } range)
+            if (RangeOf(prefix, run, seed) is not { } range)
                 continue;
-            await foreach (KeyValuePair<byte[], byte[]> entry in run.Store
-                .ScanAsync(new PlacedRange(range, SlotRange.All), options, run.Cancellation).WithCancellation(cancellationToken)
-                    .ConfigureAwait(false))
+            IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? entries = run.Store.ScanAsync(range, options, run.Cancellation);
+            for (long readCount = 0, passedCount = 0; entries is { } reading;)
             {
-                if (_range.Index.IsPrimary)
-                    AddRow(rows, entry.Key, entry.Value, run, seed);
-                else
-                    keys.Add(_table.Storage.RowKeyOf(_range.Index, entry.Key, entry.Value));
-                if (Math.Max(rows.Count, keys.Count) < batchRows)
-                    continue;
-                if (keys.Count > 0)
-                    rows = await ReadRowsAsync(keys, run, seed).ConfigureAwait(false);
-                if (rows.Count > 0)
-                    yield return rows;
-                rows = [];
-                keys = [];
-                batchRows = Math.Min(batchRows * 4, BatchRowsMax);
+                entries = null;
+                await foreach ((byte[] key, byte[] value) in reading.ConfigureAwait(false))
+                {
+                    int before = rows.Count;
+                    AddEntry(rows, ref keys, key, value, run, seed);
+                    passedCount += rows.Count - before;
+                    batchBytes += value.Length;
+                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax)
+                    {
+                        if (keys is not null)
+                            await AddRowsAsync(rows, keys, run, seed).ConfigureAwait(false);
+                        batchRows = NextBatchRows(batchRows, rows);
+                        if (rows.Count > 0)
+                            yield return rows;
+                        (rows, keys, batchBytes) = ([], null, 0);
+                    }
+
+                    if (++readCount == RareOneIn * ProgramScans.FirstRows && passedCount < ProgramScans.FirstRows
+                        && (entries = TryFilterAtShards(range, key, run, seed)) is not null)
+                    {
+                        break;
+                    }
+                }
             }
         }
 
-        if (keys.Count > 0)
-            rows = await ReadRowsAsync(keys, run, seed).ConfigureAwait(false);
+        if (keys is not null)
+            await AddRowsAsync(rows, keys, run, seed).ConfigureAwait(false);
         if (rows.Count > 0)
             yield return rows;
     }
 
-    /// <summary>
-    /// The first rows of each range in their order, so that the groups of a small table are where people expect them; the others as the
-    /// shards have them, several shards at once.
-    /// </summary>
-    private async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(
-        List<byte[]> prefixes, StatementRun run, SqlValue[] seed, [EnumeratorCancellation] CancellationToken cancellationToken)
-    {
-        foreach (byte[] prefix in prefixes)
-        {
-            if (_range.RangeOf(_table.Storage, prefix, seed, run) is not { } range)
-                continue;
-            List<SqlValue[]> rows = [];
-            int count = 0;
-            IAsyncEnumerable<IScanResult>? pages = null;
-            await foreach (KeyValuePair<byte[], byte[]> entry in run.Store
-                .ScanAsync(new PlacedRange(range, SlotRange.All), new ScanOptions(), run.Cancellation).WithCancellation(cancellationToken)
-                    .ConfigureAwait(false))
-            {
-                AddRow(rows, entry.Key, entry.Value, run, seed);
-                if (++count % BatchRowsMax > 0)
-                    continue;
-                yield return rows;
-                rows = [];
-                if (count > BatchRowsMax)
-                    continue;
-                byte[] next = [.. entry.Key, 0];
-                pages = run.Store.TryCompute(range.HasEnd ? KeyRange.Between(next, range.End) : KeyRange.From(next),
-                    new RowProgram(_table.Storage, Places, seed), run.Cancellation);
-                if (pages is not null)
-                    break;
-            }
+    // An index does not tell how large its rows are; the batch before does.
+    private static int NextBatchRows(int batchRows, List<SqlValue[]> rows) =>
+        (int)Math.Clamp(BatchBytesMax / (rows.Count == 0 ? 1 : StatementMemory.SizeOf(rows[^1])), 1, Math.Min(4 * batchRows, BatchRowsMax));
 
-            if (rows.Count > 0)
-                yield return rows;
-            if (pages is null)
-                continue;
-            await foreach (IScanResult page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
-            {
-                List<SqlValue[]> some = ((RowProgram.Page)page).Rows;
-                if (_filter.Count > 0)
-                    some.RemoveAll(row => !FilterNode.Holds(_filter, row, run));
-                yield return some;
-            }
-        }
+    /// <summary>The entries behind a key that pass the filter; null: they have to be read here.</summary>
+    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryFilterAtShards(
+        PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
+    {
+        if (!_range.Index.IsPrimary || IsReverse || !IsFilterPure || range.Slots != SlotRange.All)
+            return null;
+        RowProgram program = new(FilterDecoder, [.. _filter], Stage: null, seed, run);
+        return run.Store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation) is { } results
+            ? ProgramScans.InKeyOrderAsync(results) : null;
     }
+
+    private RowDecoder FilterDecoder => field ??=
+        Decoder with { Stored = Array.FindAll(Decoder.Stored, stored => _filter.Any(condition => Reads(condition, stored.Place))) };
+
+    private static bool Reads(BoundExpression expression, int place) =>
+        expression is SlotValue slot ? slot.Slot == place : expression.Operands.Any(operand => Reads(operand, place));
 }

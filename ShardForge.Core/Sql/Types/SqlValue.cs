@@ -94,6 +94,9 @@ internal readonly struct SqlValue
 
     private static int Times(int count, int bytes) => (int)Math.Min(count * (16L + bytes), 1 << 30);
 
+    /// <summary>Equal at first sight, in whatever type. Others may be equal too.</summary>
+    public bool IsIdentical(SqlValue other) => _bits == other._bits && ReferenceEquals(_reference, other._reference);
+
     public static SqlValue From(long value) => new(value, s_inline);
 
     public static SqlValue From(bool value) => new(value ? 1 : 0, s_inline);

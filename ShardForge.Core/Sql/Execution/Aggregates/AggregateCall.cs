@@ -1,6 +1,7 @@
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Functions;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
@@ -27,6 +28,10 @@ internal sealed class AggregateCall
     public bool IsOrderFree => OrderBy.Count > 0
         || (Function.Name is "count" or "min" or "max" or "bool_and" or "bool_or" or "every" or "bit_and" or "bit_or" or "bit_xor")
         || (Function.Name is "sum" or "avg" && Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
+
+    /// <summary>Of its state, where parts of the rows can be aggregated by themselves, on any thread; else null.</summary>
+    public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreAll(Arguments)
+        && (Filter is null || PureExpressions.Is(Filter)) ? (Create() as PartialAccumulator)?.PartialType : null;
 
     public bool IsSame(AggregateCall other)
     {

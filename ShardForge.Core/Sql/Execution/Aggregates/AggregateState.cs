@@ -1,3 +1,4 @@
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -9,15 +10,21 @@ internal sealed class AggregateState(AggregateCall call)
     private readonly Accumulator _accumulator = call.Create();
     private readonly HashSet<SqlValue[]>? _seen = call.IsDistinct
         ? new(new RowComparer(call.Arguments.Select(static argument => argument.Type))) : null;
+    private readonly bool _isPlain = call is { IsDistinct: false, OrderBy.Count: 0, Arguments.Count: <= 1 };
+    private readonly BoundExpression? _argument = call.Arguments is [var only] ? only : null;
     private List<SqlValue[]>? _waiting;
 
     public int Slot => call.Slot;
 
+    public Accumulator Accumulator => _accumulator;
+
     public void Add(SqlValue[] row, StatementRun run)
     {
-        if (call.Filter is { } filter && !FilterNode.Holds([filter], row, run))
+        if (call.Filter is { } filter && filter.Evaluate(row, run) is not { IsNull: false, Boolean: true })
             return;
-        if (call.OrderBy.Count > 0)
+        if (_isPlain)
+            _accumulator.Add(_argument is null ? [] : [_argument.Evaluate(row, run)], run.Context);
+        else if (call.OrderBy.Count > 0)
             (_waiting ??= []).Add(row);
         else
             Take(row, run);

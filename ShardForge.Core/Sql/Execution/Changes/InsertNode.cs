@@ -42,7 +42,7 @@ internal sealed class InsertNode : PlanNode
             List<SqlValue[]> rows = new(shown.Count);
             foreach (SqlValue[] row in shown)
                 rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
-            await writer.PrepareAsync(rows).ConfigureAwait(false);
+            await writer.PrepareAsync(rows, failsOnConflict: OnConflict is null).ConfigureAwait(false);
             List<SqlValue[]> written = new(rows.Count);
             for (int i = 0; i < rows.Count; i++)
             {

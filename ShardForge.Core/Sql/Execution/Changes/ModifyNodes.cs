@@ -71,8 +71,14 @@ internal static class FoundRows
             found.RemoveAll(row => !seen.Add(row[keySlot].Bytes));
         }
 
-        if (found.Count > 0)
-            await LockRowsNode.LockAsync(found, keySlot, valueSlot, run).ConfigureAwait(false);
+        if (found.Count == 0 || await LockRowsNode.LockAndCompareAsync(found, keySlot, valueSlot, run).ConfigureAwait(false))
+            return found;
+
+        // Others queue for the row while this statement holds it, and beginning again by an exception takes longer than the statement.
+        if (source is not TableScanNode { IsPureLookup: true } || !await run.Store.TryRenewSnapshotAsync(run.Cancellation).ConfigureAwait(false))
+            throw new StatementOutdatedException();
+        found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        await LockRowsNode.LockAsync(found, keySlot, valueSlot, run).ConfigureAwait(false);
         return found;
     }
 }

@@ -1,3 +1,4 @@
+using ShardForge.Replication;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
@@ -13,23 +14,25 @@ internal readonly record struct RowConflict(TableIndex Index, byte[] RowKey);
 /// those before it, one after the other, as PostgreSQL does.</remarks>
 internal sealed class TableWriter(Table table, StatementRun run)
 {
-    private readonly Dictionary<byte[], byte[]?> _known = new(ByteOrder.Instance);
-    private readonly TableIndex[] _unique = [.. table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
+    private readonly Dictionary<byte[], byte[]?> _known = new(KeyComparer.Instance);
+    private readonly TableIndex[] _unique = table.Storage.UniqueIndexes;
 
     private TableStorage Storage => table.Storage;
 
     /// <summary>Reads, and locks where that is wanted, every key that the rows will need.</summary>
-    public ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows)
+    /// <remarks><paramref name="failsOnConflict"/>: the statement fails where one of the keys is taken.</remarks>
+    public ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows, bool failsOnConflict = false)
     {
-        List<ReadOnlyMemory<byte>> asked = [];
-        foreach (SqlValue[] row in rows)
+        List<ReadOnlyMemory<byte>> asked = new(rows.Count);
+        _known.EnsureCapacity(rows.Count);
+        for (int i = 0; i < rows.Count; i++)
         {
-            Ask(asked, Storage.KeyOf(row));
+            Ask(asked, Storage.KeyOf(rows[i]));
             foreach (TableIndex index in _unique)
-                Ask(asked, Storage.EntryOf(index, row)?.Key);
+                Ask(asked, Storage.EntryOf(index, rows[i])?.Key);
         }
 
-        return ReadAsync(asked);
+        return ReadAsync(asked, failsOnConflict);
     }
 
     /// <summary>The same for rows that take the places of others: only keys that change need a look.</summary>
@@ -73,13 +76,18 @@ internal sealed class TableWriter(Table table, StatementRun run)
             asked.Add(key);
     }
 
-    private async ValueTask ReadAsync(List<ReadOnlyMemory<byte>> asked)
+    private async ValueTask ReadAsync(List<ReadOnlyMemory<byte>> asked, bool failsOnConflict = false)
     {
         if (asked.Count == 0)
             return;
-        byte[]?[] values = await run.Store.GetToWriteAsync(asked, run.Cancellation).ConfigureAwait(false);
+        byte[]?[] values = failsOnConflict
+            ? await run.Store.GetToInsertAsync(asked, run.Cancellation).ConfigureAwait(false)
+            : await run.Store.GetToWriteAsync(asked, run.Cancellation).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
-            _known[asked[i].ToArray()] = values[i];
+        {
+            if (values[i] is not null)
+                _known[asked[i].ToArray()] = values[i];
+        }
     }
 
     /// <summary>The row is prepared, unless it has the keys of the row in whose place it comes.</summary>
@@ -119,7 +127,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
         if (!_known.TryGetValue(key, out byte[]? value))
         {
             await ReadAsync([key]).ConfigureAwait(false);
-            value = _known[key];
+            value = _known.GetValueOrDefault(key);
         }
 
         return value is null

@@ -1,4 +1,5 @@
 using System.Collections;
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -51,6 +52,19 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     {
         using JoinTable table = await BuildAsync(run, seed).ConfigureAwait(false);
         await foreach (List<SqlValue[]> rows in ProbeAsync(table, run, seed).ConfigureAwait(false))
+            yield return rows;
+    }
+
+    public override bool RunsStages =>
+        !KeepsBuild && keys.Length > 0 && probe.RunsStages && PureExpressions.AreAll(keys) && PureExpressions.AreAll(conditions);
+
+    protected override async IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        using JoinTable table = await BuildAsync(run, seed).ConfigureAwait(false);
+        IAsyncEnumerable<List<SqlValue[]>> batches = table is { IsInMemory: true, Count: > 0 }
+            ? probe.ReadThroughAsync(new ProbeStage(this, table, build.Places, seed, stage), run, seed)
+            : ApplyAsync(stage, ProbeAsync(table, run, seed), run);
+        await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
             yield return rows;
     }
 

@@ -10,12 +10,8 @@ internal static class AggregateFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
     {
-        catalog.AddAggregate("count() int8",
-            static _ =>
-                static () =>
-                    new Fold<long>(0, static (count, _, _) => count + 1, static (count, _) => SqlValue.From(count)) { TakesNulls = true });
-        catalog.AddAggregate("count(any) int8",
-            static _ => static () => new Fold<long>(0, static (count, _, _) => count + 1, static (count, _) => SqlValue.From(count)));
+        catalog.AddAggregate("count() int8", static _ => static () => new RowCount());
+        catalog.AddAggregate("count(any) int8", static _ => static () => new RowCount());
         AddSums(catalog);
         AddExtremes(catalog);
         AddBits(catalog);
@@ -28,19 +24,15 @@ internal static class AggregateFunctions
 
     private static void AddSums(FunctionCatalog catalog)
     {
-        foreach (string type in new[] { "int2", "int4" })
+        foreach (string type in new[] { "int2", "int4", "int8", "numeric" })
         {
-            catalog.AddAggregate($"sum({type}) int8",
-                static _ => static () => new Fold<Int128>(0, static (sum, arguments, _) => sum + arguments[0].Integer,
-                static (sum, count) => count == 0 ? SqlValue.Null : NumberFunctions.Check(sum, SqlTypes.Int8)));
+            bool isInteger = type != "numeric", isNarrow = type is "int2" or "int4";
+            catalog.AddAggregate($"sum({type}) {(isNarrow ? "int8" : "numeric")}", _ => () => new ExactSum(isInteger,
+                isNarrow ? static (sum, _) => NumberFunctions.Check((Int128)sum.Digits, SqlTypes.Int8) : static (sum, _) => SqlValue.From(sum)));
+            catalog.AddAggregate($"avg({type}) numeric",
+                _ => () => new ExactSum(isInteger, static (sum, count) => SqlValue.From(sum / SqlNumeric.From(count))));
         }
 
-        AddNumericSum(catalog, "int8", static value => SqlNumeric.From(value.Integer));
-        AddNumericSum(catalog, "numeric", static value => value.Numeric);
-        AddAverage(catalog, "int2", static value => SqlNumeric.From(value.Integer));
-        AddAverage(catalog, "int4", static value => SqlNumeric.From(value.Integer));
-        AddAverage(catalog, "int8", static value => SqlNumeric.From(value.Integer));
-        AddAverage(catalog, "numeric", static value => value.Numeric);
         foreach (string type in new[] { "float4", "float8" })
         {
             bool isSingle = type == "float4";
@@ -60,16 +52,6 @@ internal static class AggregateFunctions
             static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(IntervalMath.Divide(sum, count))));
     }
 
-    private static void AddNumericSum(FunctionCatalog catalog, string type, Func<SqlValue, SqlNumeric> read) =>
-        catalog.AddAggregate($"sum({type}) numeric",
-            _ => () => new Fold<SqlNumeric>(SqlNumeric.Zero, (sum, arguments, _) => sum + read(arguments[0]),
-            static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(sum)));
-
-    private static void AddAverage(FunctionCatalog catalog, string type, Func<SqlValue, SqlNumeric> read) =>
-        catalog.AddAggregate($"avg({type}) numeric",
-            _ => () => new Fold<SqlNumeric>(SqlNumeric.Zero, (sum, arguments, _) => sum + read(arguments[0]),
-            static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(sum / SqlNumeric.From(count))));
-
     // ---- the smallest and the greatest
 
     private static void AddExtremes(FunctionCatalog catalog)
@@ -82,20 +64,9 @@ internal static class AggregateFunctions
         ];
         foreach (string type in types)
         {
-            catalog.AddAggregate($"min({type}) {type}", static bound => () => Extreme(bound[0], -1));
-            catalog.AddAggregate($"max({type}) {type}", static bound => () => Extreme(bound[0], 1));
+            catalog.AddAggregate($"min({type}) {type}", static bound => () => new Extreme(bound[0], -1));
+            catalog.AddAggregate($"max({type}) {type}", static bound => () => new Extreme(bound[0], 1));
         }
-    }
-
-    /// <summary>Of equal values that look different, as 1.0 and 1.00, the last one stays; of <c>char(n)</c> the first.</summary>
-    private static Fold<SqlValue> Extreme(SqlType type, int sign)
-    {
-        bool keepsFirst = type == SqlTypes.Char;
-        return new Fold<SqlValue>(SqlValue.Null, (best, arguments, _) =>
-        {
-            int order = best.IsNull ? sign : Math.Sign(type.Format.Compare(arguments[0], best));
-            return order == sign || (order == 0 && !keepsFirst) ? arguments[0] : best;
-        }, static (best, _) => best);
     }
 
     // ---- bits and truth

@@ -31,12 +31,13 @@ internal static class NumberFunctions
         table.AddOperator($"+{types}", (arguments, _) => Check((Int128)arguments[0].Integer + arguments[1].Integer, result));
         table.AddOperator($"-{types}", (arguments, _) => Check((Int128)arguments[0].Integer - arguments[1].Integer, result));
         table.AddOperator($"*{types}", (arguments, _) => Check((Int128)arguments[0].Integer * arguments[1].Integer, result));
-        table.AddOperator($"/{types}", (arguments, _) => Check((Int128)arguments[0].Integer / NotZero(arguments[1].Integer), result));
+        table.AddOperator($"/{types}", (arguments, _) => Check(
+            arguments[1].Integer == -1 ? -(Int128)arguments[0].Integer : arguments[0].Integer / NotZero(arguments[1].Integer), result));
         if (left == right)
         {
-            // Int128, since .NET throws for the smallest number % -1.
+            // .NET throws for the smallest number % -1.
             FunctionBody modulo = static (arguments, _) =>
-                SqlValue.From((long)((Int128)arguments[0].Integer % NotZero(arguments[1].Integer)));
+                SqlValue.From(arguments[1].Integer == -1 ? 0 : arguments[0].Integer % NotZero(arguments[1].Integer));
             table.AddOperator($"%{types}", modulo);
             table.Add($"mod{types}", modulo);
         }

@@ -1,0 +1,41 @@
+using ShardForge.Sql;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.Sql.Execution;
+
+/// <summary>Filters, groups, joins and top rows that are computed at the shards' leaders, those of other nodes too.</summary>
+public sealed class ProgramTests
+{
+    private const string Rows = "select i as id, i % 7 as grp, nullif(i % 1500, 3) as many, (i * 1.25)::numeric(12, 2) as price, "
+        + "'n' || i % 100 as name, 9223372036854775807 - i as big from generate_series(1, 10000) i";
+
+    private static readonly string[] s_queries =
+    [
+        "select grp, count(*), count(many), sum(price), avg(id), min(name), max(price), sum(big) from @ group by grp order by 1",
+        "select count(*) filter (where many is null), sum(case when grp in (1, 2) then id else coalesce(many, 0) end) from @ where id > 5",
+        "select count(*), sum(c * s) from (select count(*) c, sum(id) s from @ group by many) g",
+        "select id, name from @ where name like 'n1%' and not grp = 3 order by price desc limit 5 offset 2",
+        "select id, name from @ where many = 1000 or many = 900 or many = 901 order by id",
+        "select k.x, count(*) from @ left join (values (1, 'a'), (1, 'b'), (2, 'c')) k (g, x) on g = grp and id > 9 group by 1 order by 1",
+        "select o, (select max(id + o) from @ where grp < o) from (values (0), (3)) v (o)",
+        "select sum(greatest(id, 70)) from @ where grp = any ('{1,5}')",
+        "select sum(1 / (id - 9000)) from @",
+    ];
+
+    [Test]
+    public async Task A_table_answers_as_the_same_rows_do_without_shards()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using ShardForgeConnection connection = await cluster[1].Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(
+            connection, "create table t (id int primary key, grp int, many int, price numeric(12, 2), name text, big bigint)");
+        Assert.That(await SqlAnswers.AnswerAsync(connection, $"insert into t {Rows}"), Is.EqualTo("10000 rows"));
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "set work_mem = '64kB'"), Is.EqualTo("done"));
+        foreach (string query in s_queries)
+        {
+            string expected = await SqlAnswers.AnswerAsync(connection, query.Replace("@", $"({Rows}) t", StringComparison.Ordinal));
+            Assert.That(expected, query == s_queries[^1] ? Is.EqualTo("ERROR 22012") : Does.Not.StartWith("ERROR"), query);
+            Assert.That(await SqlAnswers.AnswerAsync(connection, query.Replace('@', 't')), Is.EqualTo(expected), query);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+using ShardForge.Sql.Execution.Aggregates;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Programs;
+
+/// <summary>Aggregates the rows of a page. Each group becomes a partial row: its first row, then count and value of each aggregate.</summary>
+/// <remarks>Where there are too many groups for that to pay, the rows of the others are given as they are.</remarks>
+internal sealed record GroupStage(BoundExpression[] Keys, AggregateCall[] Calls) : RowStage
+{
+    private const int GroupsMax = 1_024;
+
+    // A page has met too many groups, so the next ones do not try. A hint: pages may hear of it late.
+    private bool _isInVain;
+
+    public override IEnumerable<SqlType> AddedTypes => Calls.SelectMany(static call => new[] { SqlTypes.Int8, call.PartialType! });
+
+    public override RowSink Begin(StatementRun run) => _isInVain ? new CollectStage.Sink() : new Sink(this, run);
+
+    private sealed class Sink(GroupStage stage, StatementRun run) : RowSink
+    {
+        private readonly GroupTable _groups = new(stage.Keys);
+        private readonly CollectStage.Sink _others = new();
+
+        public override bool IsFull => _others.IsFull;
+
+        public override void Add(SqlValue[] row)
+        {
+            if (_groups.Find(row, run) is { } group)
+                group.Add(row, run);
+            else if (_groups.Count < GroupsMax)
+                _groups.Add(new GroupState([.. row], stage.Calls)).Add(row, run);
+            else
+                _others.Add(row);
+        }
+
+        public override List<SqlValue[]> Finish()
+        {
+            if (IsFull)
+                stage._isInVain = true;
+            return [.. _groups.InOrder.Select(static group => group.ToPartial()), .. _others.Finish()];
+        }
+    }
+}

@@ -1,0 +1,222 @@
+using System.Buffers;
+using ShardForge.Replication;
+using ShardForge.Replication.Reads;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Execution.Aggregates;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Times;
+
+namespace ShardForge.Sql.Execution.Programs;
+
+/// <summary>A <see cref="RowProgram"/> and its rows as bytes, for a leader on another node.</summary>
+/// <remarks><code>
+/// program   | version 1 | time zone | width | prefix bytes | key fields | stored fields | place of xmin | filter | stage |
+///   key field      | type | descending 1 | NULLs first 1 | place |
+///   stored field   | id | type | place | missing value |
+///   stage          0: entries   1: rows   2: top | count | (expression, descending 1, NULLs first 1) … |
+///                  3: groups | keys | (function, arguments, filter as a list) … |
+/// rows      each | is partial 1 | the values of the places that the program fills |
+/// </code>
+/// Numbers have 4 bytes, lists begin with their count; types, values and expressions: <see cref="ExpressionCodec"/>. A node that does not
+/// know the version, a type or a function sends entries instead. Versions of the format: 1 (this one).</remarks>
+internal static class ProgramCodec
+{
+    private const byte Version = 1, Entries = 0, Rows = 1, Top = 2, Groups = 3;
+    private const int WidthMax = 65_536;
+
+    /// <summary>The program with the given stage; null: a part of it is known to this node alone.</summary>
+    public static byte[]? TryEncode(RowProgram program, RowStage? stage)
+    {
+        ArrayBufferWriter<byte> bytes = new();
+        ShardWriter writer = new(bytes);
+        ExpressionCodec parts = new(bytes, TypesOf(program), program.Seed, program.Run);
+        writer.Byte(Version);
+        writer.OptionalText(program.Run.Context.TimeZone.Name);
+        writer.Int32(program.Seed.Length);
+        writer.Int32(program.Decoder.PrefixBytes);
+        writer.Count(program.Decoder.Key.Length);
+        foreach ((KeyColumn column, int place) in program.Decoder.Key)
+        {
+            parts.Write(column.Type);
+            parts.Write(column.IsDescending);
+            parts.Write(column.IsNullsFirst);
+            writer.Int32(place);
+        }
+
+        writer.Count(program.Decoder.Stored.Length);
+        foreach (StoredField field in program.Decoder.Stored)
+        {
+            writer.Int32(field.Id);
+            parts.Write(field.Type);
+            writer.Int32(field.Place);
+            parts.Write(field.Type, field.Missing);
+        }
+
+        writer.Int32(program.Decoder.TransactionPlace);
+        parts.Write(program.Filter);
+        return TryWrite(writer, parts, stage) && parts.IsWhole ? bytes.WrittenSpan.ToArray() : null;
+    }
+
+    private static bool TryWrite(ShardWriter writer, ExpressionCodec parts, RowStage? stage)
+    {
+        writer.Byte(stage switch { null => Entries, TopStage => Top, GroupStage => Groups, _ => Rows });
+        if (stage is TopStage top)
+        {
+            writer.Int32(top.Count);
+            writer.Count(top.Keys.Count);
+            foreach (SortKey key in top.Keys)
+            {
+                parts.Write(key.Value);
+                parts.Write(key.IsDescending);
+                parts.Write(key.IsNullsFirst);
+            }
+        }
+        else if (stage is GroupStage groups)
+        {
+            parts.Write(groups.Keys);
+            writer.Count(groups.Calls.Length);
+            foreach (AggregateCall call in groups.Calls)
+            {
+                parts.Write(call.Function);
+                parts.Write(call.Arguments);
+                parts.Write(call.Filter is { } filter ? [filter] : []);
+            }
+        }
+
+        return stage is null or CollectStage or TopStage or GroupStage;
+    }
+
+    /// <returns>Null: this build cannot run it.</returns>
+    public static IScanProgram? TryDecode(byte[] bytes, CancellationToken cancellationToken)
+    {
+        try
+        {
+            ShardReader reader = new(bytes);
+            if (reader.Byte() != Version || reader.OptionalText() is not { } zone || reader.NotNegative() is not (<= WidthMax and int width))
+                return null;
+            EvaluationContext context = new() { TimeZone = SqlTimeZone.Find(zone) };
+            StatementRun run = new() { Parameters = [], Context = context, Store = null!, Width = width, Cancellation = cancellationToken };
+            RowDecoder decoder = ReadDecoder(ref reader);
+            RowProgram program = new(decoder, ExpressionCodec.ReadAll(ref reader), ReadStage(ref reader), new SqlValue[width], run)
+            {
+                IsGuest = true,
+            };
+            reader.End();
+            return program;
+        }
+        catch (Exception error) when (error is InvalidDataException or SqlException or InsufficientExecutionStackException)
+        {
+            return null;
+        }
+    }
+
+    private static RowDecoder ReadDecoder(ref ShardReader reader)
+    {
+        int prefixBytes = reader.NotNegative();
+        KeyField[] key = new KeyField[reader.Count(elementBytesMin: 1)];
+        for (int i = 0; i < key.Length; i++)
+            key[i] = new(new KeyColumn(ExpressionCodec.ReadType(ref reader), reader.Boolean(), reader.Boolean()), reader.Int32());
+        StoredField[] stored = new StoredField[reader.Count(elementBytesMin: 1)];
+        for (int i = 0; i < stored.Length; i++)
+        {
+            (int id, SqlType type) = (reader.Int32(), ExpressionCodec.ReadType(ref reader));
+            stored[i] = new(id, type, reader.NotNegative(), ExpressionCodec.ReadValue(ref reader, type));
+        }
+
+        return new RowDecoder(prefixBytes, key, stored) { TransactionPlace = reader.Int32() };
+    }
+
+    private static RowStage? ReadStage(ref ShardReader reader)
+    {
+        switch (reader.Byte())
+        {
+            case Entries:
+                return null;
+            case Rows:
+                return CollectStage.Instance;
+            case Top:
+                int count = reader.NotNegative();
+                SortKey[] order = new SortKey[reader.Count(elementBytesMin: 1)];
+                for (int i = 0; i < order.Length; i++)
+                    order[i] = new(ExpressionCodec.Read(ref reader), reader.Boolean(), reader.Boolean());
+                return new TopStage(order, count);
+            case Groups:
+                BoundExpression[] keys = ExpressionCodec.ReadAll(ref reader);
+                AggregateCall[] calls = new AggregateCall[reader.Count(elementBytesMin: 1)];
+                for (int i = 0; i < calls.Length; i++)
+                    calls[i] = ReadCall(ref reader);
+                return new GroupStage(keys, calls);
+            default:
+                throw new InvalidDataException("A stage that this build does not know.");
+        }
+    }
+
+    private static AggregateCall ReadCall(ref ShardReader reader)
+    {
+        SqlFunction function = ExpressionCodec.ReadFunction(ref reader);
+        BoundExpression[] arguments = ExpressionCodec.ReadAll(ref reader);
+        AggregateCall call = new()
+        {
+            Function = function,
+            Create = function.BindAggregate!(Array.ConvertAll(arguments, static argument => argument.Type)),
+            Arguments = arguments,
+            Filter = ExpressionCodec.ReadAll(ref reader).FirstOrDefault(),
+            Slot = -1,
+        };
+        return call.PartialType is not null ? call : throw new InvalidDataException($"This build computes {function} in no parts.");
+    }
+
+    // ---- rows
+
+    public static byte[] EncodeRows(RowProgram program, IEnumerable<SqlValue[]> rows)
+    {
+        ArrayBufferWriter<byte> bytes = new();
+        SqlType?[] types = ResultTypesOf(program, program.Stage);
+        ExpressionCodec parts = new(bytes, types, program.Seed, program.Run);
+        foreach (SqlValue[] row in rows)
+        {
+            parts.Write(row.Length == types.Length);
+            for (int i = 0; i < row.Length; i++)
+            {
+                if (types[i] is { } type)
+                    parts.Write(type, row[i]);
+            }
+        }
+
+        return bytes.WrittenSpan.ToArray();
+    }
+
+    public static List<SqlValue[]> DecodeRows(RowProgram program, RowStage? stage, ReadOnlySpan<byte> bytes)
+    {
+        SqlType?[] types = ResultTypesOf(program, stage);
+        List<SqlValue[]> rows = [];
+        for (ShardReader reader = new(bytes); !reader.IsAtEnd;)
+        {
+            SqlValue[] row = new SqlValue[reader.Boolean() ? types.Length : program.Seed.Length];
+            for (int i = 0; i < row.Length; i++)
+                row[i] = types[i] is { } type ? ExpressionCodec.ReadValue(ref reader, type) : program.Seed[i];
+            rows.Add(row);
+        }
+
+        return rows;
+    }
+
+    private static SqlType?[] ResultTypesOf(RowProgram program, RowStage? stage) =>
+        stage is null ? [SqlTypes.Bytea, SqlTypes.Bytea] : [.. TypesOf(program), .. stage.AddedTypes];
+
+    // Of the places that the decoder fills.
+    private static SqlType?[] TypesOf(RowProgram program)
+    {
+        SqlType?[] types = new SqlType?[program.Seed.Length];
+        foreach (KeyField field in program.Decoder.Key.Where(static field => field.Place >= 0))
+            types[field.Place] = field.Column.Type;
+        foreach (StoredField field in program.Decoder.Stored)
+            types[field.Place] = field.Type;
+        if (program.Decoder.TransactionPlace >= 0)
+            types[program.Decoder.TransactionPlace] = SqlTypes.Int8;
+        return types;
+    }
+}

@@ -1,0 +1,58 @@
+using ShardForge.Replication.Reads;
+using ShardForge.Routing;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Programs;
+
+/// <summary>Scans of a table's rows that hand a <see cref="RowProgram"/> to the shards once the range has proved to be large.</summary>
+/// <remarks>A small range costs no threads, and its rows come in the order of their keys, where people expect them.</remarks>
+internal static class ProgramScans
+{
+    /// <summary>Rows that are read in their order first.</summary>
+    public const int FirstRows = 1_024;
+
+    private static readonly ScanOptions s_first = new() { Limit = FirstRows }, s_all = new();
+
+    /// <summary>What the program's stage makes of a range.</summary>
+    public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(RowProgram program, PlacedRange range)
+    {
+        StatementRun run = program.Run;
+        bool mayCompute = range.Slots == SlotRange.All && run.Store.TryCompute(range.Keys, program, run.Cancellation) is not null;
+        RowProgram.Page page = new(program);
+        IAsyncEnumerable<IScanResult>? rest = null;
+        IRowStore store = mayCompute ? run.Store.Freeze() ?? run.Store : run.Store;
+        long count = 0;
+        await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, mayCompute ? s_first : s_all, run.Cancellation)
+            .ConfigureAwait(false))
+        {
+            page.Add(key, value);
+            if (mayCompute && ++count == FirstRows)
+                rest = store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation);
+            if (!page.IsFull)
+                continue;
+            foreach (List<SqlValue[]> rows in page.Finish())
+                yield return rows;
+            page = new(program);
+        }
+
+        Invariant.Require(count < FirstRows || rest is not null);
+        await foreach (IScanResult result in (rest ?? AsyncEnumerable.Empty<IScanResult>()).Prepend(page).ConfigureAwait(false))
+        {
+            foreach (List<SqlValue[]> rows in ((RowProgram.Page)result).Finish())
+                yield return rows;
+        }
+    }
+
+    /// <summary>The entries that a program without a stage has let pass, in the order of their keys.</summary>
+    public static async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> InKeyOrderAsync(IAsyncEnumerable<IScanResult> results)
+    {
+        PriorityQueue<byte[], byte[]> waiting = new(ByteOrder.Instance);
+        await foreach (RowProgram.Page page in results.Cast<RowProgram.Page>().ConfigureAwait(false))
+        {
+            foreach (SqlValue[] entry in page.Finish().SelectMany(static rows => rows))
+                waiting.Enqueue(entry[1].Bytes, entry[0].Bytes);
+            while (waiting.TryPeek(out _, out byte[]? key) && (page.Rest is not { } rest || key.AsSpan().SequenceCompareTo(rest.Span) < 0))
+                yield return new(key, waiting.Dequeue());
+        }
+    }
+}

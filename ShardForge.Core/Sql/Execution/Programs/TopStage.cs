@@ -1,0 +1,51 @@
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Programs;
+
+/// <summary>Gives the first rows of a page in a sort order: no other can be among the first of all. Of equal rows the earlier stay.</summary>
+internal sealed record TopStage(IReadOnlyList<SortKey> Keys, int Count) : RowStage
+{
+    /// <summary>With more, a page would keep most of its rows.</summary>
+    public const int CountMax = 2_048;
+
+    public override RowSink Begin(StatementRun run) => new Sink([.. Keys], Count, run);
+
+    private sealed record Kept(SqlValue[] Key, SqlValue[] Row, int Number);
+
+    private sealed class Sink(SortKey[] keys, int count, StatementRun run) : RowSink, IComparer<Kept>
+    {
+        private readonly SqlValue[] _key = new SqlValue[keys.Length];
+        private int _number;
+
+        public override bool IsFull => false;
+
+        // The last of the order is on top.
+        private PriorityQueue<Kept, Kept> Best => field ??= new(this);
+
+        public override void Add(SqlValue[] row)
+        {
+            for (int i = 0; i < keys.Length; i++)
+                _key[i] = keys[i].Value.Evaluate(row, run);
+            if (Best.Count == count && Compare(_key, Best.Peek().Key) >= 0)
+                return;
+            Kept kept = new([.. _key], [.. row], _number++);
+            if (Best.Count == count)
+                Best.DequeueEnqueue(kept, kept);
+            else
+                Best.Enqueue(kept, kept);
+        }
+
+        public override List<SqlValue[]> Finish() =>
+            [.. Best.UnorderedItems.OrderBy(static item => item.Element.Number).Select(static item => item.Element.Row)];
+
+        public int Compare(Kept? x, Kept? y) => Compare(y!.Key, x!.Key) is not 0 and int order ? order : y.Number - x.Number;
+
+        private int Compare(SqlValue[] left, SqlValue[] right)
+        {
+            int order = 0;
+            for (int i = 0; i < keys.Length && order == 0; i++)
+                order = keys[i].Compare(left[i], right[i]);
+            return order;
+        }
+    }
+}

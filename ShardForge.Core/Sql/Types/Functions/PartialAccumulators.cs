@@ -1,0 +1,80 @@
+using ShardForge.Sql.Types.Catalog;
+
+namespace ShardForge.Sql.Types.Functions;
+
+/// <summary>An accumulator whose rows may be divided among several, whose states are merged afterwards.</summary>
+internal abstract class PartialAccumulator : Accumulator
+{
+    /// <summary>Rows that counted.</summary>
+    public long Count { get; protected set; }
+
+    public virtual SqlType PartialType => SqlTypes.Numeric;
+
+    /// <summary>The rest of its state.</summary>
+    public virtual SqlValue Partial => SqlValue.Null;
+
+    public abstract void Merge(long count, SqlValue partial);
+}
+
+/// <summary><c>count(*)</c> and <c>count(value)</c>.</summary>
+internal sealed class RowCount : PartialAccumulator
+{
+    public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) =>
+        Count += arguments.IsEmpty || !arguments[0].IsNull ? 1 : 0;
+
+    public override void Merge(long count, SqlValue partial) => Count += count;
+
+    public override SqlValue GetResult() => SqlValue.From(Count);
+}
+
+/// <summary>An exact sum of integers or numerics. <paramref name="finish"/>: gets sum and count, where there was a value.</summary>
+internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValue> finish) : PartialAccumulator
+{
+    private SqlNumeric _sum = SqlNumeric.Zero;
+    private long _integers;     // go to the sum before they overflow
+
+    public override SqlValue Partial => SqlValue.From(_integers == 0 ? _sum : _sum + SqlNumeric.From(_integers));
+
+    public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
+    {
+        SqlValue value = arguments[0];
+        if (value.IsNull)
+            return;
+        Count++;
+        long total = unchecked(_integers + value.Integer);
+        if (!isOfIntegers)
+            _sum += value.Numeric;
+        else if (((_integers ^ total) & (value.Integer ^ total)) >= 0)
+            _integers = total;
+        else
+            (_sum, _integers) = (Partial.Numeric, value.Integer);
+    }
+
+    public override void Merge(long count, SqlValue partial) => (Count, _sum) = (Count + count, _sum + partial.Numeric);
+
+    public override SqlValue GetResult() => Count == 0 ? SqlValue.Null : finish(Partial.Numeric, Count);
+}
+
+/// <summary><c>min</c> with a sign of -1, <c>max</c> with 1.</summary>
+/// <remarks>Of equal values that look different, as 1.0 and 1.00, the last one stays; of <c>char(n)</c> the first.</remarks>
+internal sealed class Extreme(SqlType type, int sign) : PartialAccumulator
+{
+    private SqlValue _best;
+
+    public override SqlType PartialType => type;
+
+    public override SqlValue Partial => _best;
+
+    public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) => Merge(1, arguments[0]);
+
+    public override void Merge(long count, SqlValue partial)
+    {
+        if (partial.IsNull)
+            return;
+        int order = _best.IsNull ? sign : Math.Sign(type.Format.Compare(partial, _best));
+        if (order == sign || (order == 0 && type != SqlTypes.Char))
+            _best = partial;
+    }
+
+    public override SqlValue GetResult() => _best;
+}
