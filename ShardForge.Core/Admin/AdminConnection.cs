@@ -243,7 +243,8 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Full = options.Full,
             BytesPerSecond = options.BytesPerSecond,
             Passphrase = options.Encryption?.PassphraseToSend,
-        }, AdminJson.Default.AdminBackup, cancellationToken).ConfigureAwait(false);
+            TellsProgress = options.Progress is not null,
+        }, AdminJson.Default.AdminBackup, options.Progress, cancellationToken).ConfigureAwait(false);
         return new BackupInfo(made.Chain, made.Name, made.IsFull, new Timestamp(made.Timestamp), made.Keys, made.Bytes);
     }
 
@@ -258,7 +259,8 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Start = options.Range.Start.ToArray(),
             End = options.Range.HasEnd ? options.Range.End.ToArray() : null,
             Passphrase = options.Encryption?.PassphraseToSend,
-        }, AdminJson.Default.AdminBackup, cancellationToken).ConfigureAwait(false);
+            TellsProgress = options.Progress is not null,
+        }, AdminJson.Default.AdminBackup, options.Progress, cancellationToken).ConfigureAwait(false);
         return new RestoreInfo(new Timestamp(done.Timestamp), done.Keys, done.Bytes);
     }
 
@@ -274,6 +276,24 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Passphrase = options.Encryption?.PassphraseToSend,
         };
         return AskAsync(request, AdminJson.Default.AdminValue, cancellationToken);
+    }
+
+    /// <inheritdoc/>
+    public async Task<ArchiveStatus> RunArchiveAsync(
+        IObjectStore store, string storeName, ArchiveOptions options, CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        AdminRequest request = new()
+        {
+            Command = AdminCommand.StartArchive,
+            Name = storeName,
+            Chain = options.Chain,
+            Passphrase = options.Encryption?.PassphraseToSend,
+        };
+        StoreLender lender = await LendAsync(store, cancellationToken).ConfigureAwait(false);
+        await using (lender.ConfigureAwait(false))
+            return await AskAsync(request with { Store = lender.Id }, AdminJson.Default.ArchiveStatus, cancellationToken)
+                .ConfigureAwait(false);
     }
 
     /// <inheritdoc/>
@@ -340,14 +360,20 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         }
     }
 
-    private async Task<T> AskAsync<T>(AdminRequest request, JsonTypeInfo<T> type, CancellationToken cancellationToken)
+    private Task<T> AskAsync<T>(AdminRequest request, JsonTypeInfo<T> type, CancellationToken cancellationToken) =>
+        AskAsync(request, type, progress: null, cancellationToken);
+
+    private async Task<T> AskAsync<T>(
+        AdminRequest request, JsonTypeInfo<T> type, IProgress<BackupProgress>? progress, CancellationToken cancellationToken)
     {
         AdminStream stream = await RentAsync(cancellationToken).ConfigureAwait(false);
         bool isComplete = false;
         try
         {
             await stream.SendAsync(request, cancellationToken).ConfigureAwait(false);
-            AdminFrame answer = await stream.ReceiveAsync(cancellationToken).ConfigureAwait(false);
+            AdminFrame answer;
+            while ((answer = await stream.ReceiveAsync(cancellationToken).ConfigureAwait(false)).Kind == AdminFrameKind.Part)
+                progress?.Report(answer.Read(AdminJson.Default.BackupProgress));
             isComplete = true;
             return answer.Read(type);
         }

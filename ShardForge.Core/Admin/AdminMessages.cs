@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using ShardForge.Backup;
 using ShardForge.Sql;
 using ShardForge.Sql.Language;
 
@@ -55,12 +56,15 @@ internal sealed record AdminRequest
 
     public bool Full { get; init; }
 
+    /// <summary>Of a backup or restore: parts before the answer say how far it is.</summary>
+    public bool TellsProgress { get; init; }
+
     public long? BytesPerSecond { get; init; }
 
     /// <summary>For an encrypted backup. Never logged.</summary>
     public string? Passphrase { get; init; }
 
-    /// <summary>Of a hold, or a setting.</summary>
+    /// <summary>Of a hold, a setting, or the store of an archive.</summary>
     public string? Name { get; init; }
 
     /// <summary>Value of a setting, null: its default; or statements of SQL.</summary>
@@ -161,6 +165,7 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(AdminRequest))]
 [JsonSerializable(typeof(AdminValue))]
 [JsonSerializable(typeof(AdminBackup))]
+[JsonSerializable(typeof(BackupProgress))]
 [JsonSerializable(typeof(IReadOnlyList<AdminEntry>))]
 [JsonSerializable(typeof(AdminFailure))]
 [JsonSerializable(typeof(AdminAction))]

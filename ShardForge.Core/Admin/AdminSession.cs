@@ -179,28 +179,39 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
 
     private async Task<AdminBackup> BackUpAsync(AdminRequest request, CancellationToken cancellationToken)
     {
-        BackupOptions options = new() { Chain = Needed(request.Chain, "chain"), Full = request.Full, Encryption = EncryptionOf(request) };
+        ProgressRelay progress = new();
+        BackupOptions options = new()
+        {
+            Chain = Needed(request.Chain, "chain"),
+            Full = request.Full,
+            Encryption = EncryptionOf(request),
+            Progress = request.TellsProgress ? progress : null,
+        };
         if (request.BytesPerSecond is { } rate)
             options = options with { BytesPerSecond = rate };
         using LentStore? lent = await FindStoreAsync(request, cancellationToken).ConfigureAwait(false);
-        BackupInfo made = await (lent is null ? admin.BackupAsync(Needed(request.Folder, "folder"), options, cancellationToken)
-            : admin.BackupAsync(lent, options, cancellationToken)).ConfigureAwait(false);
+        Task<BackupInfo> work = lent is null ? admin.BackupAsync(Needed(request.Folder, "folder"), options, cancellationToken)
+            : admin.BackupAsync(lent, options, cancellationToken);
+        BackupInfo made = await progress.RunAsync(work, WriteAsync, cancellationToken).ConfigureAwait(false);
         return new AdminBackup(made.Chain, made.Name, made.IsFull, made.Timestamp.Value, made.Keys, made.Bytes);
     }
 
     private async Task<AdminBackup> RestoreAsync(AdminRequest request, CancellationToken cancellationToken)
     {
+        ProgressRelay progress = new();
         RestoreOptions options = new()
         {
             Chain = Needed(request.Chain, "chain"),
             At = request.At,
             AtTimestamp = request.AtTimestamp is { } timestamp ? new Timestamp(timestamp) : null,
             Range = RangeOf(request),
+            Progress = request.TellsProgress ? progress : null,
             Encryption = EncryptionOf(request),
         };
         using LentStore? lent = await FindStoreAsync(request, cancellationToken).ConfigureAwait(false);
-        RestoreInfo done = await (lent is null ? admin.RestoreAsync(Needed(request.Folder, "folder"), options, cancellationToken)
-            : admin.RestoreAsync(lent, options, cancellationToken)).ConfigureAwait(false);
+        Task<RestoreInfo> work = lent is null ? admin.RestoreAsync(Needed(request.Folder, "folder"), options, cancellationToken)
+            : admin.RestoreAsync(lent, options, cancellationToken);
+        RestoreInfo done = await progress.RunAsync(work, WriteAsync, cancellationToken).ConfigureAwait(false);
         return new AdminBackup(options.Chain, "", IsFull: false, done.Timestamp.Value, done.Keys, done.Bytes);
     }
 
@@ -211,6 +222,13 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
     private async Task<AdminFrame> StartArchiveAsync(AdminRequest request, CancellationToken cancellationToken)
     {
         ArchiveOptions options = new() { Chain = Needed(request.Chain, "chain"), Encryption = EncryptionOf(request) };
+        using LentStore? lent = await FindStoreAsync(request, cancellationToken).ConfigureAwait(false);
+        if (lent is not null)
+        {
+            return Answer(await admin.RunArchiveAsync(lent, Needed(request.Name, "name"), options, cancellationToken).ConfigureAwait(false),
+                AdminJson.Default.ArchiveStatus);
+        }
+
         await admin.StartArchiveAsync(Needed(request.Folder, "folder"), options, cancellationToken).ConfigureAwait(false);
         return Answer(new AdminValue(null), AdminJson.Default.AdminValue);
     }

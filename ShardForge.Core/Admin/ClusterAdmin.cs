@@ -108,6 +108,10 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     public Task StartArchiveAsync(string folder, ArchiveOptions options, CancellationToken cancellationToken = default) =>
         host.Archives.StartAsync(folder, StoreOf(folder), options, cancellationToken);
 
+    public Task<ArchiveStatus> RunArchiveAsync(
+        IObjectStore store, string storeName, ArchiveOptions options, CancellationToken cancellationToken = default) =>
+        host.Archives.RunAsync(storeName, store, options, cancellationToken);
+
     public Task<IReadOnlyList<ArchiveStatus>> GetArchivesAsync(CancellationToken cancellationToken = default) =>
         Task.FromResult(host.Archives.Describe());
 

@@ -186,6 +186,19 @@ public interface IClusterAdmin
     /// <exception cref="InvalidOperationException">The node keeps an archive of that chain already.</exception>
     Task StartArchiveAsync(string folder, ArchiveOptions options, CancellationToken cancellationToken = default);
 
+    /// <summary>
+    /// Has the node send every change to a store of the caller, for as long as this call lasts: until <see cref="StopArchiveAsync"/>.
+    /// </summary>
+    /// <param name="store">Every byte goes through the caller, so the node needs no credentials.</param>
+    /// <param name="storeName">What <see cref="GetArchivesAsync"/> shows of the store.</param>
+    /// <param name="options">The chain.</param>
+    /// <param name="cancellationToken">Ends it. What is pending then waits in the cluster for the next archive of the chain.</param>
+    /// <returns>How far it came.</returns>
+    /// <exception cref="InvalidOperationException">The node keeps an archive of that chain already.</exception>
+    /// <exception cref="OutcomeUnknownException">The connection to the node was lost. Call again: it goes on without a gap.</exception>
+    Task<ArchiveStatus> RunArchiveAsync(
+        IObjectStore store, string storeName, ArchiveOptions options, CancellationToken cancellationToken = default);
+
     /// <summary>The archives that this node was asked to keep.</summary>
     /// <param name="cancellationToken">Ends the wait.</param>
     Task<IReadOnlyList<ArchiveStatus>> GetArchivesAsync(CancellationToken cancellationToken = default);

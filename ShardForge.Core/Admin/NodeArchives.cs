@@ -11,7 +11,27 @@ internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, Cancellati
     private readonly SemaphoreSlim _turn = new(1);
     private readonly SortedDictionary<string, (string Store, ArchiveSender Sender)> _archives = new(StringComparer.Ordinal);
 
-    public async Task StartAsync(string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
+    /// <summary>Keeps an archive until it is stopped, or the caller cancels.</summary>
+    public async Task<ArchiveStatus> RunAsync(string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
+    {
+        ArchiveSender sender = await StartAsync(name, store, options, cancellationToken).ConfigureAwait(false);
+        await sender.Ended.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        bool wasStopped;
+        lock (_archives)
+        {
+            wasStopped = _archives.GetValueOrDefault(options.Chain).Sender != sender;
+            if (!wasStopped)
+                _archives.Remove(options.Chain);
+        }
+
+        await sender.DisposeAsync().ConfigureAwait(false);
+        cancellationToken.ThrowIfCancellationRequested();
+        return wasStopped ? Describe(options.Chain, name, sender)
+            : throw new ShardUnavailableException($"The archive of the chain {options.Chain} has ended. {sender.Problem}");
+    }
+
+    public async Task<ArchiveSender> StartAsync(
+        string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
     {
         await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
@@ -26,6 +46,7 @@ internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, Cancellati
             ArchiveSender sender = await start(store, options, cancellationToken).ConfigureAwait(false);
             lock (_archives)
                 _archives.Add(options.Chain, (name, sender));
+            return sender;
         }
         finally
         {

@@ -91,7 +91,7 @@ internal static class ClusterStateCodec
         HistoryHold hold = new(
             reader.Text(), (HoldKind)reader.Byte(), new(reader.Number()), reader.Text(), reader.Text(), new(reader.Number()),
             new(reader.Number()));
-        return hold.Kind is HoldKind.History or HoldKind.Deletes
+        return hold.Kind is HoldKind.History or HoldKind.Deletes or HoldKind.Notice
             ? hold
             : throw new InvalidDataException($"A hold of kind {(byte)hold.Kind}.");
     }

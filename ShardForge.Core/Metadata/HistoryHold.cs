@@ -12,6 +12,9 @@ internal enum HoldKind : byte
     /// Only what says that a key was deleted since. Costs next to nothing, and is all that an increment of a backup needs.
     /// </summary>
     Deletes = 2,
+
+    /// <summary>Nothing: its reason stands among the problems of every node, until it is dropped.</summary>
+    Notice = 3,
 }
 
 /// <summary>

@@ -178,7 +178,7 @@ internal sealed class NodeRuntime
         PeerShardLink shardLink = new(_core.Network, () => metadata.Timestamps.LastKnown);
         StartClient(shardLink);
         _readiness = new Readiness(_core, _maps, _faults, Router);
-        _status = new StatusReport(_core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch);
+        _status = new StatusReport(_core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch, _quiet.Written);
         _splits = new ShardSplits(_core, _maps, _replicas, Router, Transactions);
         _core.Network.Register(PeerService.Shard,
             new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)

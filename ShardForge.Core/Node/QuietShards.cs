@@ -27,6 +27,9 @@ internal sealed class QuietShards(NodeCore core, OpenReplicas replicas, LogRelea
     /// <summary>Looks for shards that were left alone; counted when one is over.</summary>
     public long LookCount => Interlocked.Read(ref _lookCount);
 
+    /// <summary>What the looks have seen come in.</summary>
+    public WrittenBytes Written { get; } = new();
+
     // One replica at a time. False: the next look tries again; where the replica is gone, it is not met again.
     private async ValueTask<bool> CollectAsync(ShardReplica shard, Timestamp grewAt)
     {
@@ -59,11 +62,13 @@ internal sealed class QuietShards(NodeCore core, OpenReplicas replicas, LogRelea
             while (await timer.WaitForNextTickAsync(core.Stopping).ConfigureAwait(false))
             {
                 bool isQuiet = true;
+                long growthOfAll = 0;
                 foreach (ShardReplica shard in replicas.Shards)
                 {
                     if (shard.EngineStatistics is not { } engine)
                         continue;
                     long growth = engine.UserBytesWritten - written.GetValueOrDefault(shard.Replica);
+                    growthOfAll += Math.Max(0, growth);
                     bool isLeftAlone = growth is >= 0 and <= QuietGrowthMax;
                     if (isLeftAlone && engine.MemtableBytes >= QuietMemtableBytesMin)
                         release.Want(shard.Replica);
@@ -78,6 +83,7 @@ internal sealed class QuietShards(NodeCore core, OpenReplicas replicas, LogRelea
                             grewAt);
                 }
 
+                Written.Add(core.Config.TimeProvider.GetUtcNow(), growthOfAll);
                 if (isQuiet)
                     core.Resources.ReleaseUnused();
                 Interlocked.Increment(ref _lookCount);

@@ -10,7 +10,8 @@ namespace ShardForge.Node;
 
 /// <summary>What this node knows of the cluster and of itself, for its users, for errors and for the log.</summary>
 internal sealed class StatusReport(
-    NodeCore core, ShardMaps maps, OpenReplicas open, ReplicaFaults faults, Router router, Readiness readiness, SnapshotWatch snapshots)
+    NodeCore core, ShardMaps maps, OpenReplicas open, ReplicaFaults faults, Router router, Readiness readiness, SnapshotWatch snapshots,
+    WrittenBytes written)
 {
     private const int ProblemsDescribedMax = 4;
     private static readonly TimeSpan s_describedFor = TimeSpan.FromMilliseconds(250);
@@ -145,6 +146,12 @@ internal sealed class StatusReport(
             problems.Add(standsStill);
         }
 
+        foreach (HistoryHold notice in state.Holds.Where(static hold => hold.Kind == HoldKind.Notice))
+        {
+            isDegraded = true;
+            problems.Add(notice.Reason);
+        }
+
         HoldStatus[] holds = DescribeHolds(state, core.Config.TimeProvider.GetUtcNow());
         foreach (HoldStatus hold in holds)
         {
@@ -175,9 +182,14 @@ internal sealed class StatusReport(
     }
 
     // What has expired keeps nothing, and stays in the list until its next change.
-    private static HoldStatus[] DescribeHolds(ClusterState state, DateTimeOffset now) =>
-        [.. state.Holds.Where(hold => hold.Expires.Time > now)
-            .Select(static hold => new HoldStatus(hold.Name, hold.Reason, hold.Kind == HoldKind.History, hold.At.Time, hold.Expires.Time, hold.Owner))];
+    private HoldStatus[] DescribeHolds(ClusterState state, DateTimeOffset now) =>
+        [.. state.Holds.Where(hold => hold.Kind != HoldKind.Notice && hold.Expires.Time > now).Select(Describe)];
+
+    private HoldStatus Describe(HistoryHold hold) =>
+        new(hold.Name, hold.Reason, hold.Kind == HoldKind.History, hold.At.Time, hold.Expires.Time, hold.Owner)
+        {
+            Bytes = hold.Kind == HoldKind.History ? written.Since(hold.At.Time) : 0,
+        };
 
     /// <summary>It may be looked for where it was, and where the settings say that it is.</summary>
     private string WhyNot(NodeInfo node)

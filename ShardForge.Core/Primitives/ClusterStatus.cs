@@ -65,7 +65,14 @@ public sealed record ClusterStatus
 /// <param name="Since">From when on.</param>
 /// <param name="Expires">It ends then, unless it is renewed.</param>
 /// <param name="NodeId">The node that took it.</param>
-public sealed record HoldStatus(string Name, string Reason, bool KeepsValues, DateTimeOffset Since, DateTimeOffset Expires, string NodeId);
+public sealed record HoldStatus(string Name, string Reason, bool KeepsValues, DateTimeOffset Since, DateTimeOffset Expires, string NodeId)
+{
+    /// <summary>
+    /// An estimate of what it costs the node that tells this: the bytes written there since <see cref="Since"/>, or since the node started,
+    /// up to some seconds ago. Zero for a hold that keeps no values.
+    /// </summary>
+    public long Bytes { get; init; }
+}
 
 /// <summary>How well it goes, from best to worst.</summary>
 public enum ClusterHealth

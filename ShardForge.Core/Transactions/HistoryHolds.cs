@@ -33,7 +33,7 @@ internal sealed class HistoryHolds(StoreClient client)
         {
             Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
             HistoryHold hold = new(name, HoldKind.History, at ?? now, List.NodeId, reason, now, Later(now, life));
-            ulong number = await List.SetAsync(
+            ulong number = await SetAsync(
                 new SetHoldCommand(hold, now, IsRenewal: false, Drops: ""), cancellationToken).ConfigureAwait(false)
                 ?? throw new InvalidOperationException($"A new hold {name} was refused as if it had been renewed.");
             Timestamp limit = await ConfirmAsync(number, cancellationToken).ConfigureAwait(false);
@@ -41,7 +41,7 @@ internal sealed class HistoryHolds(StoreClient client)
                 return hold;
             if (at is null && attempt < AttemptsMax)
                 continue;
-            await List.DropAsync(name, cancellationToken).ConfigureAwait(false);
+            await DropAsync(name, cancellationToken).ConfigureAwait(false);
             throw new HistoryGoneException(
                 $"History is kept from {limit.Time:O} on, and {hold.At.Time:O} is before that. Nothing is held.");
         }
@@ -62,7 +62,7 @@ internal sealed class HistoryHolds(StoreClient client)
         SetHoldCommand command = asDeletes is null
             ? new(renewed, now, IsRenewal: true, Drops: "")
             : new(renewed = renewed with { Name = asDeletes, Kind = HoldKind.Deletes }, now, IsRenewal: false, Drops: hold.Name);
-        if (await List.SetAsync(command, cancellationToken).ConfigureAwait(false) is not { } number)
+        if (await SetAsync(command, cancellationToken).ConfigureAwait(false) is not { } number)
             return null;
         await ConfirmAsync(number, cancellationToken).ConfigureAwait(false);
         return renewed;
@@ -71,7 +71,37 @@ internal sealed class HistoryHolds(StoreClient client)
     /// <summary>All that there are, as this node knows it.</summary>
     public IReadOnlyList<HistoryHold> All => List.All;
 
-    public ValueTask DropAsync(string name, CancellationToken cancellationToken) => List.DropAsync(name, cancellationToken);
+    public async ValueTask DropAsync(string name, CancellationToken cancellationToken) =>
+        await ChangeAsync(name, token => List.DropAsync(name, token), cancellationToken).ConfigureAwait(false);
+
+    /// <summary>Puts a text among the problems of every node, until <see cref="DropAsync"/>.</summary>
+    public async Task PostNoticeAsync(string name, string text, CancellationToken cancellationToken)
+    {
+        await _context.Features.RequireAsync(FeatureLevels.Holds, cancellationToken).ConfigureAwait(false);
+        Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        HistoryHold notice = new(name, HoldKind.Notice, now, List.NodeId, text, now, Timestamp.Max);
+        await SetAsync(new SetHoldCommand(notice, now, IsRenewal: false, Drops: ""), cancellationToken).ConfigureAwait(false);
+    }
+
+    private Task<ulong?> SetAsync(SetHoldCommand command, CancellationToken cancellationToken) =>
+        ChangeAsync(command.Hold.Name, token => List.SetAsync(command, token), cancellationToken);
+
+    private async Task<T> ChangeAsync<T>(string name, Func<CancellationToken, ValueTask<T>> change, CancellationToken cancellationToken)
+    {
+        using Deadline deadline = _context.StartDeadline(cancellationToken);
+        try
+        {
+            return await change(deadline.Token).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException error)
+        {
+            deadline.ThrowUnlessOutOfTime(error);
+            throw new ShardUnavailableException(
+                $"The metadata group did not confirm a change of the hold {name} within {deadline.Limit.TotalSeconds:0.###} s."
+                + $"{_context.Router.Problems} Try again.",
+                error);
+        }
+    }
 
     // Every shard of one map: half of a shard that is split meanwhile would be in no list.
     private async Task<Timestamp> ConfirmAsync(ulong number, CancellationToken cancellationToken)

@@ -40,7 +40,7 @@ internal sealed class HoldList(
         Timestamp deletes = limit;
         foreach (HistoryHold hold in known.Holds)
         {
-            if (hold.Expires > now)
+            if (hold.Kind != HoldKind.Notice && hold.Expires > now)
                 deletes = Timestamp.Earlier(deletes, hold.At);
         }
 
@@ -65,6 +65,11 @@ internal sealed class HoldList(
         return changed.HoldsNumber;
     }
 
-    public async ValueTask DropAsync(string name, CancellationToken cancellationToken) =>
+    /// <summary>Ends a hold, and waits until this node knows of that.</summary>
+    public async ValueTask<ClusterState> DropAsync(string name, CancellationToken cancellationToken)
+    {
+        HistoryHold? known = All.FirstOrDefault(hold => hold.Name == name);
         await propose(new DropHoldCommand(name), cancellationToken).ConfigureAwait(false);
+        return await waitFor(it => !it.Holds.Contains(known), cancellationToken).ConfigureAwait(false);
+    }
 }

@@ -18,11 +18,14 @@ namespace ShardForge.Backup.Archive;
 /// </code>
 /// A segment says from which moment to which it has everything, so a restore sees by itself where something is missing. Where the history
 /// from the end of the archive on is gone, the archive begins anew behind a gap, and says so; the next backup makes the moments after it
-/// reachable.</remarks>
+/// reachable.
+/// <para>A node that ends without the lease sends what is pending all the same, as a guest: the owner may be dead. Segments may
+/// overlap.</para></remarks>
 internal sealed partial class ArchiveSender : IAsyncDisposable
 {
     private const long SegmentBytes = 16 * 1024 * 1024, BufferBytesMax = 3 * SegmentBytes;
-    private static readonly TimeSpan s_segmentAge = TimeSpan.FromSeconds(30), s_renewPause = TimeSpan.FromSeconds(5), s_look = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan s_segmentAge = TimeSpan.FromSeconds(30), s_renewPause = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan s_guestHoldLife = TimeSpan.FromMinutes(10), s_look = TimeSpan.FromMilliseconds(200);
     private static readonly Backoff s_retries = new(TimeSpan.FromMilliseconds(500), TimeSpan.FromSeconds(30));
 
     // Somebody waits for the end, and not for long.
@@ -42,7 +45,8 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private volatile string? _problem;
     private int _isDisposed, _failures;     // failures in a row
     private bool _failedAtEnd;
-    private bool _isDone;                   // what was acknowledged before the end is sent, by this node or by another one
+    private string? _guestHold;             // null: it is no guest
+    private bool _isDone;                   // what was acknowledged before the end is sent
 
     private ArchiveSender(StoreClient client, IObjectStore store, ArchiveOptions options, string cluster, ILogger logger)
     {
@@ -57,7 +61,10 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         _running = RunAsync();
     }
 
-    private string HoldName => $"archive/{_options.Chain}";
+    private string HoldName => _guestHold ?? $"archive/{_options.Chain}";
+
+    /// <summary>Completes when it was disposed, or its node or its store is gone for good.</summary>
+    public Task Ended => _running;
 
     public Timestamp SentUpTo => new(Interlocked.Read(ref _sentUpTo));
 
@@ -93,7 +100,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         {
             try
             {
-                if (await TryHoldLeaseAsync().ConfigureAwait(false))
+                if (await MaySendAsync().ConfigureAwait(false))
                     await SendAsync().ConfigureAwait(false);
                 else
                     await FollowAsync().ConfigureAwait(false);
@@ -104,7 +111,8 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
             }
             catch (ObjectDisposedException)
             {
-                break;    // the node was stopped
+                _problem = "The node has stopped, or the store was closed.";
+                break;
             }
             catch (Exception error)
             {
@@ -120,7 +128,8 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         }
     }
 
-    private Task<bool> TryHoldLeaseAsync() => _lease.TryHoldAsync(SentUpTo.Value, _stop.Token);
+    private async Task<bool> MaySendAsync() =>
+        _guestHold is not null || await _lease.TryHoldAsync(SentUpTo.Value, _stop.Token).ConfigureAwait(false);
 
     // Another node sends, and tells how far it is.
     private async Task FollowAsync()
@@ -128,8 +137,9 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         _problem = null;
         if (_lease.Told > 0)
             Interlocked.Exchange(ref _sentUpTo, _lease.Told);
+        if (_ending.IsCancellationRequested)
+            _guestHold = $"archive/{_options.Chain}/{_client.Context.NextId()}";
         await WaitAsync(s_renewPause).ConfigureAwait(false);
-        _isDone = _ending.IsCancellationRequested;
     }
 
     // As owner: until it ends, fails, or another one has taken the lease.
@@ -167,13 +177,15 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 {
                     // The hold stays for a day: so long may pass until a node goes on.
                     _isDone = true;
+                    if (_guestHold is not null)
+                        await _holds.DropAsync(_guestHold, _stop.Token).ConfigureAwait(false);
                     await _lease.ReleaseAsync(_stop.Token).ConfigureAwait(false);
                     return;
                 }
 
                 if (_time.GetElapsedTime(renewed) >= s_renewPause)
                 {
-                    if (!await TryHoldLeaseAsync().ConfigureAwait(false))
+                    if (!await MaySendAsync().ConfigureAwait(false))
                         return;
                     renewed = _time.GetTimestamp();
                 }
@@ -192,7 +204,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private Task<HistoryHold> HoldAsync(Timestamp? sentUpTo) =>
         _holds.TakeAsync(
             HoldName, sentUpTo, $"changes for the archive of the chain {_options.Chain} that are not sent yet",
-            _client.Context.Holds?.Age ?? HoldList.DefaultAge,
+            _guestHold is not null ? s_guestHoldLife : _client.Context.Holds?.Age ?? HoldList.DefaultAge,
             _stop.Token);
 
     // Behind the last segment; where the history from there is gone, behind the newest backup, of which everything before is known; where

@@ -16,6 +16,9 @@ internal sealed class RunWriter : IAsyncDisposable
 {
     public const long TableBytesMax = 64 * 1024 * 1024;
 
+    // Small tables take little memory and are sent while the next one is filled. They grow with the backup, which lists them all.
+    private const long TableBytesMin = 8 * 1024 * 1024, TablesBeforeGrowth = 512;
+
     private const string TablePath = "/table";
 
     // Read from its beginning to its end and never asked for one key: without a filter, and in blocks as a network and a disk like them.
@@ -54,12 +57,14 @@ internal sealed class RunWriter : IAsyncDisposable
 
     public long Bytes { get; private set; }
 
+    private long FullBytes => Math.Min(_tableBytesMax, Math.Max(TableBytesMin, Bytes / TablesBeforeGrowth));
+
     /// <summary>Adds a version; it comes behind the one before: of a higher key, or an earlier one of the same.</summary>
     /// <remarks>All versions of a key are in one table: who applies table after table would end with the earliest of them
     /// otherwise.</remarks>
     public ValueTask AddAsync(VersionRow row, CancellationToken cancellationToken)
     {
-        if (_table is { } full && full.EstimatedBytes >= _tableBytesMax && !row.Key.AsSpan().SequenceEqual(_last))
+        if (_table is { } full && full.EstimatedBytes >= FullBytes && !row.Key.AsSpan().SequenceEqual(_last))
             return new(SendAndAddAsync(row, cancellationToken));
         Add(row);
         return default;

@@ -9,6 +9,9 @@ internal static class Cell
 
     public static string? Of(double? number) => number?.ToString("0.###", CultureInfo.InvariantCulture);
 
+    public static string Of(TimeSpan age) =>
+        TimeSpan.FromSeconds(Math.Max(0, (long)age.TotalSeconds)).ToString("c", CultureInfo.InvariantCulture);
+
     public static string Of(bool isSo) => isSo ? "yes" : "no";
 
     public static string? Of(DateTimeOffset? time) =>

@@ -41,6 +41,9 @@ internal sealed record Backup(string Chain, string Name, bool IsFull, DateTimeOf
         new(info.Chain, info.Name, info.IsFull, info.Timestamp.Time, info.Timestamp.ToString(), info.Keys, info.Bytes);
 }
 
+/// <summary>How many backups were taken off the list.</summary>
+internal sealed record PruneResult(int Removed);
+
 /// <summary>What an import did.</summary>
 internal sealed record ImportResult(long Imported, long Skipped, int LastLine);
 
@@ -62,6 +65,7 @@ internal sealed class HealthConverter() : JsonStringEnumConverter<ClusterHealth>
 [JsonSerializable(typeof(StoppedNodeOverview))]
 [JsonSerializable(typeof(IReadOnlyList<LogEntryOverview>))]
 [JsonSerializable(typeof(ImportResult))]
+[JsonSerializable(typeof(PruneResult))]
 [JsonSerializable(typeof(IReadOnlyList<NodeRates>))]
 [JsonSerializable(typeof(MachineFacts))]
 [JsonSerializable(typeof(Backup))]

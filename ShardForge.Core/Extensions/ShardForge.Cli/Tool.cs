@@ -28,8 +28,14 @@ internal static class Tool
             return ExitCode.Usage;
         }
 
-        InvocationConfiguration configuration =
-            new() { Output = console.Output, Error = console.Error, EnableDefaultExceptionHandler = false };
+        InvocationConfiguration configuration = new()
+        {
+            Output = console.Output,
+            Error = console.Error,
+            EnableDefaultExceptionHandler = false,
+        };
+        if (parsed.CommandResult.Parent is CommandResult { Command.Name: "archive" })
+            configuration.ProcessTerminationTimeout = StayingArchive.EndLimit;
         int code = await parsed.InvokeAsync(configuration);
         await console.Output.FlushAsync();
         return code;

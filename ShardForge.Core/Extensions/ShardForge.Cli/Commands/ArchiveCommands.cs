@@ -4,38 +4,44 @@ using ShardForge.Backup;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>Has a node send every change to a folder: <c>archive start|status|stop</c>.</summary>
+/// <summary>Has a node send every change to a store: <c>archive start|status|stop</c>.</summary>
 internal static class ArchiveCommands
 {
     public static Command Create(ToolHost host) =>
-        new("archive", "Has a node send every change to a folder, so that any moment can be restored.")
+        new("archive", "Has a node send every change to a store, so that any moment can be restored.")
         {
             Start(host), Status(host), Stop(host),
         };
 
     private static ToolCommand Start(ToolHost host)
     {
-        Argument<string> store = new("store")
-        {
-            Description = "A folder that the node sees.",
-
-            // The node goes on when the command has ended, and with it the credentials.
-            CustomParser = Typed.As<string>(static text => new StoreAddress(StoreAddress.Check(text)).Folder ?? throw new UsageException(
-                "An archive goes on when the command has ended, so the node needs the store itself. For one that is no folder, the node's "
-                + "program starts it (StartArchiveAsync).")),
-        };
+        Argument<string> store = BackupCommands.StoreArgument();
         Option<string> chain = BackupCommands.ChainOption();
-        ToolCommand start = new("start", "Begins to send every change, until it is stopped or the node is.",
-            "shardforge archive start /mnt/backup --chain nightly --data /var/lib/orders")
+        Option<bool> stay = new("--stay")
         {
-            store, chain,
+            Description = "Run until Ctrl+C or 'archive stop', and go on after restarts of the node. Always so for S3 and Azure.",
+        };
+        ToolCommand start = new("start", "Begins to send every change. Do so on each node: one sends, the others stand by.",
+            "shardforge archive start /mnt/backup --chain nightly --data /var/lib/orders",
+            "shardforge archive start s3://backups/orders --chain nightly --data /var/lib/orders")
+        {
+            store, chain, stay,
         };
         return host.RunOnNode(start, async (session, admin, token) =>
         {
             ArchiveOptions options = new() { Chain = session.Get(chain)!, Encryption = BackupCommands.FindEncryption() };
-            await admin.StartArchiveAsync(session.Get(store), options, token);
+            using StoreAddress place = new(session.Get(store));
+            if (session.Get(stay) || place.Folder is not { } folder)
+            {
+                StayingArchive archive = new(session, place.Open(), place.Folder ?? session.Get(store), options);
+                return await TellEndAsync(session, await archive.RunAsync(admin, token));
+            }
+
+            await admin.StartArchiveAsync(folder, options, token);
+            if (session.Output.IsJson)
+                await session.Output.WriteJsonAsync(await admin.GetArchivesAsync(token), CliJson.Default.IReadOnlyListArchiveStatus);
             await session.TellAsync(
-                $"Changes go to {session.Get(store)}. With a full backup of the chain, any moment after it can be restored.");
+                $"Changes go to {folder} until the node stops. With a full backup of the chain, any moment after it can be restored.");
             return ExitCode.Done;
         });
     }
@@ -59,12 +65,17 @@ internal static class ArchiveCommands
             chain,
         };
         return host.RunOnNode(stop, async (session, admin, token) =>
-        {
-            ArchiveStatus ended = await admin.StopArchiveAsync(session.Get(chain)!, token);
-            if (session.Output.IsJson)
-                await session.Output.WriteJsonAsync(ended, CliJson.Default.ArchiveStatus);
-            await session.TellAsync($"Any moment up to {Cell.Of(ended.RestorableUntil) ?? "none"} can be restored.");
+            await TellEndAsync(session, await admin.StopArchiveAsync(session.Get(chain)!, token)));
+    }
+
+    private static async Task<int> TellEndAsync(Session session, ArchiveStatus ended)
+    {
+        if (session.Output.IsJson)
+            await session.Output.WriteJsonAsync(ended, CliJson.Default.ArchiveStatus);
+        await session.TellAsync($"Any moment up to {Cell.Of(ended.RestorableUntil) ?? "none"} can be restored.");
+        if (ended.Problem is null)
             return ExitCode.Done;
-        });
+        await session.TellAsync($"What came later was not sent: {ended.Problem}");
+        return ExitCode.Difference;
     }
 }

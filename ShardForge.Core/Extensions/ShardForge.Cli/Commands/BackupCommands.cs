@@ -28,8 +28,10 @@ internal static class BackupCommands
         };
         return host.RunOnNode(restore, async (session, admin, token) =>
         {
+            using ProgressLine? progress = ProgressLine.Open(session.Console);
             RestoreOptions options = new()
             {
+                Progress = progress,
                 Chain = session.Get(chain)!,
                 At = session.Get(at),
                 Range = session.Get(prefix) is { } start ? KeyRange.Prefix(KeyText.Parse(start)) : KeyRange.All,
@@ -38,6 +40,7 @@ internal static class BackupCommands
             using StoreAddress place = new(session.Get(store));
             RestoreInfo done = await (place.Folder is { } folder ? admin.RestoreAsync(folder, options, token)
                 : admin.RestoreAsync(place.Open(), options, token));
+            progress?.Dispose();
             Backup result = new(options.Chain, "", IsFull: false, done.Timestamp.Time, done.Timestamp.ToString(), done.Keys, done.Bytes);
             if (session.Output.IsJson)
                 await session.Output.WriteJsonAsync(result, CliJson.Default.Backup);
@@ -54,25 +57,36 @@ internal static class BackupCommands
         {
             IReadOnlyList<HoldStatus> holds = (await admin.GetStatusAsync(token)).Holds;
             await session.Output.WriteListAsync(holds, CliJson.Default.IReadOnlyListHoldStatus,
-                ["name", "since", "expires", "keeps", "node", "for"],
-                static hold =>
+                ["name", "since", "age", "expires", "keeps", "costs", "node", "for"],
+                hold =>
                 [
-                    hold.Name, Cell.Of(hold.Since), Cell.Of(hold.Expires), hold.KeepsValues ? "values" : "deletes", hold.NodeId,
-                        hold.Reason,
+                    hold.Name, Cell.Of(hold.Since), Cell.Of(session.Console.Time.GetUtcNow() - hold.Since), Cell.Of(hold.Expires),
+                    hold.KeepsValues ? "values" : "deletes", session.Output.Size(hold.Bytes), hold.NodeId, hold.Reason,
                 ]);
             return ExitCode.Done;
         });
         Argument<string> name = new("name") { Description = "As holds list says it." };
+        Option<bool> dryRun = ActionCommands.DryRunOption();
         ToolCommand drop = new("drop", "Ends a hold: what it keeps may go, and a backup that needs it fails.",
             "shardforge holds drop archive/nightly --data /var/lib/orders")
         {
-            name,
+            name, dryRun,
         };
         host.RunOnNode(drop, async (session, admin, token) =>
         {
-            await admin.DropHoldAsync(session.Get(name), token);
-            await session.TellAsync($"{session.Get(name)} holds nothing any more.");
-            return ExitCode.Done;
+            string wanted = session.Get(name);
+            ClusterOverview status = await admin.GetStatusAsync(token);
+            string? what = status.Holds.FirstOrDefault(hold => hold.Name == wanted)?.Reason;
+            if (what is null && status.Problems.Any(problem => problem.Contains($"'{wanted}'", StringComparison.Ordinal)))
+                what = "a restore that has not ended";
+            bool drops = what is not null && !session.Get(dryRun);
+            if (drops)
+                await admin.DropHoldAsync(wanted, token);
+            return await ActionCommands.TellAsync(session, new AdminAction
+            {
+                IsDone = drops,
+                Text = what is null ? $"There is no hold {wanted}." : $"{wanted}, for {what}, {(drops ? "has ended" : "would end")}.",
+            });
         });
         return new Command("holds", "Shows and ends holds on history.") { list, drop };
     }
@@ -82,18 +96,29 @@ internal static class BackupCommands
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
         Option<bool> full = new("--full") { Description = "A full one, though the chain has one." };
+        Option<uint?> rate = new("--rate") { Description = "MiB a second at most (64); 0: as fast as it goes, whoever else works." };
         ToolCommand create = new("create", $"Makes a backup. With the variable {PassphraseVariable} it is encrypted.",
             "shardforge backup create /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge backup create s3://backups/orders --chain nightly --data /var/lib/orders")
         {
-            store, chain, full,
+            store, chain, full, rate,
         };
         return host.RunOnNode(create, async (session, admin, token) =>
         {
-            BackupOptions options = new() { Chain = session.Get(chain)!, Full = session.Get(full), Encryption = FindEncryption() };
+            using ProgressLine? progress = ProgressLine.Open(session.Console);
+            BackupOptions options = new()
+            {
+                Chain = session.Get(chain)!,
+                Full = session.Get(full),
+                Encryption = FindEncryption(),
+                Progress = progress,
+            };
+            if (session.Get(rate) is { } mebibytes)
+                options = options with { BytesPerSecond = mebibytes * 1024L * 1024 };
             using StoreAddress place = new(session.Get(store));
             BackupInfo made = await (place.Folder is { } folder ? admin.BackupAsync(folder, options, token)
                 : admin.BackupAsync(place.Open(), options, token));
+            progress?.Dispose();
             if (session.Output.IsJson)
                 await session.Output.WriteJsonAsync(Cli.Backup.Of(made), CliJson.Default.Backup);
             else
@@ -178,14 +203,16 @@ internal static class BackupCommands
             };
             using StoreAddress place = new(session.Get(store));
             int removed = await Backups.PruneAsync(place.Open(), session.Get(chain)!, retention, token);
+            if (session.Output.IsJson)
+                await session.Output.WriteJsonAsync(new PruneResult(removed), CliJson.Default.PruneResult);
             await session.TellAsync($"{removed:N0} backups were taken off the list.");
             return ExitCode.Done;
         });
     }
 
-    private static Argument<string> StoreArgument() => new("store")
+    public static Argument<string> StoreArgument() => new("store")
     {
-        Description = "A folder (for create and restore, one that the node sees), s3://bucket/prefix or azure://container/prefix.",
+        Description = "A folder (where a node is needed, one that the node sees), s3://bucket/prefix or azure://container/prefix.",
         CustomParser = Typed.As<string>(StoreAddress.Check),
     };
 
