@@ -3,15 +3,19 @@ using ShardForge.Benchmarks.Backup;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
 using ShardForge.Benchmarks.Startup;
+using ShardForge.Benchmarks.Telemetry;
 using ShardForge.Benchmarks.Transactions;
 using ShardForge.Benchmarks.Versions;
 
 // `startup`: time to the first durable write and of a test cluster's start and end. `replication`: three nodes under load, beside etcd.
 // `transactions`: commits a second, beside etcd. `versions`: space and speed after old versions were collected.
 // `backup`: backup and restore, `sql`: statements; both beside PostgreSQL and SQLite.
+// `telemetry`: what a listener to the instruments costs.
 // Anything else: BenchmarkDotNet, e.g. `--filter *SingleNode*`.
 if (args is ["startup", ..])
     return await StartupBenchmark.RunAsync();
+if (args is ["telemetry"])
+    return await TelemetryBenchmark.RunAsync();
 if (args is ["replication", .. string[] rest])
     return await ReplicationBenchmark.RunAsync(rest);
 if (args is ["transactions", .. string[] transactionArgs])

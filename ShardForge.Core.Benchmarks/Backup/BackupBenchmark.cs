@@ -11,7 +11,7 @@ namespace ShardForge.Benchmarks.Backup;
 /// write.
 /// </summary>
 /// <remarks><code>
-/// backup [--rows=2000000] [--runs=3] [--callers=16] [--peers=1]
+/// backup [--rows=2000000] [--runs=3] [--callers=16] [--peers=1] [--speed=1]        --callers=0, --peers=0, --speed=0: without that part
 /// </code>
 /// Rows have keys of 16 bytes and values of 100 that do not compress. One node with eight shards; PostgreSQL with its default settings; all
 /// on the same disk, one after the other. A speed counts the bytes of keys and values. Beside it stand what the process took of the processors
@@ -42,12 +42,17 @@ internal static class BackupBenchmark
             {
                 TimeSpan used = Environment.CpuUsage.TotalTime;
                 long allocated = GC.GetTotalAllocatedBytes();
+                long before = Environment.WorkingSet, peak = before;
                 Stopwatch watch = Stopwatch.StartNew();
-                T result = await work();
+                Task<T> working = Task.Run(work);
+                while (await Task.WhenAny(working, Task.Delay(50)) != working)
+                    peak = Math.Max(peak, Environment.WorkingSet);
+                T result = await working;
                 Note(what, watch);
                 Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
                     $"{what}: {(Environment.CpuUsage.TotalTime - used).TotalMilliseconds / megabytes:0.0} ms of processors and "
-                        + $"{(GC.GetTotalAllocatedBytes() - allocated) / 1e6 / megabytes:0.0} MB of allocations for each megabyte"));
+                        + $"{(GC.GetTotalAllocatedBytes() - allocated) / 1e6 / megabytes:0.0} MB of allocations for each megabyte; "
+                        + $"memory of the process from {before / 1e6:N0} to at most {peak / 1e6:N0} MB"));
                 return result;
             }
 
@@ -60,16 +65,14 @@ internal static class BackupBenchmark
                 alter table rows alter column value set storage external;
                 insert into rows select int8send(0) || int8send(i), substring({random}, 1, {ValueBytes}) from generate_series(1, {rows}) i
                 """);
-            using SqliteConnection sqlite = OpenSqlite(Path.Combine(folder, "sqlite"), rows);
+            using SqliteConnection sqlite = OpenSqlite(Path.Combine(folder, "sqlite"), hasPeers ? rows : 1);
             await using ShardForgeCluster node = await OpenAsync(Path.Combine(folder, "node"));
             await FillAsync(node, rows);
-            for (int run = 0; run < runs; run++)
+            for (int run = 0; run < runs && options.GetValueOrDefault("speed", 1) != 0; run++)
             {
                 FolderObjectStore store = new(Path.Combine(folder, $"store{run}"));
-                long before = Environment.WorkingSet;
-                BackupInfo made = await CostAsync(
+                await CostAsync(
                     "backup", () => node.BackupAsync(store, new BackupOptions { Chain = "bench", BytesPerSecond = 0 }));
-                Console.WriteLine($"backup of {made.Keys:N0} keys: memory of the process from {before / 1e6:N0} to {Environment.WorkingSet / 1e6:N0} MB");
                 string target = Path.Combine(folder, $"target{run}");
                 await using (ShardForgeCluster restored = await OpenAsync(target))
                 {
@@ -111,7 +114,8 @@ internal static class BackupBenchmark
                 Console.WriteLine(string.Create(CultureInfo.InvariantCulture, $"{what}: {median:0.00} s, {megabytes / median:N0} MB/s"));
             }
 
-            await WriteBesideAsync(node, folder, rows, runs, callers);
+            if (callers > 0)
+                await WriteBesideAsync(node, folder, rows, runs, callers);
         }
         finally
         {
@@ -121,7 +125,7 @@ internal static class BackupBenchmark
         return 0;
     }
 
-    /// <summary>Puts a second while a backup runs at its default rate, and for as long before and after it.</summary>
+    /// <summary>Puts a second while a backup runs at its default rate, and before and after it.</summary>
     private static async Task WriteBesideAsync(ShardForgeCluster node, string folder, int rows, int runs, int callers)
     {
         using CancellationTokenSource stop = new();
@@ -145,14 +149,15 @@ internal static class BackupBenchmark
             return (Interlocked.Read(ref puts) - first) / watch.Elapsed.TotalSeconds;
         }
 
-        TimeSpan length = TimeSpan.FromSeconds(4);
-        await Task.Delay(length);
+        TimeSpan length = TimeSpan.FromSeconds(3);
+        await Task.Delay(2 * length);
+        double after = await CountAsync(Task.Delay(length));
         for (int run = 0; run < runs; run++)
         {
-            double before = await CountAsync(Task.Delay(length));
+            double before = after;
             FolderObjectStore store = new(Path.Combine(folder, $"beside{run}"));
             double during = await CountAsync(node.BackupAsync(store, new BackupOptions { Chain = "bench" }));
-            double after = await CountAsync(Task.Delay(length));
+            after = await CountAsync(Task.Delay(length));
             Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
                 $"puts a second, {callers} callers: {before:N0} before a backup, {during:N0} beside it, {after:N0} after it; "
                     + $"ratio {during * 2 / (before + after):0.00}"));

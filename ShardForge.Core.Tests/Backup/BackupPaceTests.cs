@@ -9,7 +9,7 @@ public sealed class BackupPaceTests
 {
     // Each piece of 64 KiB takes a millisecond of work on 1.4 threads.
     [TestCase(0.0, 55, 68, TestName = "Alone it is as fast as its rate")]
-    [TestCase(1.5, 9, 17, TestName = "Beside others it takes a tenth of the processors")]
+    [TestCase(1.5, 6, 11, TestName = "Beside others it takes a sixteenth of the processors")]
     public void Pace(double othersUse, int megabytesMin, int megabytesMax)
     {
         const int Bytes = 64 * 1024;

@@ -11,6 +11,12 @@ internal static class BackupRanges
             yield return NamespaceKey.Prefix(KeyNamespace.Tables, []);
     }
 
+    /// <summary>The order of keys in a table of a backup: the user's first, whatever their bytes, then those of name spaces.</summary>
+    public static int Compare(ReadOnlySpan<byte> left, ReadOnlySpan<byte> right) =>
+        NamespaceKey.IsReserved(left).CompareTo(NamespaceKey.IsReserved(right)) is not 0 and int order
+            ? order
+            : left.SequenceCompareTo(right);
+
     /// <summary>Whether a key of a backup is asked for.</summary>
     public static bool Contains(KeyRange asked, ReadOnlySpan<byte> key) =>
         asked == KeyRange.All || (NamespaceKey.NamespaceOf(key) == KeyNamespace.User && asked.Contains(key));

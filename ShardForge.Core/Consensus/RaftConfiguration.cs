@@ -33,6 +33,7 @@ internal sealed class RaftConfiguration(IReadOnlyList<RaftMember> members)
             writer.Advance(9 + nodeBytes);
         }
 
+        Invariant.Check(Decode(writer.WrittenSpan).Members.SequenceEqual(Members));
         return writer.WrittenSpan.ToArray();
     }
 

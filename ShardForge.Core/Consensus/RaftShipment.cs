@@ -36,6 +36,7 @@ internal static class RaftShipment
         target[0] = RaftMessage.Version;
         target[KindAt] = (byte)RaftMessageKind.Shipment;
         reach.Write(target[ReachAt..]);
+        Invariant.Check(Is(target) && ReadReach(target) == reach);
         buffer.Advance(HeaderBytes);
         return buffer;
     }
@@ -57,6 +58,7 @@ internal static class RaftShipment
         Span<byte> body = buffer.GetSpan(TakenBytes);
         BinaryPrimitives.WriteInt64LittleEndian(body, last.Value);
         body[8] = hasRoom ? (byte)0 : (byte)1;
+        Invariant.Check(ReadTaken(body, out bool readRoom) == last && readRoom == hasRoom);
         buffer.Advance(TakenBytes);
     }
 
@@ -67,6 +69,7 @@ internal static class RaftShipment
         Span<byte> body = buffer.GetSpan(BeatBytes);
         BinaryPrimitives.WriteInt64LittleEndian(body, note.SentAt);
         BinaryPrimitives.WriteInt64LittleEndian(body[8..], note.Commit.Value);
+        Invariant.Check(ReadBeat(body) == (note.SentAt, note.Commit));
         buffer.Advance(BeatBytes);
     }
 
@@ -109,6 +112,8 @@ internal static class RaftShipment
         BinaryPrimitives.WriteUInt64LittleEndian(target[SenderAt..], header.Sender.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(target[TargetAt..], header.Target.Value);
         BinaryPrimitives.WriteInt64LittleEndian(target[TermAt..], header.Term.Value);
+        Invariant.Check(ReadHeader(target, out RaftHeader read) == tag
+            && (read.Shard, read.Sender, read.Target, read.Term) == (header.Shard, header.Sender, header.Target, header.Term));
         buffer.Advance(PartHeaderBytes);
     }
 }

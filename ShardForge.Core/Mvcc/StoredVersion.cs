@@ -24,6 +24,7 @@ internal readonly record struct StoredVersion
         BinaryPrimitives.WriteUInt64LittleEndian(encoded.AsSpan(8), Expiry.Value);
         encoded[16] = IsDeleted ? (byte)1 : (byte)0;
         value.CopyTo(encoded.AsSpan(HeaderBytes));
+        Invariant.Check(Decode(encoded, out _) == this);
         return encoded;
     }
 

@@ -63,6 +63,7 @@ internal readonly record struct VersionHeader
             at += OperationId.Bytes;
         }
 
+        Invariant.Check(Read(target[..at], out int readBytes) == this && readBytes == at);
         return at;
     }
 

@@ -33,6 +33,7 @@ internal readonly record struct HeldHistory(ulong Number, Timestamp DeletesLimit
         target[0] = Version;
         BinaryPrimitives.WriteUInt64LittleEndian(target[1..], Number);
         BinaryPrimitives.WriteUInt64LittleEndian(target[9..], DeletesLimit.Value);
+        Invariant.Check(Read(target[..Bytes]) == this);
     }
 
     /// <exception cref="InvalidDataException">Not what <see cref="Write"/> writes.</exception>

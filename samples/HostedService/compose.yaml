@@ -8,7 +8,8 @@ x-node: &node
   stop_grace_period: 15s
 
 x-settings: &settings
-  ShardForge__DataDirectory: /data
+  # The image runs as the user "app". A new volume gets the owner of the folder that it covers; elsewhere it would be root's.
+  ShardForge__DataDirectory: /home/app/data
   ShardForge__ListenEndPoint: 0.0.0.0:7400
   ShardForge__Members__n1: n1:7400
   ShardForge__Members__n2: n2:7400
@@ -18,17 +19,17 @@ services:
   n1:
     <<: *node
     environment: { <<: *settings, ShardForge__NodeId: n1 }
-    volumes: ["n1:/data"]
+    volumes: ["n1:/home/app"]
     ports: ["8081:8080"]
   n2:
     <<: *node
     environment: { <<: *settings, ShardForge__NodeId: n2 }
-    volumes: ["n2:/data"]
+    volumes: ["n2:/home/app"]
     ports: ["8082:8080"]
   n3:
     <<: *node
     environment: { <<: *settings, ShardForge__NodeId: n3 }
-    volumes: ["n3:/data"]
+    volumes: ["n3:/home/app"]
     ports: ["8083:8080"]
 
 volumes:

@@ -33,6 +33,8 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
     {
         lock (_gate)
         {
+            // A change at or below what was reached would be missing from a segment that is sent already.
+            Invariant.Check(rows.All(row => row.Version.Commit > _reached[feed] && row.Version.Commit <= upTo));
             _rows.AddRange(rows);
             foreach (VersionRow row in rows)
                 _bytes += row.Key.Length + row.Value.Length + 64;
@@ -57,7 +59,7 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
 
         waiting.SetResult();
         taken.Sort(static (left, right) =>
-            left.Key.AsSpan().SequenceCompareTo(right.Key) is not 0 and int order
+            BackupRanges.Compare(left.Key, right.Key) is not 0 and int order
                 ? order
                 : right.Version.Commit.CompareTo(left.Version.Commit));
         return taken;

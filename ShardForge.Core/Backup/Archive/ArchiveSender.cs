@@ -269,6 +269,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         List<VersionRow> rows = buffer.Take(out Timestamp upTo);
         if (upTo <= after)
             return after;
+        Invariant.Check(rows.TrueForAll(row => row.Version.Commit > after && row.Version.Commit <= upTo));
         BackupKey? key = _options.Encryption is { } encryption
             ? await BackupKey.NewAsync(encryption, _stop.Token).ConfigureAwait(false)
             : null;

@@ -169,6 +169,7 @@ internal sealed class BackupCatalog(IObjectStore store)
     {
         byte[] content = CheckedJson.Write(segment, CatalogJson.Default.ArchiveSegment);
         string name = ArchiveSpan.NameOf(segment, Guid.NewGuid());
+        Invariant.Check(ArchiveSpan.Parse(name) is { } span && (span.After, span.UpTo) == (segment.After, segment.UpTo));
         await PutOnceAsync($"{chain}/{ArchiveFolder}/{name}", content, cancellationToken).ConfigureAwait(false);
     }
 

@@ -148,6 +148,8 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         await foreach ((byte[] key, StoredVersion version, ReadOnlyMemory<byte> value) in client.ExportAsync(
             range, after, upTo, cancellationToken).ConfigureAwait(false))
         {
+            Invariant.Check(version.Commit <= upTo);
+            Invariant.Check(after is null ? !version.IsDeleted : version.Commit > after);
             await run.AddAsync(new VersionRow(key, version, value), cancellationToken).ConfigureAwait(false);
             taken += key.Length + value.Length;
             if (taken < PaceBytes)

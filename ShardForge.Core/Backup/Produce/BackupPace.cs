@@ -6,14 +6,14 @@ namespace ShardForge.Backup.Produce;
 /// <summary>Says how long a backup pauses: for its rate in bytes, and for those who use the process meanwhile.</summary>
 /// <remarks>
 /// A rate of bytes alone says little about processors: on a small machine the default rate takes half of them. So while others work, the
-/// backup takes a tenth; where it is alone, all that its rate allows. Others work where the process has used more than the backup can have
+/// backup takes a sixteenth; where it is alone, all that its rate allows. Others work where the process has used more than the backup can have
 /// used by itself.
 /// <para>Decides only, in real time. One caller.</para></remarks>
 /// <param name="bytesPerSecond">Null: as fast as it goes, whoever works beside it.</param>
 /// <param name="processors">Of the process.</param>
 internal sealed class BackupPace(long? bytesPerSecond, int processors)
 {
-    private const double Share = 0.1, OthersMin = 0.1;
+    private const double Share = 1.0 / 16, OthersMin = 0.1;
 
     // One thread reads, one makes tables, one sends them; they hardly ever work all at once.
     private const double ThreadsMean = 1.4, ThreadsMax = 1.8;

@@ -96,6 +96,7 @@ internal sealed class PlanReader(BackupCatalog catalog, string chain, RestorePla
             // Versions of a key come newest first.
             if (row.Version.Commit > plan.Target || (last is not null && row.Key.AsSpan().SequenceEqual(last)))
                 continue;
+            Invariant.Check(last is null || BackupRanges.Compare(last, row.Key) < 0);
             last = row.Key;
             yield return row;
         }

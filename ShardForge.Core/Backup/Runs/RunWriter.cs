@@ -98,6 +98,8 @@ internal sealed class RunWriter : IAsyncDisposable
             (_first, _lowest, _highest, _tableBytes, _hash) = (row.Key, ulong.MaxValue, 0, 0, new ContentHash());
         }
 
+        Invariant.Check(!row.Version.IsDeleted || row.Value.IsEmpty);
+        Invariant.Check(BackupRanges.Compare(_first, row.Key) <= 0);
         int keyBytes = EncodeKey(row.Key, row.Version.Commit), valueBytes = EncodeValue(row), rowBytes = row.Key.Length + row.Value.Length;
         _table.Put(_engineKey.AsSpan(0, keyBytes), _engineValue.AsSpan(0, valueBytes));
         _last = row.Key;

@@ -56,6 +56,7 @@ internal sealed class SealingStream : ReadOnlyStream
         int bytes = _nextBytes;
         _nextBytes = bytes < _read.Length ? 0 : await FillAsync(_next, cancellationToken).ConfigureAwait(false);
         _isLast = _nextBytes == 0;
+        Invariant.Check(_isLast || bytes == SealedFormat.FrameBytesMax);
         Span<byte> length = _frame.AsSpan(0, SealedFormat.LengthBytes);
         BinaryPrimitives.WriteUInt32LittleEndian(length, (uint)bytes | (_isLast ? SealedFormat.LastFlag : 0));
         Span<byte> nonce = stackalloc byte[12];

@@ -92,7 +92,7 @@ internal static class TrialRestore
         BackupDetails details = await OpenAsync(full, encryption, cancellationToken).ConfigureAwait(false);
         for (int i = 1; i < details.Tables.Count; i++)
         {
-            if (details.Tables[i].First.AsSpan().SequenceCompareTo(details.Tables[i - 1].Last) <= 0)
+            if (BackupRanges.Compare(details.Tables[i].First, details.Tables[i - 1].Last) <= 0)
                 return;
         }
 

@@ -66,6 +66,7 @@ internal sealed class VersionEdit
             WriteBytes(target, content.WrittenSpan);
         }
 
+        Invariant.Check(NamesTheSame(Decode(target.WrittenSpan, "an edit that is being written", 0)));
         return target.WrittenSpan.ToArray();
     }
 
@@ -114,6 +115,12 @@ internal sealed class VersionEdit
 
         return edit;
     }
+
+    private bool NamesTheSame(VersionEdit read) =>
+        (read.NextFileNumber, read.LastSequence, read.LogNumber) == (NextFileNumber, LastSequence, LogNumber)
+        && read.Removed.SequenceEqual(Removed)
+        && read.Added.Select(static it => (it.Level, it.Number, it.Table.Bytes))
+            .SequenceEqual(Added.Select(static it => (it.Level, it.Number, it.Table.Bytes)));
 
     private static void WriteField(ArrayBufferWriter<byte> target, ulong tag, ulong? number)
     {

@@ -12,7 +12,9 @@ internal readonly record struct BlockHandle(long Offset, int Bytes)
     public int Write(Span<byte> target)
     {
         int at = Varint.Write(target, (ulong)Offset);
-        return at + Varint.Write(target[at..], (uint)Bytes);
+        at += Varint.Write(target[at..], (uint)Bytes);
+        Invariant.Check(TryRead(target[..at], out BlockHandle read) && read == this);
+        return at;
     }
 
     public static bool TryRead(ReadOnlySpan<byte> source, out BlockHandle handle)

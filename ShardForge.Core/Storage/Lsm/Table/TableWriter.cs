@@ -129,6 +129,8 @@ internal sealed class TableWriter(
         if (buffers is null)
             _buffers.Dispose();
         file.Flush();
+        Invariant.Check(index.Offset + index.Bytes + TableFormat.BlockTrailerBytes + TableFormat.FooterBytes == _offset);
+        Invariant.Check(_smallest.AsSpan().SequenceCompareTo(_largest) <= 0);
         return new TableSummary(
             _offset, _smallest, _largest, _largestIsExclusive, _smallestSequence, _largestSequence, _entries, _deletes, _tombstones);
     }
