@@ -1,3 +1,4 @@
+using System.Data.Common;
 using System.Globalization;
 using ShardForge.Backup;
 using ShardForge.Replication;
@@ -153,6 +154,27 @@ public sealed class BackupFaultTests
         store.Writing = null;
         foreach ((Timestamp at, Dictionary<string, string> state) in moments.SkipLast(1))
             await AssertRestoresAsync(store, "c", state, at);
+    }
+
+    [Test]
+    public async Task An_archive_that_ends_while_a_dead_node_has_the_lease_sends_what_is_pending()
+    {
+        MemoryStore store = new();
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 2, Durable = false });
+        await cluster[0].BackupAsync(store, s_small);
+        await using BackupArchive first = await cluster[0].StartArchiveAsync(store, new ArchiveOptions { Chain = "c" });
+        await UntilAsync(() => !first.RestorableUntil.IsZero, "the first node sends");
+        await using BackupArchive second = await cluster[1].StartArchiveAsync(store, new ArchiveOptions { Chain = "c" });
+
+        // By their bytes, the rows of tables lie between these two keys.
+        await cluster[0].PutAsync("before", "1");
+        await using (DbCommand define = cluster[0].Sql.CreateCommand("create table t (a int)"))
+            await define.ExecuteNonQueryAsync();
+        await cluster.KillAsync(0);
+        await UntilServedAsync(async () => await cluster[1].PutAsync("\u00fcber", "2"));
+        await second.DisposeAsync();
+        Assert.That(second.Problem, Is.Null);
+        await AssertRestoresAsync(store, "c", new() { ["before"] = "1", ["\u00fcber"] = "2" });
     }
 
     private static Random NewRandom()

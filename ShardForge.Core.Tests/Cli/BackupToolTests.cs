@@ -35,6 +35,7 @@ public sealed class BackupToolTests
         Assert.That((damaged.Code, damaged.Output.Contains("is missing", StringComparison.Ordinal)),
             Is.EqualTo((ExitCode.Difference, true)));
     }
+
     [Test]
     public async Task An_archive_runs_until_it_is_stopped()
     {
@@ -55,6 +56,32 @@ public sealed class BackupToolTests
         await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = other });
         await ToolRun.ReadAsync("restore", store, "--chain", "nightly", "--data", other);
         Assert.That(Text(await restored.GetAsync("order/1")), Is.EqualTo("a"), "what came after the backup is in the archive");
+    }
+
+    [Test]
+    public async Task An_archive_that_stays_goes_on_after_a_restart_of_its_node()
+    {
+        using TempFolder data = new(), store = new();
+        ShardForgeConfig config = new() { DataDirectory = data, ShardCount = 2 };
+        Task<string> staying;
+        await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(config))
+        {
+            await ToolRun.ReadAsync("backup", "create", store, "--chain", "c", "--data", data);
+            staying = ToolRun.ReadAsync("archive", "start", store, "--chain", "c", "--stay", "--timeout", "90", "--data", data);
+            await UntilAsync(() => db.GetStatus().Holds.Any(static hold => hold.Name == "archive/c"), "it runs");
+            Assert.That(await ToolRun.ReadAsync("holds", "drop", "archive/c", "--dry-run", "--data", data), Does.Contain("would end"));
+            Assert.That(await ToolRun.ReadAsync("holds", "list", "--data", data), Does.Contain("archive/c"));
+            await db.PutAsync("a", "1");
+        }
+
+        await using ShardForgeCluster again = await ShardForgeCluster.OpenAsync(config);
+        await again.PutAsync("b", "2");
+        await UntilAsync(() => again.Node.Admin.GetArchivesAsync().Result.Count == 1, "it is back");
+        await ToolRun.ReadAsync("archive", "stop", "--chain", "c", "--data", data);
+        await staying;
+        await again.DeleteRangeAsync(KeyRange.All);
+        await ToolRun.ReadAsync("restore", store, "--chain", "c", "--data", data);
+        Assert.That((await again.GetStringAsync("a"), await again.GetStringAsync("b")), Is.EqualTo(("1", "2")));
     }
 
     [TestCase("ftp://a", "is no store")]

@@ -15,6 +15,7 @@ internal static class ImportCommand
     {
         Argument<string> file = new("file") { Description = "CSV or JSON lines; '-': from standard input." };
         Option<string> key = ColumnOption("key"), value = ColumnOption("value");
+        Option<bool> csv = new("--csv") { Description = "It is CSV, even where it begins like JSON." };
         Option<bool> noHeader = new("--no-header") { Description = "CSV: the first line is data; a key and a value in each." };
         Option<char?> separator = new("--separator")
         {
@@ -35,7 +36,7 @@ internal static class ImportCommand
             "shardforge import users.csv --key id --value name --data /var/lib/orders",
             "shardforge import orders.jsonl --from 20001 --data /var/lib/orders")
         {
-            file, key, value, noHeader, separator, encoding, from, skip, dryRun,
+            file, csv, key, value, noHeader, separator, encoding, from, skip, dryRun,
         };
         return host.Run(command, async (session, token) =>
         {
@@ -43,7 +44,7 @@ internal static class ImportCommand
             await using Target? target = session.Get(dryRun) ? null : await session.OpenTargetAsync(token);
             ImportWriter? writer = target is null ? null : new ImportWriter(target.Node, session);
             using InputText text = await InputText.OpenAsync(session.Get(file), session.Console.Input, session.Get(encoding), token);
-            ImportFile source = ImportFile.Open(text, choices, session.Get(from) ?? 1);
+            ImportFile source = ImportFile.Open(text, session.Get(csv), choices, session.Get(from) ?? 1);
             foreach (string note in source.Notes)
                 await session.TellAsync($"{note}");
             (long entries, long faults) = await CheckAsync(session, source, token);

@@ -10,10 +10,11 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
     public IEnumerable<string> Notes => new[] { text.Note, layout?.Note }.OfType<string>();
 
     /// <param name="text">The file.</param>
+    /// <param name="isCsv">False: its first character tells.</param>
     /// <param name="choices">What was said of it, should it be CSV.</param>
     /// <param name="firstLine">What is above is left out, but for the names of the columns.</param>
     /// <exception cref="InvalidDataException">It is unclear how it is to be read.</exception>
-    public static ImportFile Open(InputText text, CsvChoices choices, int firstLine)
+    public static ImportFile Open(InputText text, bool isCsv, CsvChoices choices, int firstLine)
     {
         int first;
         using (TextReader reader = text.Read())
@@ -25,7 +26,7 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
 
         return first switch
         {
-            '{' or '[' => new ImportFile(text, layout: null, isArray: first == '[', firstLine),
+            '{' or '[' when !isCsv => new ImportFile(text, layout: null, isArray: first == '[', firstLine),
             < 0 => throw new InvalidDataException("The file is empty. Nothing was imported."),
             _ => new ImportFile(text, CsvLayout.Find(text, choices), isArray: false, firstLine),
         };

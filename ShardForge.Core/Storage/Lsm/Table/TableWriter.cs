@@ -188,7 +188,7 @@ internal sealed class TableWriter(
         if (compressedMax > 0)
         {
             int lengthBytes = Varint.Write(target, (uint)block.Length);
-            int encoded = LZ4Codec.Encode(block, target[lengthBytes..compressedMax], LZ4Level.L00_FAST);
+            int encoded = Lz4Encoder.Encode(block, target[lengthBytes..compressedMax]);
 
             // An eighth less, or reading it costs more than it saves.
             if (encoded > 0 && lengthBytes + encoded < block.Length - (block.Length / 8))
