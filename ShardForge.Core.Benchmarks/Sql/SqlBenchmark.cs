@@ -6,11 +6,13 @@ namespace ShardForge.Benchmarks.Sql;
 
 /// <summary>The same statements on one node of ours, on SQLite in the process, and on a PostgreSQL server, in turns.</summary>
 /// <remarks><code>
-/// sql [--rows=1000000] [--seconds=3] [--runs=3] [--only=WORD] [--alone=1]
+/// sql [--rows=1000000] [--seconds=3] [--runs=3] [--only=WORD,…] [--alone=1]
 /// </code>
 /// Rows have some 100 bytes. Statements are prepared, commits are flushed. Each figure is the median of the runs.</remarks>
 internal static class SqlBenchmark
 {
+    private static int s_seed;
+
     public static async Task<int> RunAsync(string[] args)
     {
         Dictionary<string, string> options = args.Select(static arg => arg.TrimStart('-').Split('=', 2))
@@ -18,7 +20,7 @@ internal static class SqlBenchmark
         int Option(string name, int otherwise) =>
             options.TryGetValue(name, out string? value) ? int.Parse(value, CultureInfo.InvariantCulture) : otherwise;
         int rows = Option("rows", 1_000_000), runs = Option("runs", 3);
-        TimeSpan length = TimeSpan.FromSeconds(Option("seconds", 3));
+        TimeSpan length = TimeSpan.FromSeconds(double.Parse(options.GetValueOrDefault("seconds", "3"), CultureInfo.InvariantCulture));
         string folder = Directory.CreateTempSubdirectory("shardforge-sql-").FullName;
         List<SqlDatabase> databases = [await SqlDatabase.StartShardForgeAsync(folder)];
         try
@@ -34,7 +36,7 @@ internal static class SqlBenchmark
             await LoadAsync(databases, rows);
             foreach (SqlWorkload workload in SqlWorkload.All(rows))
             {
-                if (options.TryGetValue("only", out string? word) && !workload.Name.Contains(word, StringComparison.Ordinal))
+                if (options.TryGetValue("only", out string? word) && !word.Split(',').Any(workload.Name.Contains))
                     continue;
                 foreach (int callers in workload.Callers)
                 {
@@ -65,7 +67,7 @@ internal static class SqlBenchmark
 
     private static async Task LoadAsync(List<SqlDatabase> databases, int rows)
     {
-        List<double> loads = [], indexes = [];
+        List<double> loads = [], preparedLoads = [], indexes = [];
         foreach (SqlDatabase database in databases)
         {
             await using DbConnection connection = await database.OpenAsync();
@@ -75,17 +77,20 @@ internal static class SqlBenchmark
             await SqlWorkload.FillAsync(connection, "accounts", SqlWorkload.AccountCount, static id => $"({id},1000)");
             Random random = new(1);
             Stopwatch watch = Stopwatch.StartNew();
-            await SqlWorkload.FillAsync(connection, "items", rows,
+            await SqlWorkload.FillAsync(connection, "items", rows / 2,
                 id => $"({id},{rows - 1 - id},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
-            loads.Add(rows / watch.Elapsed.TotalSeconds);
+            loads.Add(rows / 2 / watch.Elapsed.TotalSeconds);
+            watch.Restart();
+            await SqlWorkload.FillPreparedAsync(connection, rows / 2, rows, random);
+            preparedLoads.Add((rows - (rows / 2)) / watch.Elapsed.TotalSeconds);
             watch.Restart();
             await RunAsync(connection, "create index items_by_code on items (code)");
             indexes.Add(rows / watch.Elapsed.TotalSeconds);
-            if (database.Name == "PostgreSQL")
-                await RunAsync(connection, "vacuum analyze");
+            await RunAsync(connection, database.Name == "PostgreSQL" ? "vacuum analyze" : "analyze");
         }
 
-        Print("rows loaded", 1, loads);
+        Print("rows loaded, prepared", 1, preparedLoads);
+        Print("rows loaded, 1,000 in one text", 1, loads);
         Print("rows indexed", 1, indexes);
     }
 
@@ -100,10 +105,10 @@ internal static class SqlBenchmark
     private static async Task<double> MeasureAsync(SqlDatabase database, SqlWorkload workload, int callers, TimeSpan length)
     {
         Stopwatch watch = Stopwatch.StartNew();
-        long[] counts = await Task.WhenAll(Enumerable.Range(0, callers).Select(caller => Task.Run(async () =>
+        long[] counts = await Task.WhenAll(Enumerable.Range(0, callers).Select(_ => Task.Run(async () =>
         {
             await using DbConnection connection = await database.OpenAsync();
-            Func<Task> once = workload.Prepare(connection, new Random(caller));
+            Func<Task> once = workload.Prepare(connection, new Random(Interlocked.Increment(ref s_seed)));
             long count = 0;
             while (watch.Elapsed < length)
             {

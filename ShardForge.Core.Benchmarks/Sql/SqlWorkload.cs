@@ -1,6 +1,7 @@
 using System.Data.Common;
 using System.Globalization;
 using System.Text;
+using Npgsql;
 
 namespace ShardForge.Benchmarks.Sql;
 
@@ -11,6 +12,8 @@ namespace ShardForge.Benchmarks.Sql;
 internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection, Random, Func<Task>> Prepare)
 {
     public const int GroupCount = 10_000, AccountCount = 100_000;
+
+    private const int PerStatement = 1_000, PerCommit = 10_000;
 
     private static readonly int[] s_one = [1], s_both = [1, 16];
 
@@ -33,6 +36,19 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
             Statement select = new(connection, "select code, note from items where code >= @code order by code limit 100", "code");
             return () => select.ReadAsync(100, (long)random.Next(rows - 100));
         }),
+        new("count, sum, group by over all rows", s_one, (connection, _) =>
+        {
+            Statement select = new(connection, "select grp % 10, count(*), sum(amount) from items group by grp % 10");
+            return () => select.ReadAsync(10);
+        }),
+        new("join with 10,000 rows, grouped", s_one, (connection, _) =>
+        {
+            Statement select = new(connection,
+                "select g.kind, count(*), sum(i.amount) from items i join groups g on g.id = i.grp group by g.kind");
+            return () => select.ReadAsync(20);
+        }),
+
+        // Last, so that all have the same rows for the queries above.
         new("insert", s_both, (connection, random) =>
         {
             Statement insert = new(connection, "insert into items (id, code, grp, amount, note) values (@id, @id, @grp, 5, @note)",
@@ -58,17 +74,6 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
                 await transaction.CommitAsync();
             };
         }),
-        new("count, sum, group by over all rows", s_one, (connection, _) =>
-        {
-            Statement select = new(connection, "select grp % 10, count(*), sum(amount) from items group by grp % 10");
-            return () => select.ReadAsync(10);
-        }),
-        new("join with 10,000 rows, grouped", s_one, (connection, _) =>
-        {
-            Statement select = new(connection,
-                "select g.kind, count(*), sum(i.amount) from items i join groups g on g.id = i.grp group by g.kind");
-            return () => select.ReadAsync(20);
-        }),
     ];
 
     public static string[] Tables { get; } =
@@ -82,7 +87,6 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
     /// <summary>Fills a table in transactions of 10,000 rows, statements of 1,000.</summary>
     public static async Task FillAsync(DbConnection connection, string table, int rows, Func<int, string> row)
     {
-        const int PerStatement = 1_000, PerCommit = 10_000;
         for (int first = 0; first < rows; first += PerCommit)
         {
             await using DbTransaction transaction = await connection.BeginTransactionAsync();
@@ -100,12 +104,51 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         }
     }
 
+    /// <summary>Fills the items by a prepared statement of one row, in transactions of 10,000. A server gets 1,000 in one batch.</summary>
+    public static async Task FillPreparedAsync(DbConnection connection, int from, int rows, Random random)
+    {
+        Statement insert = new(connection, "insert into items values (@id, @code, @grp, @amount, @note)", "id", "code", "grp", "amount", "note");
+        foreach (int[] ids in Enumerable.Range(from, rows - from).Chunk(PerCommit))
+        {
+            await using DbTransaction transaction = await connection.BeginTransactionAsync();
+            insert.Transaction = transaction;
+            IEnumerable<object[]> items = ids.Select(
+                id => new object[] { (long)id, rows - 1L - id, random.NextInt64(GroupCount), random.NextInt64(1_000), Note(random) });
+            if (connection is NpgsqlConnection server)
+            {
+                foreach (object[][] some in items.Chunk(PerStatement))
+                    await SendBatchAsync(server, some);
+            }
+            else
+            {
+                foreach (object[] item in items)
+                    await insert.ChangeAsync(1, item);
+            }
+
+            await transaction.CommitAsync();
+        }
+    }
+
+    private static async Task SendBatchAsync(NpgsqlConnection connection, object[][] items)
+    {
+        await using NpgsqlBatch batch = new(connection);
+        foreach (object[] item in items)
+        {
+            NpgsqlBatchCommand insert = new("insert into items values ($1, $2, $3, $4, $5)");
+            foreach (object value in item)
+                insert.Parameters.AddWithValue(value);
+            batch.BatchCommands.Add(insert);
+        }
+
+        await batch.ExecuteNonQueryAsync();
+    }
+
     /// <summary>With the rest of its row some 100 bytes.</summary>
     public static string Note(Random random) =>
         string.Create(CultureInfo.InvariantCulture, $"{random.NextInt64():x16}{random.NextInt64():x16}{random.NextInt64():x16}{random.NextInt64():x16}");
 
     /// <summary>A prepared statement and its parameters.</summary>
-    private sealed class Statement
+    internal sealed class Statement
     {
         private readonly DbCommand _command;
 

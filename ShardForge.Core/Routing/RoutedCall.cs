@@ -131,11 +131,17 @@ internal sealed class RoutedCall
         else if (request is ValidateRequest validate && !LockRecord.IsOlder(validate.Age, validate.Transaction, response.Lock!))
             State = CallState.Answered;
         else if (request is WriteRequest { Step: WriteStep.Prewrite } prewrite
-                && !LockRecord.IsOlder(prewrite.Age, prewrite.Id, response.Lock!))
+                && !LockRecord.IsOlder(prewrite.Age, prewrite.Id, response.Lock!) && !HasReadThrough(prewrite, response))
             State = IsInDoubt ? CallState.OutcomeUnknown : CallState.Failed;
         else
             (State, LockWaitCount) = (CallState.LockWait, LockWaitCount + 1);
     }
+
+    // R52: the key was read for the update at or above the lock's M, so the lock's outcome is settled. Its owner waits for nobody.
+    private static bool HasReadThrough(WriteRequest prewrite, ShardResponse response) =>
+        prewrite.LockedAt.Count > 0
+        && Array.FindIndex(prewrite.Writes, write => write.Key.Span.SequenceEqual(response.LockedKey)) is >= 0 and int at
+        && prewrite.LockedAt[at] >= response.Lock!.MinimumCommit;
 
     /// <summary>After a refusal: whether there is nobody new to ask, or the shard is busy, so that a pause comes before the next round,
     /// which begins.</summary>

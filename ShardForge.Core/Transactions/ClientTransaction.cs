@@ -23,6 +23,9 @@ namespace ShardForge.Transactions;
 /// </remarks>
 internal sealed class ClientTransaction
 {
+    /// <summary>A <see cref="ShardFence"/> has a copy in any range of so many slots.</summary>
+    public const int FenceSlots = 256;
+
     private readonly TransactionContext _context;
     private readonly TransactionOptions _options;
     private readonly OperationId _id;
@@ -68,6 +71,9 @@ internal sealed class ClientTransaction
 
     /// <summary>What it has written, for a caller that reads past it and merges that in.</summary>
     public TransactionWrites Writes => _writes;
+
+    /// <summary>Must be at the commit as it was at the snapshot. Set right before the commit; null: there is none.</summary>
+    public ShardFence? Fence { get; set; }
 
     /// <summary>How many pessimistic locks it holds.</summary>
     public int LockCount => _locks.Held.Count;
@@ -417,6 +423,15 @@ internal sealed class ClientTransaction
         if (_writes.HasNamespaces)
             await _context.Features.RequireAsync(FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
 
+        // With other reads, or a shard that has no copy of the fence, one copy is validated at C.
+        List<ReadOnlyMemory<byte>> readKeys = _reads.ToCheck(_writes);
+        if (Fence is { } fence && _context.Router.Maps.Current is { } map
+            && (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots))
+        {
+            readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
+            Fence = null;
+        }
+
         ShardCommit commit = new(_context, new CommitSpec
         {
             Id = _id,
@@ -426,7 +441,8 @@ internal sealed class ClientTransaction
             IsPatient = _options.IsPatient,
             Writes = writes,
             LockedAt = lockedAt,
-            ReadKeys = _reads.ToCheck(_writes),
+            Fence = Fence,
+            ReadKeys = readKeys,
             ReadRanges = [.. _reads.Ranges],     // a scan that ends while this goes on narrows its own
         });
 

@@ -31,6 +31,9 @@ internal sealed record CommitSpec
     /// <summary>Of a serializable transaction: what it scanned.</summary>
     public IReadOnlyList<PlacedRange> ReadRanges { get; init; } = [];
 
+    /// <summary>What each shard checks with its own writes; null: nothing. Only where there are no other reads.</summary>
+    public ShardFence? Fence { get; init; }
+
     /// <summary>See <see cref="TransactionOptions.IsPatient"/>.</summary>
     public bool IsPatient { get; init; }
 

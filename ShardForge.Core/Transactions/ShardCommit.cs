@@ -116,7 +116,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             Writes = spec.Writes,
             Start = spec.Start,
             LockedAt = spec.LockedAt,
-            ReadKeys = spec.ReadKeys,
+            ReadKeys = spec.Fence is null ? spec.ReadKeys : FenceBeside(spec.Writes[0]),
             ReadRanges = [.. spec.ReadRanges.Select(static range => range.Keys)],
         };
 
@@ -200,6 +200,10 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
                 + "Nothing was written.");
     }
 
+    private ReadOnlyMemory<byte>[] FenceBeside(KeyWrite write) =>
+        spec.Fence!(context.Router.Maps.Current!.Find(write.Key.Span).Slots)
+        ?? throw new TransactionConflictException("A shard was split during the commit. Nothing was written.");
+
     // Null: nobody listens.
     private Activity? StartSpan(string step, IReadOnlyList<KeyWrite> writes) =>
         CallTracing.StartStep(step)?.SetTag(CallTracing.ShardTag, context.Router.Maps.Current?.Find(writes[0].Key.Span).Shard.Value);
@@ -221,6 +225,8 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         };
         try
         {
+            if (spec.Fence is not null)
+                request = request with { ReadKeys = FenceBeside(request.Writes[0]) };
             ShardResponse response = await context.Router.WriteAsync(request, SingleShard.Find, deadline).ConfigureAwait(false);
             part.PrewrittenCount++;
             return response.Timestamp;
@@ -244,7 +250,8 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     {
         if (!part.TryCut(context.Router.Maps.Current!, out CommitPart[] smaller))
         {
-            // The map that said so is older than the present one.
+            // The map that said so is older than the present one, or the split took the fence's keys away after an attempt had left.
+            NoteDoubt();
             return await PrewriteAsync(part, deadline).ConfigureAwait(false);
         }
 

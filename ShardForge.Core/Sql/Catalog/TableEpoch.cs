@@ -1,5 +1,6 @@
 using System.Buffers;
 using ShardForge.Sql.Encodings;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -26,6 +27,18 @@ internal static class TableEpoch
         KeyEncoding.AppendInteger(bytes, table);
         KeyEncoding.AppendInteger(bytes, part);
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part * PartCount)));
+    }
+
+    /// <summary>The epochs of tables as a <see cref="ShardFence"/>.</summary>
+    public static ReadOnlyMemory<byte>[]? KeysWithin(List<long> tables, SlotRange slots)
+    {
+        int part = (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
+        if (part * ClientTransaction.FenceSlots > slots.Last)
+            return null;
+        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count];
+        for (int i = 0; i < keys.Length; i++)
+            keys[i] = KeyOf(tables[i], part);
+        return keys;
     }
 
     public static bool Matches(byte[]? stored, Guid? epoch) =>

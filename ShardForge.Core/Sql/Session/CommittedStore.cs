@@ -39,6 +39,7 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     private readonly SnapshotReads _reads = client.Context.Reads;
     private Timestamp _readAt = transaction.Start;
     private SortedMap? _frozen;
+    private bool _hasCatalogChanged;
     private (SharedKey Key, byte[]? Value)? _shared;        // what the statement was planned by
     private long? _putsBeforeStatement;                     // null: no statement has begun
 
@@ -85,8 +86,17 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         client.Context.CheckAnyKey(key.Key);
         if (!TryGetOwn(key.Key, out byte[]? value))
             value = await key.GetAsync(client.Context, _readAt, cancellationToken).ConfigureAwait(false);
+        _hasCatalogChanged |= _shared is { } before && !before.Value.AsSpan().SequenceEqual(value);
         _shared = (key, value);
         return value;
+    }
+
+    protected override async ValueTask<bool> HasCatalogOfSnapshotAsync(CancellationToken cancellationToken)
+    {
+        if (_hasCatalogChanged || _shared is not { } planned || TryGetOwn(planned.Key.Key, out _))
+            return false;
+        byte[]? version = await planned.Key.GetAsync(client.Context, Transaction.Start, cancellationToken).ConfigureAwait(false);
+        return version.AsSpan().SequenceEqual(planned.Value);
     }
 
     public override ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)

@@ -77,6 +77,20 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
             Put(DroppedRows.NoteOf(prefix), prefix);
         if (_epochs.Count == 0)
             return;
+        if (await HasCatalogOfSnapshotAsync(cancellationToken).ConfigureAwait(false))
+        {
+            // An epoch changes with the catalog alone, so those of the snapshot need not be read.
+            List<long> tables = [];
+            foreach ((long table, _) in _epochs.Keys)
+            {
+                if (!tables.Contains(table))
+                    tables.Add(table);
+            }
+
+            Transaction.Fence = slots => TableEpoch.KeysWithin(tables, slots);
+            return;
+        }
+
         (long Table, int Part)[] parts = [.. _epochs.Keys];
         ReadOnlyMemory<byte>[] keys = Array.ConvertAll(parts, static part => (ReadOnlyMemory<byte>)TableEpoch.KeyOf(part.Table, part.Part));
         byte[]?[] stored = keys.Length == 1
@@ -91,6 +105,9 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
             }
         }
     }
+
+    /// <summary>Whether all statements are known to have been planned with the catalog of the transaction's snapshot.</summary>
+    protected virtual ValueTask<bool> HasCatalogOfSnapshotAsync(CancellationToken cancellationToken) => new(result: false);
 
     /// <returns>Takes back everything that is written from now on.</returns>
     public virtual Action SetSavepoint()
