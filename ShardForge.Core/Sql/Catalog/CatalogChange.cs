@@ -1,6 +1,11 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.SystemCatalog.Relations;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
@@ -15,6 +20,9 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// <summary>Owns what is new, in the place of the administrator; null: nobody else does.</summary>
     public Role? Owner { get; init; }
 
+    /// <summary>Puts schemas before the types and functions in an expression.</summary>
+    public Func<string, string> Qualify { get; init; } = static text => text;
+
     /// <summary>Of a table or sequence. It counts once <see cref="Finish"/> is called.</summary>
     public long TakeId() => _nextId++;
 
@@ -22,8 +30,14 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void Replace(Table? old, Table? table)
     {
         if (table is { Oid: 0 })
-            SetOwner(table.Id);
-        table = table is null ? null : WithOids(table);
+            Adopt(ObjectKind.Table, table.Id, table.Schema);
+        if (table is null)
+            Forget(CatalogObjects.OidOf(old!.Id));
+        else
+            table = WithOids(WithSchemas(Check(table)));
+        if (catalog.FindMaterialized((table ?? old!).Id) is { } view && (view.Schema, view.Name) != (table?.Schema, table?.Name))
+            store.Put(CatalogRows.Of(view).Key, table is null
+                ? null : CatalogRows.Of(view with { Schema = table.Schema, Name = table.Name }).Value);
         Dictionary<byte[], byte[]?> rows = new(ByteOrder.Instance);
         foreach (StoredEntry entry in old is null ? [] : CatalogRows.Of(old))
             rows[entry.Key] = null;
@@ -33,6 +47,46 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
             store.Put(key, value);
         _tables[(table ?? old!).Id] = table;
     }
+
+    private Table Check(Table table)
+    {
+        RequireNoType(table.Schema, table.Name);
+        foreach (Column column in table.Columns)
+            RequireStorable(column.Name, column.DeclaredType);
+        if (table.ForeignKeys.Any(key =>
+            key.ReferencedTable != table.Id && IsTemporary(GetCurrent(key.ReferencedTable)) != IsTemporary(table)))
+            throw new SqlException(RuntimeState.InvalidTableDefinition, "a foreign key cannot join a temporary table with a permanent one");
+        return table;
+
+        static bool IsTemporary(Table each) => TemporarySchemas.IsOne(each.Schema);
+    }
+
+    /// <summary>A table or view is a type as well.</summary>
+    private void RequireNoType(string schema, string name)
+    {
+        if (catalog.Defined.Types.Find(schema, name) is not null)
+            throw new SqlException(SqlState.DuplicateObject, $"type \"{name}\" already exists");
+    }
+
+    public void RequireStorable(string column, SqlType type)
+    {
+        if ((type.Element ?? type).IsPseudo || type == SqlTypes.Unknown)
+            throw new SqlException(RuntimeState.InvalidTableDefinition, $"column \"{column}\" has pseudo-type {type}");
+        if (catalog.Defined.Types.Find(type.Oid) is null)
+            throw SqlException.NotSupported("The row type of a table as the type of a column, a field or a domain");
+    }
+
+    private Table WithSchemas(Table table) => !catalog.Defined.All.Any() ? table : table with
+    {
+        Columns = [.. table.Columns.Select(column => column with
+        {
+            Default = column.Default is null ? null : Qualify(column.Default),
+            Generated = column.Generated is null ? null : Qualify(column.Generated),
+        })],
+        Checks = [.. table.Checks.Select(check => check with { Condition = Qualify(check.Condition) })],
+        Indexes = [.. table.Indexes.Select(index => index.Expressions.All(text => Qualify(text) == text)
+            ? index : index.WithExpressions(Qualify))],
+    };
 
     /// <summary>Parts that are new get their numbers; the others keep them, and a truncated table keeps its own.</summary>
     private Table WithOids(Table table) => table with
@@ -57,16 +111,37 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void Put(View view)
     {
         if (view.Id >= catalog.NextId)
-            SetOwner(view.Id);
+            Adopt(ObjectKind.View, view.Id, view.Schema);
+        RequireNoType(view.Schema, view.Name);
         Put(CatalogRows.Of(view));
     }
 
-    public void Delete(View view) => store.Put(CatalogRows.Of(view).Key, null);
+    public void Delete(View view)
+    {
+        store.Put(CatalogRows.Of(view).Key, null);
+        Forget(CatalogObjects.OidOf(view.Id));
+    }
+
+    public void Put(SchemaObject defined)
+    {
+        // A type that cannot be built is refused now, and not when the catalog is read.
+        if (defined is UserType type)
+            catalog.Defined.Types.With(type);
+        if (defined.Id >= catalog.NextId)
+            Adopt(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
+        Put(ObjectTables.RowOf(defined));
+    }
+
+    public void Delete(SchemaObject defined)
+    {
+        store.Put(ObjectTables.RowOf(defined).Key, null);
+        Forget(defined.Oid);
+    }
 
     public void Put(Sequence sequence)
     {
         if (sequence.Id >= catalog.NextId)
-            SetOwner(sequence.Id);
+            Adopt(ObjectKind.Sequence, sequence.Id, sequence.Schema, sequence.OwnerTable);
         Put(CatalogRows.Of(sequence));
     }
 
@@ -84,26 +159,79 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void Delete(Sequence sequence)
     {
         store.Put(CatalogRows.Of(sequence).Key, null);
+        Forget(CatalogObjects.OidOf(sequence.Id));
         store.Put(SequenceState.KeyOf(sequence.StateId), null);
     }
 
-    public void PutSchema(string name)
+    public void PutSchema(string name, Role? owner = null)
     {
         long oid = TakeId();
-        SetOwner(oid);
+        Adopt(new NamedObject(ObjectKind.Schema, CatalogObjects.OidOf(oid), null, name), (owner ?? Owner ?? Role.Administrator).Oid);
         Put(CatalogRows.OfSchema(name, oid));
     }
 
-    private void SetOwner(long oid)
+    public void DeleteSchema(string name)
     {
-        if (Owner is { IsSuperuser: false } owner)
-            Put(SecurityTables.Row(SecurityTables.Owners, SqlValue.From((long)CatalogObjects.OidOf(oid)), SqlValue.From((long)owner.Oid)));
+        StoredEntry dropped = CatalogRows.OfSchema(name, CatalogImage.DroppedOid);
+        store.Put(dropped.Key, name == CatalogImage.PublicSchema ? dropped.Value : null);
+        if (TemporarySchemas.IsOne(name))
+            store.Put(TemporarySchemas.RowOf(name, Guid.Empty).Key, null);
+        Forget(catalog.Objects.FindSchema(name)!.Oid);
     }
 
-    public void DeleteSchema(string name) => store.Put(CatalogRows.OfSchema(name, oid: 0).Key, null);
+    // ---- owners and rights
+
+    private void Adopt(ObjectKind kind, long id, string schema, long table = 0) =>
+        Adopt(new NamedObject(kind, CatalogObjects.OidOf(id), schema, ""),
+        table > 0 && table < catalog.NextId ? catalog.Security.OwnerOf(CatalogObjects.OidOf(table)) : (Owner ?? Role.Administrator).Oid);
+
+    /// <summary>Gives a new object its owner and the owner's default privileges.</summary>
+    private void Adopt(NamedObject item, uint owner)
+    {
+        if (owner != Role.Administrator.Oid)
+            SetOwner(item.Oid, owner);
+        if (catalog.Security.Defaults.Count == 0)
+            return;
+        DefaultAccessKey key = new(owner, Schema: 0, DefaultAccessKey.KindOf(item.Kind));
+        IReadOnlyList<PrivilegeGrant>? general = catalog.Security.Defaults.GetValueOrDefault(key);
+        IReadOnlyList<PrivilegeGrant>? ofSchema = catalog.Objects.FindSchema(item.Schema ?? "") is { } schema
+            ? catalog.Security.Defaults.GetValueOrDefault(key with { Schema = schema.Oid }) : null;
+        if ((general ?? ofSchema) is not null)
+            SetAccess(item.Oid, column: 0,
+                AccessList.Merge((general ?? AccessList.DefaultOf(item, owner)).Concat(ofSchema ?? [])
+                .OrderBy(static grant => grant.Grantee)));
+    }
+
+    public void SetOwner(uint oid, uint owner) =>
+        Put(SecurityTables.Row(SecurityTables.Owners, Cell.Number(oid), Cell.Number(owner)),
+            isKept: owner != SecurityImage.Empty.OwnerOf(oid));
+
+    public void SetAccess(uint oid, int column, IReadOnlyList<PrivilegeGrant>? grants) =>
+        Put(SecurityTables.Row(SecurityTables.Grants, Cell.Number(oid), Cell.Number(column), SecurityTables.Pack(grants ?? [])),
+            isKept: grants is not null && (column == 0 || grants.Count > 0));
+
+    public void SetDefaultAccess(DefaultAccessKey key, IReadOnlyList<PrivilegeGrant>? grants) =>
+        Put(SecurityTables.Row(SecurityTables.Defaults, Cell.Number(key.Owner), Cell.Number(key.Schema), Cell.Number(key.Letter),
+            SecurityTables.Pack(grants ?? [])), isKept: grants is not null);
+
+    /// <summary>Deletes the owner, the rights and the comments of an object that goes.</summary>
+    public void Forget(uint oid)
+    {
+        if (catalog.Security.OwnerOf(oid) != Role.Administrator.Oid)
+            SetOwner(oid, SecurityImage.Empty.OwnerOf(oid));
+        foreach ((_, int column) in catalog.Security.Grants.Keys.Where(key => key.Oid == oid))
+            SetAccess(oid, column, grants: null);
+        foreach (DefaultAccessKey key in catalog.Security.Defaults.Keys.Where(key => key.Schema == oid))
+            SetDefaultAccess(key, grants: null);
+
+        // Comments on columns, indexes and constraints that were dropped earlier go now.
+        foreach (CommentKey key in catalog.Defined.Comments.Keys.Where(key => key.Oid == oid
+            || CommentRelations.NumberOf(key, catalog) is null))
+            Put(ObjectTables.RowOf(key, text: null), isKept: false);
+    }
 
     /// <summary>Makes it another version.</summary>
     public void Finish() => Put(CatalogRows.OfVersion(store.NextRowId(), _nextId));
 
-    private void Put(StoredEntry entry) => store.Put(entry.Key, entry.Value);
+    private void Put(StoredEntry entry, bool isKept = true) => store.Put(entry.Key, isKept ? entry.Value : null);
 }

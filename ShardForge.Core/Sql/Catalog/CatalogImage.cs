@@ -11,6 +11,9 @@ internal sealed class CatalogImage
 {
     public const string PublicSchema = "public";
 
+    /// <summary>The public schema exists without a row, so a row with this oid says that it was dropped.</summary>
+    public const long DroppedOid = -1;
+
     private readonly Dictionary<(string Schema, string Name), Table> _tables = [];
     private readonly Dictionary<(string Schema, string Name), Sequence> _sequences = [];
     private readonly Dictionary<(string Schema, string Name), View> _views = [];
@@ -30,6 +33,8 @@ internal sealed class CatalogImage
         NextId = nextId;
         foreach ((string name, long oid) in schemas)
             _schemas[name] = oid;
+        if (_schemas[PublicSchema] == DroppedOid)
+            _schemas.Remove(PublicSchema);
         foreach (Table table in tables)
         {
             _tables.Add((table.Schema, table.Name), table);
@@ -61,6 +66,10 @@ internal sealed class CatalogImage
 
     public SecurityImage Security { get; init; } = SecurityImage.Empty;
 
+    public ObjectImage Defined { get; init; } = ObjectImage.Empty;
+
+    public CatalogTypes Types => field ??= new CatalogTypes(this);
+
     /// <summary>The same with oids, for those who ask about the server.</summary>
     public CatalogObjects Objects => _objects ??= new CatalogObjects(this);
 
@@ -90,7 +99,11 @@ internal sealed class CatalogImage
         _tables.TryGetValue((schema, name), out table);
 
     public bool TryGetView(string schema, string name, [NotNullWhen(true)] out View? view) =>
-        _views.TryGetValue((schema, name), out view);
+        _views.TryGetValue((schema, name), out view) && !view.IsMaterialized;
+
+    /// <summary>The materialized view whose rows a table holds, if any.</summary>
+    public View? FindMaterialized(long table) =>
+        _tablesById.TryGetValue(table, out Table? found) ? _views.GetValueOrDefault((found.Schema, found.Name)) : null;
 
     public Table GetTable(long id) => _tablesById[id];
 
@@ -112,5 +125,5 @@ internal sealed class CatalogImage
     /// <summary>Tables, indexes and sequences of a schema share their names.</summary>
     public bool IsTaken(string schema, string name) =>
         _tables.ContainsKey((schema, name)) || _sequences.ContainsKey((schema, name)) || _indexOwners.ContainsKey((schema, name))
-        || _views.ContainsKey((schema, name));
+        || _views.ContainsKey((schema, name)) || Defined.Types.Find(schema, name)?.Fields is not null;
 }

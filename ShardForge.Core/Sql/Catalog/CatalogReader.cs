@@ -88,7 +88,9 @@ internal sealed class CatalogReader
         }
 
         SecurityImage security = await SecurityImage.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        ILookup<long, SqlValue[]> columns = ByTable(rows[SystemTables.Columns.Id]);
+        ObjectImage defined = await ObjectImage.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        ILookup<long, Column> columns = rows[SystemTables.Columns.Id].OrderBy(static row => row[2].Integer)
+            .ToLookup(static row => row[0].Integer, row => ToColumn(row, defined.Types));
         ILookup<long, SqlValue[]> indexes = ByTable(rows[SystemTables.Indexes.Id]);
         ILookup<long, SqlValue[]> checks = ByTable(rows[SystemTables.Constraints.Id]);
         ILookup<long, SqlValue[]> references = ByTable(rows[SystemTables.References.Id]);
@@ -99,15 +101,16 @@ internal sealed class CatalogReader
                 {
                     ForeignKeys = [.. references[row[0].Integer].Select(ToForeignKey)],
                 }),
-            rows[SystemTables.Sequences.Id].Select(ToSequence), rows[SystemTables.Views.Id].Select(ToView))
+            rows[SystemTables.Sequences.Id].Select(ToSequence), rows[SystemTables.Views.Id].Select(View.FromRow))
         {
             Security = security,
+            Defined = defined,
         };
     }
 
     private static ILookup<long, SqlValue[]> ByTable(List<SqlValue[]> rows) => rows.ToLookup(static row => row[0].Integer);
 
-    private static Table ToTable(SqlValue[] row, IEnumerable<SqlValue[]> columns, IEnumerable<SqlValue[]> indexes,
+    private static Table ToTable(SqlValue[] row, IEnumerable<Column> columns, IEnumerable<SqlValue[]> indexes,
         IEnumerable<SqlValue[]> checks) => new()
         {
             Id = row[0].Integer,
@@ -118,7 +121,7 @@ internal sealed class CatalogReader
             NextPartId = (int)row[3].Integer,
             Epoch = row[4].IsNull ? null : row[4].Uuid,
             Oid = row[5].Integer,
-            Columns = [.. columns.OrderBy(static column => column[2].Integer).Select(ToColumn)],
+            Columns = [.. columns],
             Indexes = [.. indexes.Select(ToIndex)],
             Checks = [.. checks.Select(static check => new CheckRule((int)check[1].Integer, check[2].Text, check[3].Text)
             {
@@ -127,13 +130,12 @@ internal sealed class CatalogReader
             })],
         };
 
-    private static Column ToColumn(SqlValue[] row) => new()
+    private static Column ToColumn(SqlValue[] row, UserTypes types) => new()
     {
         Id = (int)row[1].Integer,
         Name = row[3].Text,
-        Type = SqlTypes.TryGet((uint)row[4].Integer, out SqlType? type)
-            ? type
-            : throw new CorruptionException("the catalog of tables", 0,
+        Type = types.Find((uint)row[4].Integer)
+            ?? throw new CorruptionException("the catalog of tables", 0,
                 $"column {row[3].Text} has type {row[4].Integer}, which this build does not know."),
         Modifier = (int)row[5].Integer,
         IsNotNull = row[6].Boolean,
@@ -186,18 +188,6 @@ internal sealed class CatalogReader
         Timing = (ConstraintTiming)row[10].Integer,
         IsValidated = row[11].Boolean,
         Oid = row[12].Integer,
-    };
-
-    private static View ToView(SqlValue[] row) => new()
-    {
-        Id = row[0].Integer,
-        Schema = row[1].Text,
-        Name = row[2].Text,
-        Text = row[3].Text,
-        Columns = [.. row[4].Array.Elements.Select((name, i) => new ViewColumn(name.Text, row[5].Array.Elements[i].Text,
-            SqlTypes.TryGet((uint)row[6].Array.Elements[i].Integer, out SqlType? type) ? type : SqlTypes.Text,
-            (int)row[7].Array.Elements[i].Integer))],
-        Sources = [.. row[8].Array.Elements.Select(static source => source.Integer)],
     };
 
     private static int[] Numbers(SqlValue array) => [.. array.Array.Elements.Select(static element => (int)element.Integer)];

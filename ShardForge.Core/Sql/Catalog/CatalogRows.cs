@@ -16,7 +16,7 @@ internal static class CatalogRows
             Column column = table.Columns[i];
             yield return Row(
                 SystemTables.Columns, id, SqlValue.From((long)column.Id), SqlValue.From((long)i), Text(column.Name),
-                    SqlValue.From((long)column.Type.Oid),
+                    SqlValue.From((long)column.DeclaredType.Oid),
                 SqlValue.From((long)column.Modifier), SqlValue.From(column.IsNotNull), SqlValue.From(column.IsHidden),
                     SqlValue.From((long)column.Identity),
                 Text(column.Default), Text(column.Missing), column.SequenceId is { } sequence ? SqlValue.From(sequence) : SqlValue.Null,
@@ -28,7 +28,8 @@ internal static class CatalogRows
             yield return Row(
                 SystemTables.Indexes, id, SqlValue.From((long)index.Id), Text(index.Name), SqlValue.From(index.IsUnique),
                     SqlValue.From(index.IsConstraint),
-                SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])), SqlValue.From(index.Oid), SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
+                SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])), SqlValue.From(index.Oid),
+                    SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
                 Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
                 Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
                 SqlValue.From(index.IsHash), Texts(index.Options));
@@ -63,17 +64,10 @@ internal static class CatalogRows
         SqlValue.From(sequence.OwnerTable), SqlValue.From(sequence.StateId), SqlValue.From((long)sequence.OwnerColumn),
         SqlValue.From((long)sequence.Type.Oid), SqlValue.From(sequence.Cache));
 
-    public static StoredEntry Of(View view) => Row(
-        SystemTables.Views, SqlValue.From(view.Id), Text(view.Schema), Text(view.Name), Text(view.Text),
-        Texts(view.Columns.Select(static column => column.Name)), Texts(view.Columns.Select(static column => column.Source)),
-        Numbers(SqlTypes.Int8, view.Columns.Select(static column => (long)column.Type.Oid)),
-        Numbers(SqlTypes.Int4, view.Columns.Select(static column => (long)column.Modifier)), Numbers(SqlTypes.Int8, view.Sources));
+    public static StoredEntry Of(View view) => Row(SystemTables.Views, view.ToRow());
 
     private static SqlValue Texts(IEnumerable<string?> texts) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Text, [.. texts.Select(Text)]));
-
-    private static SqlValue Numbers(SqlType type, IEnumerable<long> numbers) =>
-        SqlValue.From(SqlArray.Of(type, [.. numbers.Select(static number => SqlValue.From(number))]));
 
     public static StoredEntry OfSchema(string name, long oid) => Row(SystemTables.Schemas, Text(name), SqlValue.From(oid));
 

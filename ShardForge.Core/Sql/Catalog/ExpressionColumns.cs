@@ -31,8 +31,8 @@ internal static class ExpressionColumns
             bool isName = tokens[i].Kind is TokenKind.Identifier or TokenKind.QuotedIdentifier
                 || (tokens[i].Kind == TokenKind.Keyword && Keywords.TryGet(tokens[i].Text, out Keyword? keyword)
                     && keyword.Kind == KeywordKind.Unreserved);
-            bool isCall = i + 1 < tokens.Count && (tokens[i + 1].Is("(") || tokens[i + 1].Is("."));
-            bool isType = i > 0 && (tokens[i - 1].Is("::") || (i > 2 && tokens[i - 1].Is(".") && tokens[i - 3].Is("::")));
+            bool isCall = i + 1 < tokens.Count && (tokens[i + 1].Is("(") || tokens[i + 1].Is(".") || tokens[i + 1].Is("=>"));
+            bool isType = i > 0 && (tokens[i - 1].Is("::") || tokens[i - 1].Is("."));
             bool isCollation = i > 0 && tokens[i - 1].Is("collate");
             if (isName && !isCall && !isType && !isCollation)
                 yield return tokens[i];

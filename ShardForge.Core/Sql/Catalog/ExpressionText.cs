@@ -1,6 +1,7 @@
 using System.Text;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -17,6 +18,7 @@ internal static class ExpressionText
 
     private static void Append(StringBuilder text, Expression expression)
     {
+        StackGuard.Check();
         switch (expression)
         {
             case NullLiteral:
@@ -80,7 +82,8 @@ internal static class ExpressionText
     public static string WriteType(TypeReference type)
     {
         if (type.IntervalFields != IntervalFields.All)
-            throw SqlException.NotSupported("An interval with fields in a definition", type.Position);
+            return TypeModifier.Format(type.ArrayDimensions > 0
+                ? SqlTypes.Interval.Array : SqlTypes.Interval, TypeModifier.Encode(SqlTypes.Interval, type));
         string name = type.Name.Schema is { } schema
             ? $"{Identifiers.Quote(schema)}.{Identifiers.Quote(type.Name.Name)}" : Identifiers.Quote(type.Name.Name);
         string modifiers = type.Modifiers.Count == 0 ? "" : $"({string.Join(',', type.Modifiers)})";
@@ -89,13 +92,20 @@ internal static class ExpressionText
 
     private static void AppendCall(StringBuilder text, FunctionCall call)
     {
-        if (call.IsStar || call.IsDistinct || call.IsVariadic || call.Filter is not null || call.Over is not null
+        if (call.IsStar || call.IsDistinct || call.Filter is not null || call.Over is not null
             || call.OrderBy.Count + call.WithinGroup.Count > 0)
             throw SqlException.NotSupported("An aggregate or window function in a definition", call.Position);
         if (call.Name.Schema is { } schema)
             text.Append(Identifiers.Quote(schema)).Append('.');
         text.Append('"').Append(call.Name.Name.Replace("\"", "\"\"", StringComparison.Ordinal)).Append('"');
-        AppendList(text, "(", call.Arguments.Select(static argument => argument.Value), ")");
+        text.Append('(');
+        foreach ((int index, FunctionArgument argument) in call.Arguments.Index())
+        {
+            text.Append(index > 0 ? ", " : "").Append(call.IsVariadic && index == call.Arguments.Count - 1 ? "VARIADIC " : "");
+            Append(text.Append(argument.Name is null ? "" : $"{Identifiers.Quote(argument.Name)} => "), argument.Value);
+        }
+
+        text.Append(')');
     }
 
     private static void AppendList(StringBuilder text, string open, IEnumerable<Expression> items, string close, string separator = ", ")
@@ -166,6 +176,9 @@ internal static class ExpressionText
             between.Low, " AND ", between.High, ")"],
         ArrayComparison comparison =>
             [comparison.Left, $" {Symbol(comparison.Operator)} {(comparison.IsAll ? "ALL" : "ANY")} (", comparison.Array, "))"],
+        FieldSelection field => [field.Operand, $").{Identifiers.Quote(field.Field)}"],
+        ArraySlice slice => [slice.Operand, ")[", slice.Lower ?? (object)"", " : ", slice.Upper ?? (object)"", "]"],
+        BitStringLiteral bits => [$"{(bits.IsHexadecimal ? 'X' : 'B')}'{bits.Digits}')"],
         ArrayElement element => [element.Operand, ")[", element.Index, "]"],
         CollateExpression collate => [collate.Operand, $" COLLATE {Identifiers.Quote(collate.Collation.Name)})"],
         _ => throw SqlException.NotSupported($"{expression.GetType().Name} in a definition", expression.Position),

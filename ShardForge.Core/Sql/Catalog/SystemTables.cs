@@ -13,11 +13,12 @@ namespace ShardForge.Sql.Catalog;
 /// 6 constraints   (table, id)       name, condition, oid
 /// 7 sequences     (id)              schema, name, start, increment, min, max, cycle, owner, state
 /// 8 references    (table, id)       name, columns, target, target columns, flags, actions, oid
-/// 9 views         (id)              schema, name, query, columns, what the query calls them, their types, sources
+/// 9 views         (id)              schema, name, query, columns, sources, their columns, options, flags
 /// 20 sequence values (state)        next
 /// 21 epochs       (table, part)     see TableEpoch
 /// 22 dropped      (prefix of keys)  see DroppedRows
-/// 30 to 33        roles and rights  see SecurityTables
+/// 30 to 34        roles and rights  see SecurityTables
+/// 40 to 44        types, routines   see ObjectTables
 /// </code>
 /// All of them are in one slot, so a change of the catalog alone is one entry of one shard, and a node reads everything by one scan of
 /// tables 1 to 9.</remarks>
@@ -68,13 +69,15 @@ internal static class SystemTables
 
     public static readonly Table Views = Define(
         LastCatalogId, "views", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("query", SqlTypes.Text),
-        ("columns", SqlTypes.Text.Array), ("source_columns", SqlTypes.Text.Array), ("types", SqlTypes.Int8.Array),
-        ("modifiers", SqlTypes.Int4.Array), ("sources", SqlTypes.Int8.Array));
+        ("columns", StoredLists.ListOf(SqlTypes.Text, SqlTypes.Oid, SqlTypes.Int4)), ("sources", SqlTypes.Int8.Array),
+        ("reads", StoredLists.ListOf(SqlTypes.Int8, SqlTypes.Int4, SqlTypes.Text, SqlTypes.Boolean)), ("options", SqlTypes.Text.Array),
+        ("is_materialized", SqlTypes.Boolean), ("is_populated", SqlTypes.Boolean));
 
     public static readonly Table SequenceValues = Define(20, "sequence_values", 1, ("id", SqlTypes.Int8), ("next", SqlTypes.Numeric));
 
     /// <summary>Those that make a <see cref="CatalogImage"/>.</summary>
-    public static IReadOnlyList<Table> All { get; } = [Version, Schemas, Tables, Columns, Indexes, Constraints, Sequences, References, Views];
+    public static IReadOnlyList<Table> All { get; } =
+        [Version, Schemas, Tables, Columns, Indexes, Constraints, Sequences, References, Views];
 
     public static Table Get(long id) => All[(int)id - 1];
 

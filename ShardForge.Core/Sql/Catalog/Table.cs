@@ -105,10 +105,14 @@ internal sealed record Column
 
     public required string Name { get; init; }
 
-    public required SqlType Type { get; init; }
+    /// <summary>The type of its values. A domain that is set here is kept as <see cref="DeclaredType"/>, and reads as its base
+    /// type.</summary>
+    public required SqlType Type { get; init => (field, DeclaredType) = (value.Base, value); }
+
+    public SqlType DeclaredType { get; private init; } = SqlTypes.Unknown;
 
     /// <summary>See <see cref="TypeModifier"/>.</summary>
-    public int Modifier { get; init; } = TypeModifier.None;
+    public int Modifier { get => DeclaredType.ModifierOr(field); init; } = TypeModifier.None;
 
     public bool IsNotNull { get; init; }
 

@@ -1,13 +1,17 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
+using static ShardForge.Sql.Catalog.StoredLists;
+using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.Catalog;
 
 /// <summary>A query with a name. What it reads stands in its text with schemas, so it means the same in every session.</summary>
 internal sealed record View
 {
-    private Query? _query;
+    private static readonly ConditionalWeakTable<string, Query> s_parsed = [];
 
     public required long Id { get; init; }
 
@@ -22,9 +26,52 @@ internal sealed record View
     /// <summary>Ids of the tables and views that it reads.</summary>
     public required IReadOnlyList<long> Sources { get; init; }
 
-    public Query Query => _query ??= (Query)SqlParser.Parse(Text)[0].Statement;
+    /// <summary>The columns that these had when the view was created. So they may gain or rename columns, and the text keeps its
+    /// meaning.</summary>
+    public required IReadOnlyList<ViewSource> Reads { get; init; }
+
+    /// <summary>Each as <c>name=value</c>.</summary>
+    public IReadOnlyList<string> Options { get; init; } = [];
+
+    /// <summary>Its rows are kept in the table that has the same id and name.</summary>
+    public bool IsMaterialized { get; init; }
+
+    public bool IsPopulated { get; init; } = true;
+
+    public Query Query => s_parsed.GetValue(Text, static text => (Query)SqlParser.Parse(text)[0].Statement);
+
+    /// <summary><c>local</c>, <c>cascaded</c> or null.</summary>
+    public string? CheckOption =>
+        Options.FirstOrDefault(static option => option.StartsWith("check_option=", StringComparison.Ordinal))?.Split('=')[1];
+
+    public bool Has(string option) => Options.Contains($"{option}=true");
+
+    /// <summary>For <see cref="SystemTables.Views"/>.</summary>
+    public SqlValue[] ToRow() =>
+    [
+        Number(Id), Cell.Text(Schema), Cell.Text(Name), Cell.Text(Text),
+        Pack(Columns, static column => [Cell.Text(column.Name), Number(column.TypeOid), Number(column.Modifier)]),
+        Cell.Array(SqlTypes.Int8, Sources.Select(Number)),
+        Pack(Reads, static read => [Number(read.Relation), Number(read.Column), Cell.Text(read.Name), Flag(read.IsUsed)]),
+        Cell.Array(SqlTypes.Text, Options.Select(Cell.Text)), Flag(IsMaterialized), Flag(IsPopulated),
+    ];
+
+    public static View FromRow(SqlValue[] row) => new()
+    {
+        Id = row[0].Integer,
+        Schema = row[1].Text,
+        Name = row[2].Text,
+        Text = row[3].Text,
+        Columns = Unpack(row[4], static column => new ViewColumn(column[0].Text, (uint)column[1].Integer, (int)column[2].Integer)),
+        Sources = [.. row[5].Array.Elements.Select(static source => source.Integer)],
+        Reads = Unpack(row[6], static read => new ViewSource(read[0].Integer, (int)read[1].Integer, read[2].Text, read[3].Boolean)),
+        Options = [.. row[7].Array.Elements.Select(static option => option.Text)],
+        IsMaterialized = row[8].Boolean,
+        IsPopulated = row[9].Boolean,
+    };
 }
 
-/// <summary><paramref name="Source"/>: what the query calls it. So a table may get more columns, and <c>select *</c> shows those that were
-/// there.</summary>
-internal sealed record ViewColumn(string Name, string Source, SqlType Type, int Modifier);
+internal sealed record ViewColumn(string Name, uint TypeOid, int Modifier);
+
+/// <summary>A column of a relation under the name that it has in the text of a view.</summary>
+internal sealed record ViewSource(long Relation, int Column, string Name, bool IsUsed);

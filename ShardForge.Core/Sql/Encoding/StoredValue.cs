@@ -12,7 +12,8 @@ namespace ShardForge.Sql.Encodings;
 /// integers, boolean, dates, times   two's complement, big-endian, as few bytes as will do     0 = (none)   1 = 01   -1 = FF   300 = 01 2C
 /// numeric                           scale (varint), digits as an integer                      12.50 = 02 04 E2
 /// NaN, Infinity, -Infinity          scale 16384, then 00, 01, 02
-/// enum                              the label
+/// enum                              the order of its label, as an integer
+/// composite, arrays of own types    see StoredContainer
 /// jsonb                             its text
 /// others                            PostgreSQL's binary form: UTF-8, raw bytes, 8 bytes of a double …
 /// </code></remarks>
@@ -33,6 +34,12 @@ internal static class StoredValue
             case JsonbFormat:
                 output.Write(Texts.ToUtf8(value.Json.ToString()));
                 break;
+            case EnumFormat:
+                WriteInteger(output, value.Integer);
+                break;
+            case CompositeFormat or ArrayFormat when type.IsUserDefined:
+                StoredContainer.Write(output, type, value);
+                break;
             default:
                 type.Format.Write(value, output);
                 break;
@@ -51,6 +58,10 @@ internal static class StoredValue
                 return SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes));
             case JsonbFormat:
                 return SqlValue.From(Types.Json.JsonParser.Parse(System.Text.Encoding.UTF8.GetString(bytes)));
+            case EnumFormat labels:
+                return labels.FromOrder(Read(bytes, SqlTypes.Int8).Integer);
+            case CompositeFormat or ArrayFormat when type.IsUserDefined:
+                return StoredContainer.Read(bytes, type);
             default:
                 return type.Format.Read(bytes);
         }

@@ -78,6 +78,20 @@ internal sealed class StatementRun : IAsyncDisposable
         Profile = Profile,
     };
 
+    /// <summary>A statement in the body of a routine that this one calls. Its foreign keys are checked at its own end.</summary>
+    public StatementRun ForRoutine(StatementPlan plan, SqlValue[] parameters, EvaluationContext context) => new()
+    {
+        Parameters = parameters,
+        Context = context,
+        Store = Store,
+        Sequences = Sequences,
+        Width = plan.Width,
+        TransactionId = TransactionId,
+        Cancellation = Cancellation,
+        Memory = Memory,
+        References = References?.CreateInner(),
+    };
+
     /// <summary>What a step has computed once and uses again, as the rows of an inner query that depends on nothing outside.</summary>
     public T? FindResult<T>(PlanNode node) where T : class => _results?.GetValueOrDefault(node) as T;
 

@@ -32,11 +32,18 @@ internal sealed class SqlException(string sqlState, string message, int position
     public string? Routine { get; init; }
 
     /// <summary>The same error, told where it happened. A place that is known already stays.</summary>
-    public SqlException At(int position) => Position != 0 || position == 0 ? this : new SqlException(SqlState, Message, position, this)
+    public SqlException At(int position) => Position != 0 || position == 0 ? this : Copy(position, Detail, Where);
+
+    /// <summary>The same error, from a text that is not the client's, so that its position means nothing there.</summary>
+    public SqlException Within(string where) => Copy(position: 0, Detail, Where ?? where);
+
+    public SqlException WithoutDetail() => Copy(Position, detail: null, Where);
+
+    private SqlException Copy(int position, string? detail, string? where) => new(SqlState, Message, position, InnerException)
     {
-        Detail = Detail,
+        Detail = detail,
         Hint = Hint,
-        Where = Where,
+        Where = where,
         SchemaName = SchemaName,
         TableName = TableName,
         ColumnName = ColumnName,

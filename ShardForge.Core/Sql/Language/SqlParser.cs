@@ -25,7 +25,7 @@ internal static class SqlParser
     /// <summary>An expression alone, as the catalog keeps defaults and conditions.</summary>
     public static Expression ParseExpression(string text)
     {
-        Grammar grammar = new(text, null);
+        Grammar grammar = new(text, null) { IsStored = true };
         Expression expression = grammar.Expressions.Parse();
         return grammar.Tokens.Current.Kind == TokenKind.End ? expression : throw grammar.Tokens.Unexpected();
     }

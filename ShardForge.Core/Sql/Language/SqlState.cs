@@ -41,6 +41,9 @@ internal static class SqlState
     public const string NoJsonNumber = "2203B";
     public const string NoJsonObject = "2203C";
     public const string InvalidJson = "22032";
+    public const string ExternalRoutineError = "39000";
+    public const string DuplicateFunction = "42723";
+    public const string InvalidFunctionDefinition = "42P13";
     public const string SyntaxError = "42601";
     public const string InvalidName = "42602";
     public const string NameTooLong = "42622";

@@ -1,9 +1,12 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Aggregates;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Groups;
+using ShardForge.Sql.Procedures;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -14,6 +17,11 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
 {
     public BoundExpression Bind(FunctionCall call, Scope scope)
     {
+        if (new RoutineBinder(plan).TryBind(call, scope) is { } routine)
+            return routine.Instance is { Routine.ReturnsSet: true }
+                ? TableFunctionBinder.BindInSelect(routine, call, scope) : routine.Value;
+        if (MissingFeatures.IsFunction(call.Name) && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0)
+            throw SqlException.NotSupported($"Function {call.Name.Name}", call.Position);
         if (call.Name.Schema is not (null or "pg_catalog"))
             throw new SqlException(SqlState.UndefinedFunction, $"function {call.Name}() does not exist", call.Position);
         call = NamedArguments.Arrange(call);
@@ -37,6 +45,9 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             return SequenceCall.Bind(plan, call, arguments, scope);
         if (SessionCall.IsMeant(call.Name.Name))
             return SessionCall.Bind(plan, call, arguments, scope);
+        if (call.Name.Name == "pg_typeof" && arguments is [{ DeclaredType: var declared }]
+            && (declared.Parent is not null || arguments[0] is ConstantValue))
+            return new ConstantValue(SqlTypes.RegType, SqlValue.From((long)declared.Oid));
         if (call.IsVariadic)
             return BindVariadic(call, arguments);
         if (arguments.Length == 1 && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0
@@ -215,12 +226,12 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             SessionValueKind.CurrentTime => FromNow(SqlTypes.TimeTz, precision),
             SessionValueKind.CurrentCatalog => Named(static context => context.DatabaseName),
             SessionValueKind.SessionUser => Named(static context => context.SessionUserName),
-            SessionValueKind.CurrentSchema => Named(static context => context.SearchPath[0]),
+            SessionValueKind.CurrentSchema => Named(static context => context.CurrentSchema),
             _ => Named(static context => context.UserName),
         };
 
-        ContextValue Named(Func<EvaluationContext, string> read) =>
-            new(SqlTypes.Name, TypeModifier.None, value.Kind.ToString(), context => SqlValue.From(read(context)));
+        ContextValue Named(Func<EvaluationContext, string?> read) =>
+            new(SqlTypes.Name, TypeModifier.None, value.Kind.ToString(), context => Cell.Text(read(context)));
     }
 
     /// <summary>What the clock of the session shows at the begin of the transaction.</summary>

@@ -85,7 +85,8 @@ internal sealed class ChangePlanner(PlanContext plan)
         BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
         foreach (Assignment assignment in assignments)
         {
-            BoundExpression[]? found = assignment is { IsRow: true, Value: ScalarQuery query } ? plan.Subqueries.BindRow(query.Query, scope) : null;
+            BoundExpression[]? found = assignment is { IsRow: true, Value: ScalarQuery query }
+                ? plan.Subqueries.BindRow(query.Query, scope) : null;
             Expression[] given = assignment switch
             {
                 _ when found is not null => [.. found.Select(_ => assignment.Value)],
@@ -100,6 +101,7 @@ internal sealed class ChangePlanner(PlanContext plan)
             for (int i = 0; i < given.Length; i++)
             {
                 int ordinal = FindTarget(table, assignment.Targets[i]);
+                Authorization.CheckColumn(plan, table.Id, table.Columns[ordinal].Id, Privileges.Update);
                 if (values[ordinal] is not null)
                 {
                     throw new SqlException(
@@ -143,7 +145,7 @@ internal sealed class ChangePlanner(PlanContext plan)
 
     /// <summary>A value in the type of the column that it is stored in.</summary>
     public BoundExpression BindStored(Column column, BoundExpression value, int position) =>
-        plan.Types.Convert(value, column.Type, column.Modifier, CastContext.Assignment, position)
+        plan.Types.Convert(value, column.DeclaredType, column.Modifier, CastContext.Assignment, position)
             ?? throw new SqlException(
                 SqlState.DatatypeMismatch, $"column \"{column.Name}\" is of type {column.Type} but expression is of type {value.Type}",
                     position)
@@ -156,9 +158,11 @@ internal sealed class ChangePlanner(PlanContext plan)
     {
         if (column.SequenceId is not null || column.IsHidden)
             return null;
-        return column.Default is null
-            ? new ConstantValue(column.Type, SqlValue.Null)
-            : BindStored(column, plan.Expressions.Bind(SqlParser.ParseExpression(column.Default), new Scope(outer: null)), position: 0);
+        if (column.Generated is not null)
+            return new ConstantValue(column.Type, SqlValue.Null);
+        Expression value = (column.Default ?? column.DeclaredType.Definition?.Default) is { } text
+            ? SqlParser.ParseExpression(text) : new NullLiteral(0);
+        return plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, new Scope(outer: null)), position: 0));
     }
 
     public RowRules BindRules(Table table, ScopeTable names)

@@ -37,15 +37,21 @@ internal sealed class ExpressionBinder
     }
 
     /// <summary>The type may still be <see cref="SqlTypes.Unknown"/>: then the surroundings say it.</summary>
-    public BoundExpression Bind(Expression expression, Scope scope) =>
-        scope.Groups is { } groups ? groups.Replace(BindAsWritten(expression, scope)) : BindAsWritten(expression, scope);
+    public BoundExpression Bind(Expression expression, Scope scope)
+    {
+        StackGuard.Check();
+        return scope.Groups is { } groups ? groups.Replace(BindAsWritten(expression, scope)) : BindAsWritten(expression, scope);
+    }
 
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch
     {
-        ColumnReference column => BindColumn(column, scope),
+        ColumnReference column => BindName(column, scope) ?? throw scope.Missing(column.Parts, column.Position),
+        AllColumns all => new RowBinder(_plan).TryBindWhole(all.Qualifier, all.Position, scope) ?? BindVariable(all.Qualifier, all.Position)
+            ?? throw scope.Missing([.. all.Qualifier, "*"], all.Position),
+        AllFields all => Bind(all.Operand, scope),
         ParameterReference parameter => BindParameter(parameter.Number, parameter.Position),
         NamedParameter parameter => BindParameter(_plan.Parameters.NumberOf(parameter.Name, parameter.Position), parameter.Position),
-        StringLiteral literal => new ConstantValue(SqlTypes.Unknown, SqlValue.From(literal.Value)),
+        StringLiteral literal => new ConstantValue(SqlTypes.Unknown, SqlValue.From(literal.Value)) { Position = literal.Position },
         NumberLiteral literal => BindNumber(literal),
         NullLiteral => new ConstantValue(SqlTypes.Unknown, SqlValue.Null),
         BooleanLiteral literal => new ConstantValue(SqlTypes.Boolean, SqlValue.From(literal.Value)),
@@ -67,9 +73,9 @@ internal sealed class ExpressionBinder
         ExtremeExpression extreme => BindExtreme(extreme, scope),
         ArrayConstructor array => BindArray(array, scope),
         ArrayElement or ArraySlice => new SubscriptBinder(_plan).Bind(expression, scope),
-        FieldSelection selection => new SubscriptBinder(_plan).BindField(selection, scope),
+        FieldSelection selection => RowBinder.GetField(Bind(selection.Operand, scope), selection.Field, selection.Position),
         BitStringLiteral bits => new ConstantValue(SqlTypes.Bit, BitFormat.Parse(bits)),
-        RowConstructor row => new RowValue(Array.ConvertAll(BindAll(row.Fields, scope), Types.Settle)),
+        RowConstructor row => new RowBinder(_plan).Bind(row, scope),
         CollateExpression collate => BindCollate(collate, scope),
         SessionValue value => CallBinder.BindSessionValue(value),
         FunctionCall call => _calls.Bind(call, scope),
@@ -82,7 +88,6 @@ internal sealed class ExpressionBinder
     private static string DescribeKind(Expression expression) => expression switch
     {
         CurrentRowOf => "WHERE CURRENT OF",
-        AllColumns or AllFields => "A row with * as a value",
         _ => $"{expression.GetType().Name}",
     };
 
@@ -91,9 +96,37 @@ internal sealed class ExpressionBinder
 
     // ---- values
 
-    private static BoundExpression BindColumn(ColumnReference column, Scope scope) => scope.Resolve(column.Parts, column.Position);
+    /// <summary>A column, else the whole row of a table, else a variable.</summary>
+    private BoundExpression? BindName(ColumnReference name, Scope scope)
+    {
+        BoundExpression? column = scope.TryResolve(name) ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
+        if (column is null)
+            return name.IsStored ? null : BindVariable(name.Parts, name.Position);
+        return name is { IsStored: false, Parts: [var only] }
+            && _plan is { View: null, Parameters.Variables: { RefusesConflicts: true } variables } && variables.ContainsKey(only)
+            ? throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{only}\" is ambiguous", name.Position)
+            : column;
+    }
 
-    private ParameterValue BindParameter(int number, int position) => new(_plan.Parameters.TypeOf(number, position), number - 1);
+    private BoundExpression? BindVariable(IReadOnlyList<string> parts, int position)
+    {
+        if (_plan.Parameters.Variables is not { } variables || parts.Count == 0)
+            return null;
+        int first = parts.Count > 1 && parts[0] == variables.Qualifier && variables.ContainsKey(parts[1]) ? 1 : 0;
+        return variables.TryGetValue(parts[first], out int number)
+            ? parts.Skip(first + 1).Aggregate(BindParameter(number, position), (row, field) => RowBinder.GetField(row, field, position))
+            : null;
+    }
+
+    private BoundExpression BindParameter(int number, int position)
+    {
+        // A prepared statement may know a user-defined type from an older catalog.
+        SqlType type = _plan.Parameters.TypeOf(number, position);
+        if (type.IsUserDefined)
+            _plan.Parameters.Settle(number - 1, type = _plan.Catalog.Types.Get(type.Oid));
+        return _plan.Parameters.Variables is { AreInRow: true }
+            ? new SlotValue(type, TypeModifier.None, number - 1) : new ParameterValue(type, number - 1);
+    }
 
     private static ConstantValue BindNumber(NumberLiteral literal)
     {
@@ -104,7 +137,10 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindCast(CastExpression cast, Scope scope)
     {
-        BoundExpression operand = Bind(cast.Operand, scope);
+        BoundExpression operand = cast.Operand is ArrayConstructor { Elements.Count: > 0 } array
+            && Types.Resolve(cast.Type).Base is { IsArray: true } type
+            ? BindArray(array, type, scope)
+            : Bind(cast.Operand, scope);
         try
         {
             return Types.Cast(operand, cast.Type);
@@ -118,11 +154,8 @@ internal sealed class ExpressionBinder
     private BoundExpression BindCollate(CollateExpression collate, Scope scope)
     {
         BoundExpression operand = Types.Settle(Bind(collate.Operand, scope));
-        if (!operand.Type.IsString)
-            throw new SqlException(SqlState.DatatypeMismatch, $"collations are not supported by type {operand.Type}", collate.Position);
-        return collate.Collation.Name is "C" or "POSIX" or "default" or "ucs_basic"
-            ? operand
-            : throw SqlException.NotSupported($"Collation \"{collate.Collation.Name}\"", collate.Position);
+        Collations.Require(collate.Collation, operand.Type);
+        return operand;
     }
 
     private BoundExpression BindGrouping(GroupingCall grouping, Scope scope)
@@ -174,10 +207,12 @@ internal sealed class ExpressionBinder
     /// <summary><c>(a, b) = (1, 2)</c> field by field, so that each can be looked up in an index.</summary>
     private BoundExpression BindRowComparison(BinaryOperation operation, RowConstructor left, RowConstructor right, Scope scope)
     {
-        if (left.Fields.Count != right.Fields.Count)
+        BoundExpression[] lefts = new RowBinder(_plan).BindFields(left, scope);
+        BoundExpression[] rights = new RowBinder(_plan).BindFields(right, scope);
+        if (lefts.Length != rights.Length)
             throw new SqlException(SqlState.SyntaxError, "unequal number of entries in row expressions", operation.Position);
-        BoundExpression[] lefts = BindAll(left.Fields, scope);
-        BoundExpression[] rights = BindAll(right.Fields, scope);
+        if (lefts.Length == 0)
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot compare rows of zero length", operation.Position);
         string symbol = operation.Operator.Symbol;
         if (symbol is "=" or "<>")
             return new LogicValue(symbol == "=", [.. lefts.Select((field, i) => Operate(operation.Operator, field, rights[i]))]);
@@ -202,9 +237,14 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindDistinct(DistinctTest test, Scope scope)
     {
+        if (test is { Left: RowConstructor { Fields: var lefts }, Right: RowConstructor { Fields: var rights } }
+            && lefts.Count == rights.Count)
+            return new LogicValue(test.IsNegated,
+                [.. lefts.Select((field, i) => Bind(test with { Left = field, Right = rights[i] }, scope))]);
         BoundExpression left = Bind(test.Left, scope);
         BoundExpression right = Bind(test.Right, scope);
-        BoundExpression equality = Equal(left, right, test.Position);
+        BoundExpression equality = test.Left is NullLiteral || test.Right is NullLiteral
+            ? new ConstantValue(SqlTypes.Boolean, SqlValue.Null) : Equal(left, right, test.Position);
         return new DistinctTestValue(Types.Settle(left), Types.Settle(right), equality, test.IsNegated);
     }
 
@@ -231,7 +271,7 @@ internal sealed class ExpressionBinder
             within = new LogicValue(isAnd: false, [.. list.Values.Select(value => value is RowConstructor other
                 ? BindRowComparison(new BinaryOperation(list.Position, new OperatorName(list.Position, null, "="), row, other), row, other,
                     scope)
-                : throw SqlException.NotSupported("A row compared with a single value", value.Position))]);
+                : Equal(Bind(row, scope), Bind(value, scope), value.Position))]);
         }
         else
         {
@@ -260,7 +300,8 @@ internal sealed class ExpressionBinder
             throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", comparison.Position);
         return new ArrayComparisonValue(
             Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
-            Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position), resolved, comparison.IsAll);
+            element.IsRow
+                ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position), resolved, comparison.IsAll);
     }
 
     // ---- choices
@@ -341,5 +382,17 @@ internal sealed class ExpressionBinder
             return new ConstantValue(SqlTypes.Unknown, SqlValue.From("{}"));
         BoundExpression[] values = ToCommonType("ARRAY", BindAll(array.Elements, scope), array.Position);
         return TypeBinder.Fold(new ArrayValue(values[0].Type.IsArray ? values[0].Type : values[0].Type.Array, values));
+    }
+
+    /// <summary>Under a cast each element is cast by itself, so the elements need no common type.</summary>
+    private BoundExpression BindArray(ArrayConstructor array, SqlType type, Scope scope)
+    {
+        StackGuard.Check();
+        BoundExpression[] values = [.. array.Elements.Select(element => element is ArrayConstructor { Elements.Count: > 0 } inner
+            ? BindArray(inner, type, scope) : Bind(element, scope))];
+        SqlType part = values.Any(static value => value.Type.IsArray) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
+        return TypeBinder.Fold(new ArrayValue(type, [.. values.Select(value =>
+            Types.Convert(value, part, TypeModifier.None, CastContext.Explicit, array.Position)
+                ?? throw CastErrors.CannotCast(value.Type, part, array.Position))]));
     }
 }

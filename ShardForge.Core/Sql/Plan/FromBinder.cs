@@ -65,29 +65,12 @@ internal sealed class FromBinder(PlanContext plan)
             return system;
         if (plan.FindView(source.Name) is { } view)
             return ViewExpander.Bind(plan, view, source);
-        TableItem item = BindTarget(source, Privileges.Select);
-        plan.Relations.Add(new UsedRelation(source, item.Table.Id, item.Table.Schema, item.Table.Name));
-        return item;
+        return BindTarget(source, Privileges.Select);
     }
 
     /// <summary>A real table, which a statement may also change. <paramref name="needed"/>: what the user must be allowed to do with
     /// it.</summary>
-    public TableItem BindTarget(NamedTable source, Privileges needed)
-    {
-        Table table = plan.GetTable(source.Name);
-        Authorization.Check(plan.Evaluation, table, needed);
-        string name = source.Alias?.Name ?? table.Name;
-        List<ScopeColumn> columns = [];
-        foreach (Column column in table.Columns)
-        {
-            int place = columns.Count;
-            string columnName = source.Alias is { } alias && place < alias.Columns.Count ? alias.Columns[place] : column.Name;
-            columns.Add(new ScopeColumn(plan.Layout, columnName, column.Type, column.Modifier) { IsHidden = column.IsHidden });
-        }
-
-        CheckAliases(source.Alias, table.Columns.Count(static column => !column.IsHidden), name);
-        return new TableItem(table, new ScopeTable(name, columns) { Schema = source.Alias is null ? table.Schema : null });
-    }
+    public TableItem BindTarget(NamedTable source, Privileges needed) => new RelationBinder(plan).BindTable(source, needed);
 
     public static void CheckAliases(TableAlias? alias, int columnCount, string name)
     {
@@ -111,7 +94,7 @@ internal sealed class FromBinder(PlanContext plan)
         CheckAliases(alias, query.Columns.Count, name);
         ScopeColumn[] columns = [.. query.Columns.Select((column, i) => new ScopeColumn(
             plan.Layout, alias is not null && i < alias.Columns.Count
-                ? alias.Columns[i] : column.Name, column.Value.Type, column.Value.Modifier))];
+                ? alias.Columns[i] : column.Name, column.Value.DeclaredType, column.Value.Modifier))];
         ScopeTable table = new(name, columns);
         return new DerivedItem(new DerivedNode(query.Node, [.. query.Columns.Select(static column => column.Value)], table), table,
             isLateral)
@@ -136,6 +119,8 @@ internal sealed class FromBinder(PlanContext plan)
         List<JoinItem> right = Bind(join.Right, scope, rightConditions);
         plan.NoRecursionIn = forbidden;
         List<BoundExpression> on = BindCondition(join, scope, firstLeft, firstRight);
+        for (int i = firstLeft; i < scope.Tables.Count; i++)
+            scope.Tables[i].IsNullable |= join.Kind == JoinKind.Full || join.Kind == (i < firstRight ? JoinKind.Right : JoinKind.Left);
         if (scope.Subqueries.Count > 0 && join.Kind is not (JoinKind.Inner or JoinKind.Cross))
             throw SqlException.NotSupported("An inner query in the condition of an outer join", join.Position);
         switch (join.Kind)
@@ -196,7 +181,7 @@ internal sealed class FromBinder(PlanContext plan)
         return on;
     }
 
-    private static SlotValue Read(ScopeColumn column) => new(column.Type, column.Modifier, column.Slot);
+    private static SlotValue Read(ScopeColumn column) => column.Read(table: null);
 
     private static List<string> FindCommon(Scope scope, int firstLeft, int firstRight)
     {

@@ -19,7 +19,7 @@ internal static class NamedArguments
 
         if (first == call.Arguments.Count)
             return call;
-        Check(call, first);
+        Check(call);
         foreach (SqlFunction function in FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name))
         {
             if (Place(call, first, function) is { } arguments)
@@ -30,10 +30,10 @@ internal static class NamedArguments
             $"function {call.Name}() does not exist with these names of arguments", call.Position);
     }
 
-    private static void Check(FunctionCall call, int first)
+    public static void Check(FunctionCall call)
     {
         HashSet<string> names = new(StringComparer.Ordinal);
-        foreach (FunctionArgument argument in call.Arguments.Skip(first))
+        foreach (FunctionArgument argument in call.Arguments.SkipWhile(static argument => argument.Name is null))
         {
             if (argument.Name is null)
                 throw new SqlException(SqlState.SyntaxError, "positional argument cannot follow named argument", argument.Position);

@@ -14,10 +14,12 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
 
     public IReadOnlyList<SqlType> Types => _types;
 
+    public VariableNames? Variables => names as VariableNames;
+
     /// <summary><paramref name="number"/>: from 1.</summary>
     public SqlType TypeOf(int number, int position)
     {
-        if (number is < 1 or > CountMax)
+        if (number < 1 || number > (Variables is null ? CountMax : _types.Count))
             throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${number}", position);
         while (_types.Count < number)
             _types.Add(SqlTypes.Unknown);

@@ -1,18 +1,33 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
 /// <summary>What all parts of one statement's planning share.</summary>
 internal sealed class PlanContext
 {
+    // A view that reads another one twice doubles the work with each level, so their number has a bound as their depth has.
+    private const int StoredDepthMax = 100;
+    private const int ViewsMax = 10_000;
+
+    private HashSet<long>? _openViews;
+    private int _storedDepth;
+    private int _viewCount;
+
     public PlanContext(CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
     {
         Catalog = catalog;
         Evaluation = evaluation;
         Parameters = parameters;
-        Types = new TypeBinder(parameters, evaluation);
+        Types = new TypeBinder(this);
+        for (int i = 0; parameters.Variables is { AreInRow: true } && i < parameters.Types.Count; i++)
+            Layout.Allocate();
         Subqueries = new SubqueryBinder(this);
         Expressions = new ExpressionBinder(this);
         Queries = new QueryPlanner(this);
@@ -43,11 +58,76 @@ internal sealed class PlanContext
     /// <summary>Tables and views that were read, for who keeps the query.</summary>
     public List<UsedRelation> Relations { get; } = [];
 
-    /// <returns>Null: there is none, or a table comes before it.</returns>
-    public View? FindView(Language.Syntax.ObjectName name)
+    /// <summary>User-defined types and routines that were named.</summary>
+    public List<UsedObject> Objects { get; } = [];
+
+    /// <summary>Tables of which the statement updates or deletes rows.</summary>
+    public HashSet<long> ChangedTables { get; } = [];
+
+    public bool CallsVolatileRoutine { get; set; }
+
+    /// <summary>Functions that are computed in place, each bound once; null: it runs as a step of the plan.</summary>
+    public Dictionary<string, FunctionBody?> FunctionBodies { get => field ??= []; private init; }
+
+    /// <summary>The view whose text is being bound; null: that of the statement.</summary>
+    public View? View { get; private set; }
+
+    /// <summary>The id of the materialized view that the statement fills.</summary>
+    public long RefreshedView { get; init; }
+
+    /// <summary>The name of a materialized view that is read and has no rows yet. Only running the statement is an error.</summary>
+    public string? UnpopulatedView { get; set; }
+
+    /// <summary>For an expression with a row of its own, such as the check of a domain.</summary>
+    public PlanContext CreateInner(EvaluationContext? evaluation = null, ParameterTable? parameters = null) =>
+        new(Catalog, evaluation ?? Evaluation, parameters ?? new ParameterTable([], names: null)) { FunctionBodies = FunctionBodies };
+
+    /// <summary>Binds a text of the catalog. What it names is not named by the statement.</summary>
+    public T BindStoredText<T>(Func<T> bind)
     {
-        IEnumerable<string> schemas = name.Schema is { } schema ? [schema] : Evaluation.SearchPath;
-        foreach (string each in schemas)
+        (int relations, int objects) = (Relations.Count, Objects.Count);
+        _storedDepth++;
+        try
+        {
+            return _storedDepth > StoredDepthMax ? throw StackGuard.TooDeep() : bind();
+        }
+        finally
+        {
+            _storedDepth--;
+            Relations.RemoveRange(relations, Relations.Count - relations);
+            Objects.RemoveRange(objects, Objects.Count - objects);
+        }
+    }
+
+    public bool IsInStoredText => _storedDepth > 0;
+
+    public T BindInside<T>(View view, Func<T> bind)
+    {
+        if (!(_openViews ??= []).Add(view.Id))
+            throw new SqlException(RuntimeState.InvalidObjectDefinition,
+                $"infinite recursion detected in rules for relation \"{view.Name}\"");
+        if (++_viewCount > ViewsMax)
+            throw new SqlException(SqlState.StatementTooComplex, $"the statement expands more than {ViewsMax} views");
+        (View? outer, View) = (View, view);
+        T bound = bind();
+        View = outer;
+        _openViews.Remove(view.Id);
+        return bound;
+    }
+
+    /// <summary>Where a name is looked for. A view has its names with schemas, so the search path of who reads it has no say.</summary>
+    public IReadOnlyList<string> SchemasOf(ObjectName name) =>
+        name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
+
+    /// <summary>A temporary function is found only with its schema, so that it cannot take the place of another one.</summary>
+    public IReadOnlyList<Routine> FindRoutines(ObjectName name) =>
+        Catalog.Defined.FindRoutines(name.Name,
+            SchemasOf(name).Where(schema => name.Schema is not null || !TemporarySchemas.IsOne(schema)));
+
+    /// <returns>Null: there is none, or a table comes before it.</returns>
+    public View? FindView(ObjectName name)
+    {
+        foreach (string each in SchemasOf(name))
         {
             if (Catalog.TryGetView(each, name.Name, out View? view))
                 return view;
@@ -59,24 +139,22 @@ internal sealed class PlanContext
     }
 
     /// <summary>By the name that a statement gives, in its schema or those of the search path.</summary>
-    public Table? FindTable(Language.Syntax.ObjectName name)
+    public Table? FindTable(ObjectName name)
     {
-        if (name.Schema is { } schema)
-            return Catalog.TryGetTable(schema, name.Name, out Table? found) ? found : null;
-        foreach (string each in Evaluation.SearchPath)
+        foreach (string each in SchemasOf(name))
         {
-            if (Catalog.TryGetTable(each, name.Name, out Table? table))
+            if (Catalog.TryGetTable(each, name.Name, out Table? table) || Catalog.TryGetView(each, name.Name, out _))
                 return table;
         }
 
         return null;
     }
 
-    /// <exception cref="Language.SqlException">42P01: there is none.</exception>
-    public Table GetTable(Language.Syntax.ObjectName name) => FindTable(name) ?? throw (FindView(name) is null
+    /// <exception cref="SqlException">42P01: there is none.</exception>
+    public Table GetTable(ObjectName name) => FindTable(name) ?? throw (FindView(name) is null
         ? MissingRelation(name)
-        : Language.SqlException.NotSupported("A view where a table is meant", name.Position));
+        : ObjectFinder.WrongKind(ObjectKind.Table, name));
 
-    public static Language.SqlException MissingRelation(Language.Syntax.ObjectName name) =>
-        new(Language.SqlState.UndefinedTable, $"relation \"{name}\" does not exist", name.Position);
+    public static SqlException MissingRelation(ObjectName name) =>
+        new(SqlState.UndefinedTable, $"relation \"{name}\" does not exist", name.Position);
 }

@@ -1,7 +1,9 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.CommonTables;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Groups;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
@@ -25,9 +27,29 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     public string Name { get; } = name;
 
-    public SqlType Type { get; } = type;
+    public SqlType Type => DeclaredType.Base;
 
-    public int Modifier { get; } = modifier;
+    public SqlType DeclaredType { get; } = type;
+
+    public int Modifier { get; } = type.ModifierOr(modifier);
+
+    /// <summary>It is part of <c>*</c> and of the whole row.</summary>
+    public bool IsShown => !IsHidden;
+
+    /// <summary>The statement itself reads it, and not only a check or an index of its table.</summary>
+    public bool IsNamed { get; private set; }
+
+    /// <summary>The message for a statement that reads it; null: the user may.</summary>
+    public string? Denial { get; set; }
+
+    /// <summary>Every way in which a statement can name a column leads here.</summary>
+    /// <exception cref="SqlException">42501.</exception>
+    public SlotValue Read(string? table, int position = 0, bool isStored = false)
+    {
+        for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
+            column.IsNamed = column.Denial is null ? true : throw SecurityRunner.Denied(column.Denial);
+        return new SlotValue(DeclaredType, Modifier, Slot) { ColumnName = table is null ? null : $"{table}.{Name}", Position = position };
+    }
 
     /// <summary>The key of a table that was given none: no name means it.</summary>
     public bool IsHidden { get; init; }
@@ -50,6 +72,18 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     public string Name { get; } = name;
 
     public string? Schema { get; init; }
+
+    /// <summary>Of the table or view whose row type it has; 0: its rows are records.</summary>
+    public uint RelationOid { get; set; }
+
+    /// <summary>It is a function that gives one value a row, and its name means that value.</summary>
+    public bool IsScalar { get; set; }
+
+    /// <summary>An outer join may give rows without it.</summary>
+    public bool IsNullable { get; set; }
+
+    /// <summary>A column that is NULL only in such rows; null: none is known.</summary>
+    public ScopeColumn? NeverNull { get; init; }
 
     public IReadOnlyList<ScopeColumn> Columns { get; } = columns;
 }
@@ -127,20 +161,37 @@ internal sealed class Scope(Scope? outer)
         return part;
     }
 
-    public BoundExpression Resolve(IReadOnlyList<string> parts, int position)
+    /// <returns>Null: no column has that name.</returns>
+    public SlotValue? TryResolve(ColumnReference name)
     {
         for (Scope? scope = this; scope is not null; scope = scope.Outer)
         {
-            if (scope.Find(parts, position) is not { } found)
-                continue;
-            if (scope != this)
-                scope.InnerReferences.Add(found);
-            for (Scope inner = this; inner != scope; inner = inner.Outer!)
-                inner.MarkCorrelated();
-            return found;
+            if (scope.Find(name.Parts, name.Position, name.IsStored) is { } found)
+                return Refer(scope, found);
         }
 
-        throw Missing(parts, position);
+        return null;
+    }
+
+    /// <summary>This scope or the nearest one around it that has a table of the name.</summary>
+    public Scope? FindOwner(IReadOnlyList<string> table)
+    {
+        Scope? scope = this;
+        while (scope is not null && scope.FindTable(table) is null)
+            scope = scope.Outer;
+        return scope;
+    }
+
+    public SlotValue Read(Scope owner, ScopeTable table, ScopeColumn column, int position) =>
+        Refer(owner, column.Read(column.IsHidden ? null : table.Name, position, isStored: column.IsHidden));
+
+    private SlotValue Refer(Scope owner, SlotValue found)
+    {
+        if (owner != this)
+            owner.InnerReferences.Add(found);
+        for (Scope inner = this; inner != owner; inner = inner.Outer!)
+            inner.MarkCorrelated();
+        return found;
     }
 
     private void MarkCorrelated()
@@ -149,7 +200,7 @@ internal sealed class Scope(Scope? outer)
             scope.IsCorrelated = true;
     }
 
-    private SlotValue? Find(IReadOnlyList<string> parts, int position)
+    private SlotValue? Find(IReadOnlyList<string> parts, int position, bool isStored)
     {
         SlotValue? found = null;
         foreach (ScopeTable table in Tables)
@@ -162,11 +213,7 @@ internal sealed class Scope(Scope? outer)
                     continue;
                 if (found is not null)
                     throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{parts[^1]}\" is ambiguous", position);
-                found = new SlotValue(column.Type, column.Modifier, column.Slot)
-                {
-                    ColumnName = $"{table.Name}.{column.Name}",
-                    Position = position
-                };
+                found = column.Read(table.Name, position, isStored);
             }
         }
 
@@ -190,7 +237,7 @@ internal sealed class Scope(Scope? outer)
     public ScopeTable? FindTable(IReadOnlyList<string> parts) =>
         Tables.Find(table => table.Name == parts[^1] && (parts.Count == 1 || table.Schema == parts[^2]));
 
-    private SqlException Missing(IReadOnlyList<string> parts, int position)
+    public SqlException Missing(IReadOnlyList<string> parts, int position)
     {
         if (parts.Count == 1)
             return new SqlException(SqlState.UndefinedColumn, $"column \"{parts[0]}\" does not exist", position);

@@ -31,7 +31,8 @@ internal sealed class SelectPlanner(PlanContext plan)
         scope.Subqueries.Clear();
 
         Shown shown = BindShown(select, syntax, scope, keepsLiterals);
-        (List<OutputColumn> columns, List<SortKey> order, List<BoundExpression> distinctOn) = (shown.Columns, shown.Order, shown.DistinctOn);
+        (List<OutputColumn> columns, List<SortKey> order, List<BoundExpression> distinctOn) =
+            (shown.Columns, shown.Order, shown.DistinctOn);
         bool isGrouped = shown.Groups is not null || shown.Having is not null || shown.Aggregates.Calls.Count > 0;
         if (isGrouped)
         {
@@ -162,8 +163,10 @@ internal sealed class SelectPlanner(PlanContext plan)
         List<OutputColumn> columns = [];
         foreach (SelectItem item in items)
         {
-            if (item.Value is AllColumns all)
+            if (item.Value is AllColumns all && (all.Qualifier.Count == 0 || scope.FindTable(all.Qualifier) is not null))
                 columns.AddRange(Expand(all, scope));
+            else if (item.Value is AllColumns or AllFields)
+                columns.AddRange(RowBinder.Expand(Bind(item.Value), item.Position));
             else
                 columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)));
         }
@@ -191,7 +194,7 @@ internal sealed class SelectPlanner(PlanContext plan)
     }
 
     private static OutputColumn Read(ScopeTable table, ScopeColumn column) => new(column.Name,
-        new SlotValue(column.Type, column.Modifier, column.Slot) { ColumnName = $"{table.Name}.{column.Name}" });
+        column.Read(table.Name));
 
     // ---- order
 

@@ -28,13 +28,14 @@ internal sealed class SetCallList(RowLayout layout)
         {
             int level = _entries.Where(inner => call.Arguments.Any(argument => SlotFinder.Any(argument, inner.Owns)))
                 .Select(static inner => inner.Level + 1).DefaultIfEmpty().Max();
-            entry = new Entry(call, [.. columns.Select(column => new ScopeColumn(layout, column.Name, column.Type, TypeModifier.None))], level);
+            entry = new Entry(call, [.. columns.Select(column => new ScopeColumn(layout, column.Name, column.Type, TypeModifier.None))],
+                level);
             _entries.Add(entry);
         }
 
         SlotValue[] values = [.. entry.Columns.Select(static column => new SlotValue(column.Type, column.Modifier, column.Slot))];
         return values.Length == 1
-            ? values[0] : new RowValue(values) { Names = [.. columns.Select(static column => column.Name)] };
+            ? values[0] : RowValue.Named(values, [.. columns.Select(static column => column.Name)]);
     }
 
     /// <summary>The part whose values are needed to group rows, with all that it needs itself.</summary>

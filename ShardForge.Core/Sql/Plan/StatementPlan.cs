@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution.CommonTables;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
@@ -17,6 +18,14 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
     /// <summary>Its columns as clients are told of them, once one has asked.</summary>
     public IReadOnlyList<Session.ResultColumn>? Description { get; set; }
 
+    /// <summary>The statement itself changes or locks rows.</summary>
+    public bool Writes { get; private init; }
+
+    /// <summary>So it may write, although it is a query.</summary>
+    public bool CallsVolatileRoutine { get; private init; }
+
+    public IReadOnlyCollection<long> ChangedTables { get; private init; } = [];
+
     /// <summary>It may be kept for the next execution.</summary>
     public bool IsReusable { get; private init; }
 
@@ -24,9 +33,15 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
     public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
     {
         PlanContext plan = new(catalog, evaluation, parameters);
+        StatementPlan planned = Create(statement, plan);
+        return plan.UnpopulatedView is { } name ? throw MaterializedViews.NotPopulated(name) : planned;
+    }
+
+    public static StatementPlan Create(Statement statement, PlanContext plan)
+    {
         (string tag, QueryPlan query) = statement switch
         {
-            Query select => ("SELECT", plan.Queries.Plan(select, outer: null)),
+            Query select => (select.IsCall ? "CALL" : "SELECT", plan.Queries.Plan(select, outer: null)),
             Insert insert => ("INSERT", new InsertPlanner(plan).Plan(insert)),
             Update update => ("UPDATE", new ChangePlanner(plan).PlanUpdate(update)),
             Delete delete => ("DELETE", new ChangePlanner(plan).PlanDelete(delete)),
@@ -37,7 +52,13 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
             query = query with { Node = new ChangesNode(query.Node, plan.Changes) };
 
         // What nothing has given a type is text.
-        SqlType[] types = [.. parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
-        return new StatementPlan(tag, query, plan.Layout.Count, types, catalog) { IsReusable = !plan.Types.HasReadClock };
+        SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
+        return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
+        {
+            IsReusable = !plan.Types.HasReadClock,
+            Writes = statement is not Query reading || !reading.OnlyReads(),
+            CallsVolatileRoutine = plan.CallsVolatileRoutine,
+            ChangedTables = plan.ChangedTables,
+        };
     }
 }

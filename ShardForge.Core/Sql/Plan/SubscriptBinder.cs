@@ -5,7 +5,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Parts of values: <c>a[1][2]</c>, <c>a[2:3]</c>, <c>json['key']</c>, <c>(row(1, 2)).f1</c>.</summary>
+/// <summary>Parts of values: <c>a[1][2]</c>, <c>a[2:3]</c>, <c>json['key']</c>.</summary>
 internal sealed class SubscriptBinder(PlanContext plan)
 {
     public BoundExpression Bind(Expression expression, Scope scope)
@@ -53,25 +53,5 @@ internal sealed class SubscriptBinder(PlanContext plan)
         return key.Type == SqlTypes.Int4 ? key : plan.Types.Convert(
             key, SqlTypes.Text, TypeModifier.None, Types.Catalog.CastContext.Implicit, step.Position)
             ?? throw new SqlException(SqlState.DatatypeMismatch, $"subscript type {key.Type} is not supported", step.Position);
-    }
-
-    /// <summary>A row that is written out has <c>f1</c>, <c>f2</c> and so on; one of a function has the names of its columns.</summary>
-    public BoundExpression BindField(FieldSelection selection, Scope scope)
-    {
-        BoundExpression operand = plan.Expressions.Bind(selection.Operand, scope);
-        if (operand is RowValue row)
-        {
-            for (int i = 0; i < row.Operands.Count; i++)
-            {
-                if ((row.Names is { } names ? names[i] : $"f{i + 1}") == selection.Field)
-                    return row.Operands[i];
-            }
-        }
-
-        throw operand.Type == SqlTypes.Record
-            ? new SqlException(SqlState.UndefinedColumn, $"could not identify column \"{selection.Field}\" in record data type",
-                selection.Position)
-            : new SqlException(SqlState.WrongObjectType,
-                $"column notation .{selection.Field} applied to type {operand.Type}, which is not a composite type", selection.Position);
     }
 }

@@ -1,8 +1,11 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Procedures;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Json;
@@ -12,16 +15,21 @@ namespace ShardForge.Sql.Plan;
 /// <summary>Functions behind FROM: those that give rows, and others, which give one.</summary>
 internal sealed class TableFunctionBinder(PlanContext plan)
 {
-    private sealed record Bound(SetCall Call, IReadOnlyList<(string Name, SqlType Type)> Columns);
+    private sealed record Bound(SetCall Call, IReadOnlyList<(string Name, SqlType Type)> Columns)
+    {
+        /// <summary>Its one column has no name of its own.</summary>
+        public bool IsScalar => Columns is [var only] && only.Name == Call.Name;
+    }
 
     public DerivedItem Bind(FunctionTable source, Scope scope)
     {
+        int firstInner = scope.Subqueries.Count;
         Bound[] functions = [.. source.Functions.SelectMany(function => Spread(function).Select(each => Bind(each, scope)))];
         string name = source.Alias?.Name ?? functions[0].Call.Name;
         List<(string Name, SqlType Type)> shown = [.. functions.SelectMany(static function => function.Columns)];
 
         // A function with one column: the name of the table is that of the column, too.
-        if (shown.Count == 1 && source.Alias is not null && source.Functions[0].Columns.Count == 0)
+        if (shown.Count == 1 && source.Alias is not null && functions[0].IsScalar)
             shown[0] = (name, shown[0].Type);
         if (source.WithOrdinality)
             shown.Add(("ordinality", SqlTypes.Int8));
@@ -31,8 +39,22 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 ? alias.Columns[i] : column.Name, column.Type, TypeModifier.None))]);
         bool isLateral = functions.Any(static function =>
             function.Call.Arguments.Any(static argument => SlotFinder.Any(argument, static _ => true)));
-        return new DerivedItem(
-            new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality), table, isLateral);
+        table.IsScalar = shown.Count == 1 && functions[0].IsScalar;
+        PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
+
+        // Inner queries and routines in the arguments come before the functions.
+        List<Subquery> inner = scope.Subqueries[firstInner..];
+        scope.Subqueries.RemoveRange(firstInner, inner.Count);
+        if (inner.Count > 0)
+        {
+            node = new NestedLoopNode(new SubqueryNode(new SingleRowNode(), inner), node, [], isOuter: false);
+            isLateral = inner.Exists(static query => query.Query is { IsCorrelated: true, Node: not RoutineCallNode })
+                || functions.SelectMany(static function => function.Call.Arguments)
+                    .Concat(inner.SelectMany(static query => query.Outer.Select(static each => each.Value)))
+                    .Any(argument => SlotFinder.Any(argument, slot => !inner.Exists(query => query.Slot == slot)));
+        }
+
+        return new DerivedItem(node, table, isLateral);
     }
 
     /// <summary><c>unnest(a, b)</c> is both arrays side by side.</summary>
@@ -41,17 +63,63 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             ? call.Arguments.Select(argument => function with { Call = call with { Arguments = [argument] } }) : [function];
 
     /// <summary>In the select list: a row of the query comes once for each value that the function gives.</summary>
-    public BoundExpression BindInSelect(FunctionCall call, Scope scope)
+    public BoundExpression BindInSelect(FunctionCall call, Scope scope) => AddTo(scope, BindCall(call, scope), call);
+
+    public static BoundExpression BindInSelect(BoundRoutine routine, FunctionCall call, Scope scope) =>
+        AddTo(scope, ToRows(routine, call.Name.Name), call);
+
+    private static BoundExpression AddTo(Scope scope, Bound function, FunctionCall call) => scope.SetFunctions is { } list
+        ? list.Add(function.Call, function.Columns)
+        : throw new SqlException(SqlState.FeatureNotSupported, "set-returning functions are not allowed here", call.Position);
+
+    private Bound Bind(TableFunction function, Scope scope)
     {
-        Bound function = BindCall(call, scope);
-        return scope.SetFunctions is { } list
-            ? list.Add(function.Call, function.Columns)
-            : throw new SqlException(SqlState.FeatureNotSupported, "set-returning functions are not allowed here", call.Position);
+        SqlType? shape = function.Columns.Count == 0 ? null : SqlTypes.RecordOf([.. function.Columns.Select(BindColumn)]);
+        if (function.Call is FunctionCall call && new RoutineBinder(plan).TryBind(call, scope, shape) is { } routine)
+        {
+            Bound rows = ToRows(routine, call.Name.Name);
+            return call.IsProcedure && routine.Value.Type == SqlTypes.Void
+                ? new Bound(rows.Call with { ColumnCount = 0 }, []) : SpreadFields(rows, function);
+        }
+
+        return shape is not null || (function.Call is FunctionCall { Name.Name: var name } && JsonRecords.Has(name))
+            ? BindRecords(function, scope)
+            : SpreadFields(BindCall(function.Call, scope), function);
     }
 
-    private Bound Bind(TableFunction function, Scope scope) =>
-        function.Columns.Count > 0 || function.Call is FunctionCall { Name.Name: var name } && JsonRecords.Has(name)
-            ? BindRecords(function, scope) : BindCall(function.Call, scope);
+    private TypeField BindColumn(TypedColumn column)
+    {
+        SqlType type = plan.Types.Resolve(column.Type);
+        return new TypeField(column.Name, type, TypeModifier.Encode(type, column.Type));
+    }
+
+    private static Bound ToRows(BoundRoutine routine, string name)
+    {
+        string column = routine.Instance?.Routine.Parameters.Where(static each => each.IsOutput).ToArray() is [{ Name: not "" } only]
+            ? only.Name : name;
+        SetCall call = routine.Instance is { Routine.ReturnsSet: true }
+            ? new SetCall(name, static (arguments, _) => arguments[0].Array.Elements.Select(static row => new[] { row }), [routine.Value],
+                1)
+            : new SetCall(name, static (arguments, _) => [arguments], [routine.Value], 1) { IsStrict = false };
+        return new Bound(call, [(column, routine.Instance?.Result ?? routine.Value.Type)]);
+    }
+
+    /// <summary>Behind FROM, a function that gives a row has a column for each field.</summary>
+    private static Bound SpreadFields(Bound function, TableFunction syntax)
+    {
+        if (function.Columns is not [{ Type.IsRow: true } row])
+            return function;
+        IReadOnlyList<TypeField> fields = row.Type.Base.Fields
+            ?? throw new SqlException(SqlState.SyntaxError, "a column definition list is required for functions returning \"record\"",
+                syntax.Position);
+        SetCall spread = function.Call with
+        {
+            Body = (arguments, context) =>
+                function.Call.Body(arguments, context).Select(each => each[0].IsNull ? new SqlValue[fields.Count] : each[0].Record.Values),
+            ColumnCount = fields.Count,
+        };
+        return new Bound(spread, [.. fields.Select(static field => (field.Name, field.Type))]);
+    }
 
     /// <summary><c>json_to_record(…) as x(a int, b text)</c>.</summary>
     private Bound BindRecords(TableFunction function, Scope scope)
@@ -68,11 +136,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 function.Position);
         }
 
-        RecordColumn[] columns = [.. function.Columns.Select(static column =>
-        {
-            SqlType type = TypeBinder.Resolve(column.Type);
-            return new RecordColumn(column.Name, type, TypeModifier.Encode(type, column.Type));
-        })];
+        TypeField[] columns = [.. function.Columns.Select(BindColumn)];
         SqlType json = name.StartsWith("jsonb", StringComparison.Ordinal) ? SqlTypes.Jsonb : SqlTypes.Json;
         BoundExpression value = plan.Types.CastImplicitly(plan.Expressions.Bind(argument.Value, scope), json, argument.Position);
         return new Bound(

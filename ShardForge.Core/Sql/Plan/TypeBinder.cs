@@ -1,5 +1,6 @@
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
@@ -7,7 +8,7 @@ using ShardForge.Sql.Types.Catalog;
 namespace ShardForge.Sql.Plan;
 
 /// <summary>Finds types by name, and brings expressions into them.</summary>
-internal sealed class TypeBinder(ParameterTable parameters, EvaluationContext context)
+internal sealed class TypeBinder(PlanContext plan)
 {
     private static readonly System.Buffers.SearchValues<string> s_clockWords =
         System.Buffers.SearchValues.Create(["now", "today", "tomorrow", "yesterday"], StringComparison.OrdinalIgnoreCase);
@@ -15,13 +16,38 @@ internal sealed class TypeBinder(ParameterTable parameters, EvaluationContext co
     /// <summary>A literal like 'today' was turned into a value, which is good for this execution only.</summary>
     public bool HasReadClock { get; private set; }
 
+    private DomainBinder Domains => field ??= new DomainBinder(plan);
+
     /// <exception cref="SqlException">42704: there is no such type.</exception>
-    public static SqlType Resolve(TypeReference reference)
+    public SqlType Resolve(TypeReference reference) => Find(reference) ?? throw (MissingFeatures.IsType(reference.Name)
+        ? SqlException.NotSupported($"Type {reference.Name.Name}", reference.Position)
+        : new ObjectFinder(plan).Missing(ObjectKind.Type, reference.Name).At(reference.Position));
+
+    public SqlType? Find(TypeReference reference)
     {
-        if (reference.Name.Schema is not (null or "pg_catalog") || !SqlTypes.TryGet(reference.Name.Name, out SqlType? type))
-            throw new SqlException(SqlState.UndefinedObject, $"type \"{reference.Name}\" does not exist", reference.Position);
-        return reference.ArrayDimensions > 0 && !type.IsArray ? type.Array : type;
+        ObjectName name = reference.Name;
+        if (reference.IsOfColumn)
+            return new ObjectFinder(plan).Get(ObjectKind.Table, new ObjectName(name.Position, name.Catalog, name.Schema ?? ""))
+                .Relation!.GetColumn(name.Name).Type;
+        if (plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is not { } type)
+            return null;
+        if (type.IsUserDefined)
+            plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, name.Position));
+        type = reference.ArrayDimensions > 0 && !type.IsArray ? type.Array : type;
+        return type.Base.Element is { IsArray: true }
+            ? throw SqlException.NotSupported("An array of a domain over an array", name.Position) : type.Oid == 0 ? null : type;
     }
+
+    /// <summary>As for a value that is stored in a column.</summary>
+    public BoundExpression Assign(BoundExpression operand, SqlType type, int modifier, int position) =>
+        Convert(operand, type, modifier, CastContext.Assignment, position)
+        ?? throw new SqlException(SqlState.DatatypeMismatch, $"expression is of type {operand.Type}, but type {type} is expected",
+            position);
+
+    /// <summary>Gives a row the fields of a record, where it is known which it has.</summary>
+    public BoundExpression ToShape(BoundExpression row, SqlType record) => record.Fields is null ? row
+        : row.Type.Fields is null ? throw CastErrors.CannotCast(row.Type, record, 0)
+        : new RowBinder(plan).Convert(row, record, CastContext.Assignment, 0);
 
     /// <summary>A cast that is written in the statement.</summary>
     public BoundExpression Cast(BoundExpression operand, TypeReference reference)
@@ -34,7 +60,7 @@ internal sealed class TypeBinder(ParameterTable parameters, EvaluationContext co
     /// <summary>For an argument, whose type the resolver has found fitting.</summary>
     public BoundExpression CastImplicitly(BoundExpression operand, SqlType type, int position = 0) =>
         type.IsPseudo && operand.Type != SqlTypes.Unknown ? operand
-            : Convert(operand, type.IsPseudo ? SqlTypes.Text : type, TypeModifier.None, CastContext.Implicit, position)
+            : Convert(operand, type.IsPseudo && !type.IsRow ? SqlTypes.Text : type, TypeModifier.None, CastContext.Implicit, position)
                 ?? throw CastErrors.CannotCast(operand.Type, type, position);
 
     /// <summary>What has no type by now is text.</summary>
@@ -50,18 +76,36 @@ internal sealed class TypeBinder(ParameterTable parameters, EvaluationContext co
     /// <returns>Null: there is no such conversion.</returns>
     public BoundExpression? Convert(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
     {
+        if (!type.IsUserDefined)
+            return ConvertBase(operand, type, modifier, castContext, position);
+
+        // Other values of the type are checked again: a parameter, or a NULL of an outer join, has never been.
+        if (operand.DeclaredType == type && operand is DomainValue)
+            return operand;
+        BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
+        return converted is null || (converted == operand && type.Parent is null && castContext == CastContext.Implicit)
+            ? converted : Domains.Constrain(converted, type);
+    }
+
+    private BoundExpression? ConvertBase(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
+    {
+        if (type.Category == TypeCategory.Composite && operand.Type is { IsPseudo: true, Fields: not null })
+            return new RowBinder(plan).Convert(operand, type, castContext, position);
+        if (type == SqlTypes.Record && operand.Type.IsRow)
+            return operand;
         if (operand.Type == SqlTypes.Unknown && type != SqlTypes.Unknown)
         {
             if (operand is ConstantValue constant)
                 return ParseLiteral(constant, type, modifier, castContext == CastContext.Explicit, position);
             if (operand is ParameterValue parameter)
             {
-                parameters.Settle(parameter.Index, type);
+                plan.Parameters.Settle(parameter.Index, type);
                 operand = new ParameterValue(type, parameter.Index);
             }
         }
 
-        if (operand.Type == type && (modifier < 0 || modifier == operand.Modifier))
+        if (operand.Type == type && (modifier < 0 || modifier == operand.Modifier)
+            && (castContext != CastContext.Explicit || operand.DeclaredType == type))
             return operand;
         return CastTable.TryFind(operand.Type, type, castContext, out SqlCast? cast)
             ? Fold(new CastValue(operand, cast, modifier, castContext == CastContext.Explicit))
@@ -72,10 +116,12 @@ internal sealed class TypeBinder(ParameterTable parameters, EvaluationContext co
     {
         if (literal.Value.IsNull)
             return new ConstantValue(type, SqlValue.Null, modifier);
+        if (type.IsUserDefined)
+            plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type });
         HasReadClock |= type.Category == TypeCategory.DateTime && literal.Value.Text.AsSpan().ContainsAny(s_clockWords);
         try
         {
-            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, context);
+            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, plan.Evaluation);
             return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
         }
         catch (SqlException error)

@@ -1,33 +1,41 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Plan;
-
-/// <summary>A table or view that a query reads, as it was written there.</summary>
-internal sealed record UsedRelation(NamedTable Source, long Id, string Schema, string Name);
 
 /// <summary>Puts the query of a view in the place of its name.</summary>
 internal static class ViewExpander
 {
     public static JoinItem Bind(PlanContext plan, View view, NamedTable source)
     {
-        plan.Relations.Add(new UsedRelation(source, view.Id, view.Schema, view.Name));
+        ScopeTable names = BindNames(plan, view, source, Privileges.Select);
+        QueryPlan query = plan.BindStoredText(() => Plan(plan, view));
+        return new DerivedItem(new DerivedNode(query.Node,
+            [.. query.Columns.Take(view.Columns.Count).Select(static column => column.Value)], names), names, isLateral: false);
+    }
 
-        // Positions within the view's text are nobody's business outside.
-        int known = plan.Relations.Count;
-        QueryPlan query = plan.Queries.Plan(view.Query, outer: null);
-        plan.Relations.RemoveRange(known, plan.Relations.Count - known);
-        List<OutputColumn> columns = [];
-        int next = 0;
-        foreach (ViewColumn column in view.Columns)
+    public static ScopeTable BindNames(PlanContext plan, View view, NamedTable source, Privileges needed)
+    {
+        Column[] columns =
+            [.. view.Columns.Select((column, i) =>
+            new Column { Id = i + 1, Name = column.Name, Type = plan.Catalog.Types.Get(column.TypeOid), Modifier = column.Modifier })];
+        return new ScopeTable(source.Alias?.Name
+            ?? view.Name, new RelationBinder(plan).BindColumns(source, view.Id, view.Schema, columns, needed))
         {
-            while (query.Columns[next].Name != column.Source)
-                next++;
-            columns.Add(query.Columns[next++] with { Name = column.Name });
-        }
+            Schema = source.Alias is null ? view.Schema : null,
+            RelationOid = CatalogObjects.OidOf(view.Id),
+        };
+    }
 
-        return new FromBinder(plan).CreateDerived(query with { Columns = columns }, source.Alias?.Name ?? view.Name, source.Alias,
-            isLateral: false);
+    public static QueryPlan Plan(PlanContext plan, View view)
+    {
+        // No condition from outside is moved below an OFFSET, so none sees a row that the view hides.
+        Query query = view.Has("security_barrier")
+            ? view.Query with { Offset = view.Query.Offset ?? new NumberLiteral(0, "0") } : view.Query;
+        return plan.BindInside(view, () => plan.Queries.Plan(query, outer: null));
     }
 }

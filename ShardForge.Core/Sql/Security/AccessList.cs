@@ -1,32 +1,83 @@
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.SystemCatalog;
+
 namespace ShardForge.Sql.Security;
 
-/// <summary>Rights on an object as the catalog shows them: <c>app=rw/shardforge</c> for each grantee, everybody being nobody by
-/// name.</summary>
+/// <summary>What one role has given to another. <paramref name="Grantable"/> is what the grantee may pass on.</summary>
+internal sealed record PrivilegeGrant(uint Grantee, uint Grantor, Privileges Privileges, Privileges Grantable = Privileges.None);
+
+/// <summary>The rights on one object, as a list of grants. An object without a list has that of <see cref="DefaultOf"/>.</summary>
 internal static class AccessList
 {
-    /// <returns>Null: nobody has granted anything, so there are only the rights that follow from the kind of the object.</returns>
-    public static IReadOnlyList<string>? Of(SecurityImage security, uint oid, Privileges ofOwner, Privileges ofPublic = Privileges.None)
+    public static Privileges AllOf(ObjectKind kind) => kind switch
     {
-        PrivilegeGrant[] grants = [.. security.GrantsOn(oid)];
-        if (grants.Length == 0)
-            return null;
-        string owner = security.Find(security.OwnerOf(oid))?.Name ?? "";
-        return Write(owner, ofOwner, ofPublic, grants, security);
+        ObjectKind.Sequence => Privileges.OfSequence,
+        ObjectKind.Schema => Privileges.OfSchema,
+        ObjectKind.Database => Privileges.OfDatabase,
+        ObjectKind.Type or ObjectKind.Domain => Privileges.Usage,
+        ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => Privileges.Execute,
+        ObjectKind.Column => Privileges.Select | Privileges.Insert | Privileges.Update | Privileges.References,
+        _ => Privileges.OfTable,
+    };
+
+    /// <summary>What everybody may do until it is revoked.</summary>
+    public static Privileges OfPublic(NamedObject item) => item.Kind switch
+    {
+        ObjectKind.Database => Privileges.Connect | Privileges.Temporary,
+        ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure => AllOf(item.Kind),
+        ObjectKind.Schema when item.Oid is > 0 and < CatalogObjects.FirstUserOid => Privileges.Usage,
+        _ when item.Relation is { Oid: < CatalogObjects.FirstUserOid } && !IsSecret(item.Name) => Privileges.Select,
+        _ => Privileges.None,
+    };
+
+    /// <summary>System relations that show passwords, or values of rows.</summary>
+    public static bool IsSecret(string relation) => relation is "pg_authid" or "pg_shadow" or "pg_statistic" or "pg_statistic_ext_data";
+
+    public static List<PrivilegeGrant> DefaultOf(NamedObject item, uint owner)
+    {
+        List<PrivilegeGrant> grants = [new PrivilegeGrant(owner, owner, AllOf(item.Kind))];
+        if (OfPublic(item) is var open && open != Privileges.None)
+            grants.Insert(item.Kind == ObjectKind.Schema ? 1 : 0, new PrivilegeGrant(Role.Public, owner, open));
+        return grants;
     }
 
-    /// <summary>The same where somebody has rights from the begin.</summary>
-    public static IReadOnlyList<string> Write(
-        string owner, Privileges ofOwner, Privileges ofPublic, IReadOnlyList<PrivilegeGrant> grants, SecurityImage security)
+    /// <summary>Leaves one entry for each grantee and grantor, and none that grants nothing.</summary>
+    public static List<PrivilegeGrant> Merge(IEnumerable<PrivilegeGrant> grants) => [.. grants
+        .GroupBy(static grant => (grant.Grantee, grant.Grantor))
+        .Select(static same => same.Aggregate(static (one, other) =>
+            one with { Privileges = one.Privileges | other.Privileges, Grantable = one.Grantable | other.Grantable }))
+        .Where(static grant => grant.Privileges != Privileges.None)];
+
+    /// <summary>Takes away what was granted by roles whose grant option no longer leads back to the owner.</summary>
+    public static List<PrivilegeGrant> WithoutAbandoned(IReadOnlyList<PrivilegeGrant> grants, uint owner,
+        IReadOnlyList<PrivilegeGrant> ofWhole)
     {
-        List<string> items = [$"{owner}={PrivilegeText.ToLetters(ofOwner, Privileges.None)}/{owner}"];
-        if (ofPublic != Privileges.None)
-            items.Add($"={PrivilegeText.ToLetters(ofPublic, Privileges.None)}/{owner}");
-        foreach (PrivilegeGrant grant in grants)
+        Dictionary<uint, Privileges> options = new() { [owner] = ~Privileges.None };
+        for (bool hasGrown = true; hasGrown;)
         {
-            string grantee = grant.Grantee == Role.Public ? "" : security.Find(grant.Grantee)?.Name ?? $"{grant.Grantee}";
-            items.Add($"{grantee}={PrivilegeText.ToLetters(grant.Privileges, grant.Grantable)}/{owner}");
+            hasGrown = false;
+            foreach (PrivilegeGrant grant in grants.Concat(ofWhole))
+            {
+                Privileges before = options.GetValueOrDefault(grant.Grantee);
+                options[grant.Grantee] = before | (grant.Grantable & options.GetValueOrDefault(grant.Grantor));
+                hasGrown |= options[grant.Grantee] != before;
+            }
         }
 
-        return items;
+        return Merge(grants.Select(grant => grant with
+        {
+            Privileges = grant.Privileges & options.GetValueOrDefault(grant.Grantor),
+            Grantable = grant.Grantable & options.GetValueOrDefault(grant.Grantor),
+        }));
+    }
+
+    /// <summary>As the catalog shows it: <c>app=rw/shardforge</c>, with no name for everybody.</summary>
+    public static IReadOnlyList<string>? Write(IReadOnlyList<PrivilegeGrant>? grants, SecurityImage security)
+    {
+        return grants?.Select(grant =>
+            $"{NameOf(grant.Grantee)}={PrivilegeText.ToLetters(grant.Privileges, grant.Grantable)}/{NameOf(grant.Grantor)}").ToArray();
+
+        string NameOf(uint role) => role == Role.Public ? "" : security.Find(role)?.Name ?? $"{role}";
     }
 }

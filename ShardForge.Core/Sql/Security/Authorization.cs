@@ -1,109 +1,142 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Refuses statements whose user may not do what they say. Plans are kept for each role apart, so rights are checked once for a
+/// <summary>Refuses what the user may not do. Plans are kept for each role and catalog apart, so rights are checked once for a
 /// plan.</summary>
+/// <remarks>All methods throw 42501. Statements that change definitions: <see cref="DefinitionRights"/>.</remarks>
 internal static class Authorization
 {
-    /// <summary>Of a statement that reads or changes rows.</summary>
-    /// <exception cref="SqlException">42501.</exception>
-    public static void Check(EvaluationContext evaluation, Table table, Privileges wanted)
+    private static readonly Privileges[] s_ofRows = [Privileges.Select, Privileges.Insert, Privileges.Update, Privileges.Delete];
+
+    /// <returns>Null: everything is allowed.</returns>
+    private static Role? UserOf(EvaluationContext evaluation) =>
+        evaluation is { ChecksNothing: false, Server.User: { IsSuperuser: false } user } ? user : null;
+
+    /// <summary>What a view reads is checked against its owner, also when a superuser reads the view.</summary>
+    private static Role? ReaderOf(PlanContext plan) => plan.View is not { } view || view.Has("security_invoker") ? UserOf(plan.Evaluation)
+        : !plan.Evaluation.ChecksNothing && plan.Catalog.Security.GetOwner(CatalogObjects.OidOf(view.Id)) is { IsSuperuser: false } owner
+            ? owner : null;
+
+    /// <summary>A right on one column is enough to get here. Each column that the statement reads or writes is then checked by
+    /// itself.</summary>
+    public static void Check(PlanContext plan, UsedRelation used, Privileges wanted)
     {
-        if (evaluation.Server is not { User: { IsSuperuser: false } user } server || table.IsOfCatalog)
+        CheckNotForeign(plan.Evaluation, used.Schema);
+        if (ReaderOf(plan) is not { } user)
             return;
-        SecurityImage security = server.Catalog.Security;
-        CheckSchema(security, user, server.Objects.FindSchema(table.Schema)!, Privileges.Usage);
-        if (!security.May(user, CatalogObjects.OidOf(table.Oid), wanted))
-            throw SecurityRunner.Denied($"permission denied for table {table.Name}");
+        if (plan.View is null)
+            CheckSchema(plan.Evaluation, used.Schema, Privileges.Usage);
+        NamedObject relation = NamedObject.Of(plan.Catalog.Objects.GetRelation(used.Id));
+        SecurityImage security = plan.Catalog.Security;
+
+        // A change needs SELECT only for the columns that it reads.
+        if (wanted != Privileges.Select)
+            wanted &= ~Privileges.Select;
+        if (s_ofRows.Any(one => wanted.HasFlag(one) && !security.MayAnyColumn(user, relation, one)))
+            throw Denied(relation);
+        foreach ((int id, ScopeColumn column) in used.Columns)
+            column.Denial = security.May(user, relation, Privileges.Select, id) ? null : $"permission denied for {relation}";
     }
 
-    private static void CheckSchema(SecurityImage security, Role user, SchemaEntry schema, Privileges wanted)
+    /// <summary>Of a column that a statement gives a value, or that ON CONFLICT compares.</summary>
+    public static void CheckColumn(PlanContext plan, long relation, int column, Privileges wanted)
     {
-        Privileges ofPublic = schema.Name == CatalogImage.PublicSchema ? Privileges.Usage : Privileges.None;
-        if (!security.May(user, schema.Oid, wanted, ofPublic))
-            throw SecurityRunner.Denied($"permission denied for schema {schema.Name}");
+        if (ReaderOf(plan) is { } user && NamedObject.Of(plan.Catalog.Objects.GetRelation(relation)) is var item
+            && !plan.Catalog.Security.May(user, item, wanted, column))
+            throw Denied(item);
     }
 
-    /// <summary>Of a statement that changes definitions: who makes something needs room for it, who changes it must own it.</summary>
-    /// <exception cref="SqlException">42501.</exception>
-    public static void Check(EvaluationContext evaluation, Statement statement)
+    /// <summary>Of a system relation, and of a table whose rows are locked.</summary>
+    public static void Check(PlanContext plan, uint oid, Privileges wanted)
     {
-        if (evaluation.Server is not { User: { IsSuperuser: false } user } server || SecurityRunner.CanRun(statement))
+        if (ReaderOf(plan) is { } user && plan.Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation)
+            && !plan.Catalog.Security.MayAnyColumn(user, NamedObject.Of(relation), wanted))
+            throw Denied(NamedObject.Of(relation));
+    }
+
+    /// <summary>A function is checked against the user even in a view. Its schema counts only where the user names it.</summary>
+    public static void Check(PlanContext plan, Routine routine, bool isStored)
+    {
+        if (!isStored && plan.View is null)
+            CheckSchema(plan.Evaluation, routine.Schema, Privileges.Usage);
+        Check(plan.Evaluation, NamedObject.Of(routine), Privileges.Execute);
+    }
+
+    /// <summary>Any one of the privileges will do.</summary>
+    public static void Check(EvaluationContext evaluation, NamedObject item, Privileges anyOf)
+    {
+        if (UserOf(evaluation) is { } user && !evaluation.Server!.Catalog.Security.May(user, item, anyOf))
+            throw Denied(item);
+    }
+
+    /// <summary>Of a table or sequence by its id.</summary>
+    public static void Check(EvaluationContext evaluation, long relation, Privileges anyOf)
+    {
+        if (UserOf(evaluation) is not null
+            && evaluation.Server!.Objects.TryGetRelation(CatalogObjects.OidOf(relation), out RelationEntry? found))
+            Check(evaluation, NamedObject.Of(found), anyOf);
+    }
+
+    public static void CheckDatabase(EvaluationContext evaluation, Privileges wanted) =>
+        Check(evaluation, NamedObject.Database(evaluation.DatabaseName), wanted);
+
+    public static void CheckSchema(EvaluationContext evaluation, string schema, Privileges wanted)
+    {
+        CheckNotForeign(evaluation, schema);
+        if (schema != evaluation.TemporarySchema && UserOf(evaluation) is not null
+            && evaluation.Server!.Objects.FindSchema(schema) is { } found)
+            Check(evaluation, NamedObject.Of(found), wanted);
+    }
+
+    private static void CheckNotForeign(EvaluationContext evaluation, string schema)
+    {
+        if (TemporarySchemas.IsOne(schema) && schema != evaluation.TemporarySchema
+            && evaluation is { ChecksNothing: false, Server: not null })
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot access temporary tables of other sessions");
+    }
+
+    /// <summary>The owner of a schema may drop whatever is in it.</summary>
+    public static void CheckOwner(EvaluationContext evaluation, NamedObject item, bool isDrop = false)
+    {
+        CheckSchema(evaluation, item.Schema ?? "", Privileges.Usage);
+        if (UserOf(evaluation) is not { } user || (item.Kind == ObjectKind.Role && user.Has(RoleAttributes.CreateRole)))
             return;
-        SecurityImage security = server.Catalog.Security;
-        switch (statement)
-        {
-            case CreateTable { Name: var name }:
-                CheckCreation(name);
-                break;
-            case CreateTableAs { Name: var name }:
-                CheckCreation(name);
-                break;
-            case CreateView { Name: var name }:
-                CheckCreation(name);
-                break;
-            case AlterSequence { Name: var name }:
-                CheckOwner(name, "sequence");
-                break;
-            case CreateSequence { Name: var name }:
-                CheckCreation(name);
-                break;
-            case CreateSchema:
-                if (!security.May(user, GrantTargets.DatabaseOid, Privileges.Create))
-                    throw SecurityRunner.Denied($"permission denied for database {evaluation.DatabaseName}");
-                break;
-            case CreateIndex { Table: var name }:
-                CheckOwner(name, "table");
-                break;
-            case Truncate truncate:
-                foreach (NamedTable table in truncate.Tables)
-                    CheckPrivilege(table.Name, Privileges.Truncate);
-                break;
-            case Alter alter:
-                CheckOwner(alter.Name, alter.Kind.ToString().ToLowerInvariant());
-                break;
-            case Drop { Kind: ObjectKind.Schema } drop:
-                foreach (ObjectName name in drop.Names)
-                {
-                    if (server.Objects.FindSchema(name.Name) is { } schema && !security.Owns(user, schema.Oid))
-                        throw SecurityRunner.Denied($"must be owner of schema {name.Name}");
-                }
-
-                break;
-            case Drop drop:
-                foreach (ObjectName name in drop.Names)
-                    CheckOwner(name, drop.Kind.ToString().ToLowerInvariant());
-                break;
-            default:
-                throw SecurityRunner.Denied("permission denied: only a superuser may run this statement");
-        }
-
-        RelationEntry? Find(ObjectName name) =>
-            server.Names.FindRelation(name.Schema is null ? [name.Name] : [name.Schema, name.Name], evaluation);
-
-        void CheckCreation(ObjectName name)
-        {
-            if (server.Objects.FindSchema(name.Schema ?? evaluation.SearchPath[0]) is { } schema)
-                CheckSchema(security, user, schema, Privileges.Create);
-        }
-
-        // What does not exist is reported by whoever looks for it.
-        void CheckOwner(ObjectName name, string kind)
-        {
-            if (Find(name) is { } relation && !security.Owns(user, (relation.Owner ?? relation).Oid))
-                throw SecurityRunner.Denied($"must be owner of {kind} {name.Name}");
-        }
-
-        void CheckPrivilege(ObjectName name, Privileges wanted)
-        {
-            if (Find(name) is { } relation && !security.May(user, relation.Oid, wanted))
-                throw SecurityRunner.Denied($"permission denied for table {name.Name}");
-        }
+        CatalogImage catalog = evaluation.Server!.Catalog;
+        if (!catalog.Security.Owns(user, item.Relation?.Owner?.Oid ?? item.Oid)
+            && !(isDrop && item.Schema is { } schema && catalog.Security.Owns(user, catalog.Objects.FindSchema(schema)!.Oid)))
+            throw SecurityRunner.Denied($"must be owner of {item}");
     }
+
+    public static void CheckMember(ServerView server, Role role)
+    {
+        if (!server.Catalog.Security.IsMember(server.User, role))
+            throw SecurityRunner.Denied($"must be member of role \"{role.Name}\"");
+    }
+
+    /// <summary>The detail of a violated constraint shows values of a row. It is left out unless the user may read those columns.</summary>
+    public static SqlException Redact(SqlException error, EvaluationContext evaluation)
+    {
+        if (error is not { SqlState: ['2', '3', ..], Detail: not null, SchemaName: { } schema, TableName: { } name }
+            || UserOf(evaluation) is not { } user
+            || !evaluation.Server!.Objects.TryGetRelation(schema, name, out RelationEntry? table))
+            return error;
+        ConstraintEntry? key = evaluation.Server.Objects.Constraints.FirstOrDefault(each =>
+            each.Kind != 'c' && each.Relation.Oid == table.Oid && each.Name == error.ConstraintName);
+        IEnumerable<ColumnEntry> shown = key is null ? table.Columns
+            : key.Referenced is { } parent && error.Message.StartsWith("update or delete", StringComparison.Ordinal)
+                ? parent.Columns.Where(column => key.ReferencedColumns.Contains(column.Number))
+            : table.Columns.Where(column => key.Columns.Contains(column.Number));
+        return shown.All(column => evaluation.Server.Catalog.Security.May(user, NamedObject.Of(column.Relation), Privileges.Select,
+            column.Id)) ? error : error.WithoutDetail();
+    }
+
+    public static SqlException Denied(NamedObject item) => SecurityRunner.Denied($"permission denied for {item}");
 }

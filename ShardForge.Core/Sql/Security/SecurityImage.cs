@@ -1,34 +1,39 @@
+using System.Collections.Concurrent;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
 internal sealed record Membership(uint Role, uint Member, bool HasAdminOption);
 
-/// <summary><paramref name="Grantable"/>: what the grantee may pass on.</summary>
-internal sealed record PrivilegeGrant(uint Object, uint Grantee, Privileges Privileges, Privileges Grantable);
-
 /// <summary>Roles and rights as of one version of the catalog, and what follows from them. Immutable.</summary>
 internal sealed class SecurityImage
 {
     private readonly Dictionary<string, Role> _roles;
-    private readonly ILookup<uint, PrivilegeGrant> _grants;
+    private readonly ConcurrentDictionary<uint, HashSet<uint>> _identities = new();
     private readonly Dictionary<uint, uint> _owners;
 
     private SecurityImage(
-        IEnumerable<Role> roles, IEnumerable<Membership> members, IEnumerable<PrivilegeGrant> grants, Dictionary<uint, uint> owners)
+        IEnumerable<Role> roles, IEnumerable<Membership> members, Dictionary<uint, uint> owners)
     {
         _roles = Role.BuiltIn.ToDictionary(static role => role.Name, StringComparer.Ordinal);
         foreach (Role role in roles)
             _roles[role.Name] = role;
         Members = [.. members];
-        _grants = grants.ToLookup(static grant => grant.Object);
         _owners = owners;
     }
 
     /// <summary>The administrator alone.</summary>
-    public static SecurityImage Empty { get; } = new([], [], [], []);
+    public static SecurityImage Empty { get; } = new([], [], []);
+
+    /// <summary>Column 0 is the whole object.</summary>
+    public Dictionary<(uint Oid, int Column), IReadOnlyList<PrivilegeGrant>> Grants { get; private init; } = [];
+
+    public Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> Defaults { get; private init; } = [];
 
     public IReadOnlyCollection<Role> Roles => _roles.Values;
 
@@ -38,19 +43,24 @@ internal sealed class SecurityImage
 
     public Role? Find(uint oid) => _roles.Values.FirstOrDefault(role => role.Oid == oid);
 
-    public IEnumerable<PrivilegeGrant> GrantsOn(uint oid) => _grants[oid];
+    /// <returns>Null: nothing was granted or revoked.</returns>
+    public IReadOnlyList<PrivilegeGrant>? GrantsOn(uint oid, int column = 0) => Grants.GetValueOrDefault((oid, column));
 
-    public IEnumerable<PrivilegeGrant> GrantsTo(uint role) => _grants.SelectMany(static each => each).Where(grant => grant.Grantee == role);
+    /// <summary>The role owns something, or has given or got a right.</summary>
+    public bool IsNeeded(uint role) => _owners.ContainsValue(role) || Defaults.Keys.Any(key => key.Owner == role)
+        || Grants.Values.Concat(Defaults.Values).Any(grants => grants.Any(grant => grant.Grantee == role || grant.Grantor == role));
 
-    public IEnumerable<uint> OwnedBy(uint role) => _owners.Where(pair => pair.Value == role).Select(static pair => pair.Key);
+    public uint OwnerOf(uint oid) =>
+        _owners.GetValueOrDefault(oid, (oid == CatalogObjects.PublicOid ? Role.DatabaseOwner : Role.Administrator).Oid);
 
-    public uint OwnerOf(uint oid) => _owners.GetValueOrDefault(oid, Role.Administrator.Oid);
+    public Role GetOwner(uint oid) => Find(OwnerOf(oid)) ?? new Role(OwnerOf(oid), "");
 
     public static async ValueTask<SecurityImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
     {
         List<Role> roles = [];
         List<Membership> members = [];
-        List<PrivilegeGrant> grants = [];
+        Dictionary<(uint, int), IReadOnlyList<PrivilegeGrant>> grants = [];
+        Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> defaults = [];
         Dictionary<uint, uint> owners = [];
         await foreach (KeyValuePair<byte[], byte[]> entry in store
             .ScanAsync(SecurityTables.Everything, new ScanOptions(), cancellationToken).ConfigureAwait(false))
@@ -62,14 +72,18 @@ internal sealed class SecurityImage
             else if (table == SecurityTables.Members)
                 members.Add(new Membership((uint)row[0].Integer, (uint)row[1].Integer, row[2].Boolean));
             else if (table == SecurityTables.Grants)
-                grants.Add(new PrivilegeGrant(
-                    (uint)row[0].Integer, (uint)row[1].Integer, (Privileges)row[2].Integer, (Privileges)row[3].Integer));
+                grants.Add(((uint)row[0].Integer, (int)row[1].Integer), SecurityTables.Unpack(row[2]));
+            else if (table == SecurityTables.Defaults)
+                defaults.Add(ToKey(row), SecurityTables.Unpack(row[3]));
             else
                 owners.Add((uint)row[0].Integer, (uint)row[1].Integer);
         }
 
-        return new SecurityImage(roles, members, grants, owners);
+        return new SecurityImage(roles, members, owners) { Grants = grants, Defaults = defaults };
     }
+
+    private static DefaultAccessKey ToKey(SqlValue[] row) =>
+        new((uint)row[0].Integer, (uint)row[1].Integer, DefaultAccessKey.KindOf((char)row[2].Integer));
 
     private static Catalog.Table TableOf(byte[] key)
     {
@@ -89,32 +103,45 @@ internal sealed class SecurityImage
 
     /// <summary>A role may act as one that it is a member of, over any number of steps.</summary>
     public bool IsMember(Role role, Role group) =>
-        role.IsSuperuser || role == group || GroupsOf(role, static _ => true).Contains(group.Oid);
+        role.IsSuperuser || role.Oid == group.Oid || GroupsOf(role, static _ => true).Contains(group.Oid);
 
     /// <summary>A superuser owns everything.</summary>
     public bool Owns(Role role, uint oid) => role.IsSuperuser || IdentitiesOf(role).Contains(OwnerOf(oid));
 
-    /// <summary><paramref name="ofPublic"/>: what everybody may do with such an object.</summary>
-    public bool May(Role role, uint oid, Privileges wanted, Privileges ofPublic = Privileges.None)
+    /// <summary>Whether the role has any of the privileges on the whole object, or on the column with the id.</summary>
+    public bool May(Role role, NamedObject item, Privileges anyOf, int column = 0) =>
+        role.IsSuperuser || (HeldBy(role, item, column).Privileges & anyOf) != Privileges.None;
+
+    public bool MayAnyColumn(Role role, NamedObject relation, Privileges anyOf) =>
+        May(role, relation, anyOf) || relation.Relation!.Columns.Any(column => May(role, relation, anyOf, column.Id));
+
+    public (Privileges Privileges, Privileges Grantable) HeldBy(Role role, NamedObject item, int column)
     {
-        if (role.IsSuperuser || (wanted & ~ofPublic) == Privileges.None)
-            return true;
-        HashSet<uint> identities = IdentitiesOf(role);
-        if (identities.Contains(OwnerOf(oid)))
-            return true;
-        Privileges given = ofPublic;
-        foreach (PrivilegeGrant grant in _grants[oid].Where(grant => identities.Contains(grant.Grantee)))
-            given |= grant.Privileges;
+        IReadOnlySet<uint> identities = IdentitiesOf(role);
+        Privileges held = role.IsSuperuser ? AccessList.AllOf(item.Kind) : Privileges.None;
+        Privileges grantable = Owns(role, item.Oid) ? AccessList.AllOf(item.Kind) : Privileges.None;
+        foreach (PrivilegeGrant grant in (GrantsOn(item.Oid) ?? AccessList.DefaultOf(item, OwnerOf(item.Oid)))
+            .Concat(GrantsOn(item.Oid, column) ?? []))
+        {
+            if (identities.Contains(grant.Grantee))
+                (held, grantable) = (held | grant.Privileges, grantable | grant.Grantable);
+        }
+
         if (identities.Contains(Role.Reader.Oid))
-            given |= Privileges.Select | Privileges.Usage;
+            held |= item.Kind == ObjectKind.Schema ? Privileges.Usage : Privileges.Select;
         if (identities.Contains(Role.Writer.Oid))
-            given |= Privileges.Insert | Privileges.Update | Privileges.Delete | Privileges.Usage;
-        return (wanted & ~given) == Privileges.None;
+            held |= item.Kind == ObjectKind.Schema ? Privileges.Usage : Privileges.Insert | Privileges.Update | Privileges.Delete;
+        return (held, grantable);
     }
 
     /// <summary>Whose rights a role has without SET ROLE: its own, those of everybody, and those that it inherits.</summary>
-    private HashSet<uint> IdentitiesOf(Role role) =>
-        [role.Oid, Role.Public, .. GroupsOf(role, static member => member.Has(RoleAttributes.Inherit))];
+    public IReadOnlySet<uint> IdentitiesOf(Role role)
+    {
+        if (_identities.TryGetValue(role.Oid, out HashSet<uint>? known))
+            return known;
+        HashSet<uint> found = [role.Oid, Role.Public, .. GroupsOf(role, static member => member.Has(RoleAttributes.Inherit))];
+        return Find(role.Oid) is null ? found : _identities[role.Oid] = found;
+    }
 
     private HashSet<uint> GroupsOf(Role role, Func<Role, bool> passes)
     {

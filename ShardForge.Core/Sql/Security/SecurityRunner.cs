@@ -35,13 +35,11 @@ internal sealed class SecurityRunner(DefinitionContext context)
 
     private string Define(DefineRole define)
     {
-        Role? old = _security.Find(define.Name);
-        if (define.IsNew && old is not null)
-            throw new SqlException(SqlState.DuplicateObject, $"role \"{define.Name}\" already exists");
-        if (!define.IsNew && old is null)
-            throw MissingRole(define.Name);
-        if (define.IsNew && define.Name.StartsWith("pg_", StringComparison.Ordinal))
-            throw new SqlException(RuntimeState.ReservedName, $"role name \"{define.Name}\" is reserved");
+        Role? old = define.IsNew ? null : context.Evaluation.Server!.GetRole(define.Name);
+        if (old is null)
+            RequireFree(define.Name);
+        else if (old.Name.StartsWith("pg_", StringComparison.Ordinal))
+            throw Reserved(old.Name);
         bool isOwnPassword = old == User && define.Options.All(static option => option.Name == "password");
         if (!isOwnPassword)
             RequireRoleAdministrator(define.IsNew ? "create role" : "alter role");
@@ -57,10 +55,43 @@ internal sealed class SecurityRunner(DefinitionContext context)
         return define.IsNew ? "CREATE ROLE" : "ALTER ROLE";
     }
 
+    private void RequireFree(string name)
+    {
+        if (name is "public" or "none" or "current_user" or "current_role" or "session_user"
+            || name.StartsWith("pg_", StringComparison.Ordinal))
+            throw Reserved(name);
+        if (_security.Find(name) is not null)
+            throw new SqlException(SqlState.DuplicateObject, $"role \"{name}\" already exists");
+    }
+
+    private static SqlException Reserved(string name) => new(RuntimeState.ReservedName, $"role name \"{name}\" is reserved");
+
+    /// <summary>Else whoever may create roles could make itself a superuser.</summary>
+    private Role GetGroup(string name) => context.Evaluation.Server!.GetRole(name) is var group && User.IsSuperuser
+        || (group != Role.DatabaseOwner && !_security.Roles.Any(each => each.IsSuperuser && _security.IsMember(group, each)))
+        ? group
+        : throw Denied("must be superuser to alter superusers");
+
     private Role Apply(Role role, OptionItem option)
     {
         switch (option.Name)
         {
+            case "in" or "role" or "admin":
+                foreach (string name in option.Values)
+                {
+                    Put(RowOf(option.Name == "in" ? new Membership(GetGroup(name).Oid, role.Oid, HasAdminOption: false)
+                        : new Membership(role.Oid, context.Evaluation.Server!.GetRole(name).Oid, option.Name == "admin")));
+                }
+
+                return role;
+            case "rename":
+                if (role.Oid == Role.Administrator.Oid || role.Oid == User.Oid || role.Name == context.Evaluation.SessionUserName)
+                    throw new SqlException(SqlState.FeatureNotSupported, "the current user and the administrator cannot be renamed");
+                RequireFree(option.Value!);
+                Delete(SecurityTables.Row(SecurityTables.Roles, Cell.Text(role.Name), default, default, default, default, default));
+                return role with { Name = option.Value! };
+            case "nosuperuser" when role.Oid == Role.Administrator.Oid:
+                throw new SqlException(SqlState.FeatureNotSupported, "the administrator must remain a superuser");
             case "password":
                 string? verifier = string.IsNullOrEmpty(option.Value) ? null
                     : (PasswordVerifier.TryParse(option.Value) ?? PasswordVerifier.Create(option.Value)).ToString();
@@ -92,15 +123,16 @@ internal sealed class SecurityRunner(DefinitionContext context)
         {
             if (_security.Find(name.Name) is not { } role)
             {
-                if (drop.IfExists)
-                    continue;
-                throw MissingRole(name.Name);
+                context.Skip(MissingRole(name.Name), drop.IfExists);
+                continue;
             }
 
-            if (role == User)
+            if (role == User || role.Name == context.Evaluation.SessionUserName)
                 throw new SqlException(RuntimeState.ObjectInUse, "current user cannot be dropped");
-            if (Role.BuiltIn.Any(each => each.Oid == role.Oid) || _security.OwnedBy(role.Oid).Concat(_security.GrantsTo(role.Oid)
-                .Select(static grant => grant.Object)).Any(oid => context.Catalog.Objects.Exists(oid)))
+            if (role.IsSuperuser && !User.IsSuperuser)
+                throw Denied("must be superuser to drop superusers");
+            context.Change.Forget(role.Oid);
+            if (role.Oid < CatalogObjects.FirstUserOid || _security.IsNeeded(role.Oid))
                 throw new SqlException(
                     RuntimeState.StillNeeded, $"role \"{role.Name}\" cannot be dropped because some objects depend on it");
             Delete(SecurityTables.Row(SecurityTables.Roles, Cell.Text(role.Name), default, default, default, default, default));
@@ -115,18 +147,20 @@ internal sealed class SecurityRunner(DefinitionContext context)
     {
         foreach (string groupName in grant.Privileges)
         {
-            Role group = _security.Find(groupName) ?? throw MissingRole(groupName);
+            Role group = GetGroup(groupName);
             bool mayGrant = User.Has(RoleAttributes.Superuser | RoleAttributes.CreateRole)
                 || _security.Members.Any(each => each.Role == group.Oid && each.Member == User.Oid && each.HasAdminOption);
             if (!mayGrant)
                 throw Denied($"must have admin option on role \"{groupName}\"");
             foreach (string memberName in grant.Roles)
             {
-                Role member = _security.Find(memberName) ?? throw MissingRole(memberName);
+                Role member = context.Evaluation.Server!.GetRole(memberName);
                 if (!grant.IsRevoke && _security.IsMember(group with { Attributes = group.Attributes & ~RoleAttributes.Superuser }, member))
                     throw new SqlException(RuntimeState.InvalidGrant, $"role \"{groupName}\" is a member of role \"{memberName}\"");
-                StoredEntry row = RowOf(new Membership(group.Oid, member.Oid, grant.WithGrantOption));
-                if (grant.IsRevoke)
+                Membership? old = _security.Members.FirstOrDefault(each => each.Role == group.Oid && each.Member == member.Oid);
+                StoredEntry row = RowOf(
+                    new Membership(group.Oid, member.Oid, !grant.IsRevoke && (grant.WithGrantOption || old?.HasAdminOption == true)));
+                if (grant.IsRevoke && (old is null || !grant.WithGrantOption))
                     Delete(row);
                 else
                     Put(row);
@@ -143,38 +177,8 @@ internal sealed class SecurityRunner(DefinitionContext context)
 
     private string GrantPrivileges(Grant grant)
     {
-        foreach ((uint oid, string name, Privileges all) in GrantTargets.Find(grant, context))
-        {
-            Privileges wanted = all;
-            if (grant.Privileges.Count > 0)
-                wanted = grant.Privileges.Select(static name => PrivilegeText.Parse(name, SqlState.SyntaxError)).Aggregate(
-                    static (left, right) => left | right);
-            if ((wanted & ~all) != Privileges.None)
-                throw new SqlException(RuntimeState.InvalidGrant, $"invalid privilege type {wanted & ~all} for {name}".ToLowerInvariant());
-            if (!_security.Owns(User, oid)
-                && !_security.GrantsOn(oid).Any(each => each.Grantee == User.Oid && (wanted & ~each.Grantable) == Privileges.None))
-                throw Denied($"permission denied for {name}");
-            foreach (string role in grant.Roles)
-                Change(grant, oid, role == "public" ? Role.Public : (_security.Find(role) ?? throw MissingRole(role)).Oid, wanted);
-        }
-
+        new GrantRunner(context).Run(grant);
         return grant.IsRevoke ? "REVOKE" : "GRANT";
-    }
-
-    private void Change(Grant grant, uint oid, uint grantee, Privileges privileges)
-    {
-        PrivilegeGrant old = _security.GrantsOn(oid).FirstOrDefault(each => each.Grantee == grantee)
-            ?? new PrivilegeGrant(oid, grantee, Privileges.None, Privileges.None);
-        Privileges passedOn = grant.WithGrantOption ? privileges : Privileges.None;
-        PrivilegeGrant changed = grant.IsRevoke
-            ? old with { Privileges = old.Privileges & ~privileges, Grantable = old.Grantable & ~privileges }
-            : old with { Privileges = old.Privileges | privileges, Grantable = old.Grantable | passedOn };
-        StoredEntry row = SecurityTables.Row(SecurityTables.Grants, Cell.Number(oid), Cell.Number(grantee),
-            Cell.Number((long)changed.Privileges), Cell.Number((long)changed.Grantable));
-        if (changed.Privileges == Privileges.None)
-            Delete(row);
-        else
-            Put(row);
     }
 
     // ---- rows and errors

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
@@ -8,14 +9,17 @@ namespace ShardForge.Sql.Security;
 /// <remarks><code>
 /// 30 roles      (name)               oid, attributes, connection limit, password, end of the password
 /// 31 members    (role, member)       may let others in
-/// 32 grants     (object, grantee)    privileges, those that may be passed on
+/// 32 grants     (object, column)     list of grantee, grantor, privileges, those that may be passed on; none: the default
 /// 33 owners     (object)             role; none: the administrator
+/// 34 defaults   (role, schema, kind) the same list, for objects to come
 /// </code>
 /// Objects and roles are named by their oids, as clients see them.</remarks>
 internal static class SecurityTables
 {
     private const int FirstId = 30;
-    private const int LastId = 33;
+    private const int LastId = 34;
+
+    private static readonly SqlType s_grants = StoredLists.ListOf(SqlTypes.Oid, SqlTypes.Oid, SqlTypes.Int4, SqlTypes.Int4);
 
     public static readonly Table Roles = SystemTables.Define(
         FirstId, "roles", 1, ("name", SqlTypes.Text), ("oid", SqlTypes.Int8), ("attributes", SqlTypes.Int4),
@@ -26,17 +30,26 @@ internal static class SecurityTables
         31, "members", 2, ("role", SqlTypes.Int8), ("member", SqlTypes.Int8), ("has_admin_option", SqlTypes.Boolean));
 
     public static readonly Table Grants = SystemTables.Define(
-        32, "grants", 2, ("object", SqlTypes.Int8), ("grantee", SqlTypes.Int8), ("privileges", SqlTypes.Int4),
-            ("grantable", SqlTypes.Int4));
+        32, "grants", 2, ("object", SqlTypes.Int8), ("column", SqlTypes.Int4), ("grants", s_grants));
 
-    public static readonly Table Owners = SystemTables.Define(LastId, "owners", 1, ("object", SqlTypes.Int8), ("role", SqlTypes.Int8));
+    public static readonly Table Owners = SystemTables.Define(33, "owners", 1, ("object", SqlTypes.Int8), ("role", SqlTypes.Int8));
+
+    public static readonly Table Defaults = SystemTables.Define(
+        LastId, "defaults", 3, ("role", SqlTypes.Int8), ("schema", SqlTypes.Int8), ("kind", SqlTypes.Int2), ("grants", s_grants));
+
+    public static SqlValue Pack(IReadOnlyList<PrivilegeGrant> grants) => StoredLists.Pack(grants, static grant =>
+        [Cell.Number(grant.Grantee), Cell.Number(grant.Grantor), Cell.Number((long)grant.Privileges), Cell.Number((long)grant.Grantable)]);
+
+    public static IReadOnlyList<PrivilegeGrant> Unpack(SqlValue grants) => StoredLists.Unpack(grants, static grant =>
+        new PrivilegeGrant((uint)grant[0].Integer, (uint)grant[1].Integer, (Privileges)grant[2].Integer, (Privileges)grant[3].Integer));
 
     public static Table Get(long id) => id switch
     {
         FirstId => Roles,
         31 => Members,
         32 => Grants,
-        _ => Owners,
+        33 => Owners,
+        _ => Defaults,
     };
 
     public static PlacedRange Everything { get; } = SystemTables.RangeOf(FirstId, LastId);

@@ -32,7 +32,8 @@ internal sealed class PreparedStatements
     /// <exception cref="SqlException">The statement is wrong; there is one of that name.</exception>
     public void Add(Prepare prepare, CatalogImage catalog, EvaluationContext evaluation)
     {
-        ParameterTable parameters = new([.. prepare.ParameterTypes.Select(TypeBinder.Resolve)], names: null);
+        TypeBinder types = new PlanContext(catalog, evaluation, new ParameterTable([], names: null)).Types;
+        ParameterTable parameters = new([.. prepare.ParameterTypes.Select(types.Resolve)], names: null);
         StatementPlan plan = StatementPlan.Create(prepare.Statement.Statement, catalog, evaluation, parameters);
         PreparedText text = new([prepare.Statement], parameterNames: null);
         Add(new PreparedStatement(prepare.Name, prepare.Statement.Text, text, plan.ParameterTypes) { IsFromSql = true }, evaluation.Clock);
@@ -73,12 +74,13 @@ internal sealed class PreparedStatements
         StatementParameter[] parameters = new StatementParameter[execute.Arguments.Count];
         for (int i = 0; i < parameters.Length; i++)
         {
-            SqlType type = prepared.ParameterTypes[i];
+            SqlType type = catalog.Types.Get(prepared.ParameterTypes[i].Oid);
             Scope scope = new(outer: null);
             BoundExpression given = plan.Expressions.Bind(execute.Arguments[i], scope);
             if (scope.Subqueries.Count > 0)
                 throw new SqlException(SqlState.FeatureNotSupported, "cannot use subquery in EXECUTE parameter", execute.Position);
-            BoundExpression value = plan.Types.Convert(given, type, TypeModifier.None, CastContext.Assignment, execute.Arguments[i].Position)
+            BoundExpression value =
+                plan.Types.Convert(given, type, TypeModifier.None, CastContext.Assignment, execute.Arguments[i].Position)
                 ?? throw new SqlException(SqlState.DatatypeMismatch,
                     $"parameter ${i + 1} of type {given.Type} cannot be coerced to the expected type {type}", execute.Arguments[i].Position)
                 {

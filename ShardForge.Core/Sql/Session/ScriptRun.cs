@@ -3,6 +3,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Procedures;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -122,9 +123,11 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
         }
         catch (Exception error)
         {
+            // A rollback may take back SET ROLE, so the user is noted first.
+            EvaluationContext asked = session.Context.Server is { } server ? session.Context.As(server.User) : session.Context;
             Fail();
-            if (ErrorTranslation.Translate(error) is { } translated && translated != error)
-                throw translated;
+            if (ErrorTranslation.Translate(error) is { } translated && Authorization.Redact(translated, asked) is var told && told != error)
+                throw told;
             throw;
         }
     }

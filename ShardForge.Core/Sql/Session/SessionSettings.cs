@@ -1,6 +1,8 @@
 using System.Collections.Immutable;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
@@ -178,7 +180,12 @@ internal sealed class SessionSettings
     public static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
 
     /// <summary>The settings on which values and plans depend.</summary>
-    public SettingsView View => _view ??= _values == s_defaults ? s_defaultView with { } : SettingsView.Create(_values);
+    public SettingsView View => _view ??= ForSession(_values == s_defaults ? s_defaultView : SettingsView.Create(_values));
+
+    /// <summary>It leads the search path, so a session that has one shares no plan with others.</summary>
+    public string? TemporarySchema { get; set => (field, _view) = (value, null); }
+
+    private SettingsView ForSession(SettingsView view) => view with { Key = view.Key + TemporarySchema, TemporarySchema = TemporarySchema };
 }
 
 /// <remarks><paramref name="Key"/>: equal for settings under which the same plan is good.</remarks>
@@ -205,11 +212,17 @@ internal sealed record SettingsView(
     public IReadOnlyList<string> GetPath(Catalog.CatalogImage catalog) =>
         (_path is { } known && known.Item1 == catalog ? known : _path = new(catalog, FindPath(catalog))).Item2;
 
+    public string? TemporarySchema { get; init; }
+
+    /// <summary>A schema that does not exist, or that the user may not use, is left out.</summary>
     private string[] FindPath(Catalog.CatalogImage catalog)
     {
-        string[] path = [.. SearchPath.Select(name => name == "$user" ? UserName : name).Where(
-            (name, i) => SearchPath[i] != "$user" || catalog.HasSchema(name))];
-        return path.Length == 0 ? [Catalog.CatalogImage.PublicSchema] : path;
+        Role user = catalog.Security.Find(UserName) ?? new Role(uint.MaxValue, UserName);
+        return [.. (SearchPath.Contains("pg_temp") ? SearchPath : SearchPath.Prepend("pg_temp"))
+            .Select(name => name == "$user" ? UserName : name == "pg_temp" ? TemporarySchema ?? name : name)
+            .Where(name => name is "pg_catalog" or "information_schema"
+                || (catalog.HasSchema(name) && (user.IsSuperuser || name == TemporarySchema
+                || catalog.Security.May(user, NamedObject.Of(catalog.Objects.FindSchema(name)!), Privileges.Usage))))];
     }
 
     /// <summary>How long a client may be silent before its connection is closed; zero: as long as it likes.</summary>

@@ -80,6 +80,8 @@ internal static class SessionStatements
                     await session.Locks.ReleaseAllAsync().ConfigureAwait(false);
                 }
 
+                if (discard.Target is DiscardTarget.All or DiscardTarget.Temporary)
+                    await session.Temporary.DiscardAsync(cancellationToken).ConfigureAwait(false);
                 return Done($"DISCARD {discard.Target.ToString().ToUpperInvariant()}".Replace("TEMPORARY", "TEMP"));
             case Deallocate deallocate:
                 session.Prepared.Remove(deallocate.Name);

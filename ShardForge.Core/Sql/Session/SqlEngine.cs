@@ -4,6 +4,7 @@ using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Notifications;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -31,6 +32,8 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public SequenceCache Sequences { get; } = new(client);
 
     public AdvisoryLocks AdvisoryLocks { get; } = new(client);
+
+    public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
 
     public StatementCache Statements { get; } = new();
 

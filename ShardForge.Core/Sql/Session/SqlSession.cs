@@ -10,6 +10,7 @@ using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.Notifications;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
@@ -34,10 +35,14 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     private static readonly TransactionOptions s_changing = s_reading with { Isolation = IsolationLevel.Serializable, MaxAttempts = 1_000 };
 
+    // In place of a result: the query calls a function that may write, so a snapshot is not enough for it.
+    private static readonly StatementResult s_needsTransaction = new() { Tag = "" };
+
     private readonly SeededRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
     private SessionChannels? _channels;
     private SessionNotices? _notices;
     private SessionLocks? _locks;
+    private TemporaryObjects? _temporary;
     private StatementMemory? _memory;
 
     public SqlEngine Engine { get; } = engine;
@@ -73,6 +78,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     public StatementMemory Memory =>
         _memory ??= new StatementMemory(Engine.Client.Context.Limits.StatementBytesMax, Engine.WorkSpace, Settings);
+
+    public TemporaryObjects Temporary => _temporary ??= new TemporaryObjects(this);
 
     /// <summary>Advisory ones.</summary>
     public SessionLocks Locks => _locks ??= new SessionLocks(this);
@@ -184,7 +191,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         Statement statement = script.Text.Statements[index].Statement;
         if (statement is Query query && query.OnlyReads())
-            return await ReadAloneAsync(script, index).ConfigureAwait(false);
+        {
+            if (await ReadAloneAsync(script, index).ConfigureAwait(false) is var read && read != s_needsTransaction)
+                return read;
+            script.Dispose();
+        }
+
         TransactionStore? store = null;
         int attempts = 0;
         StatementResult result = await Engine.Client.RunInTransactionAsync(
@@ -273,6 +285,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         EvaluationContext evaluation = CreateContext(catalog);
         Statement statement = script.Text.Statements[index].Statement;
+        Engine.TemporarySchemas.Watch(catalog);
         if (statement is Explain explain)
         {
             return await new ExplainRunner(explain).RunAsync(this, script, store, catalog, evaluation, cancellationToken)
@@ -303,20 +316,19 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
         if (DatabaseRunner.CanRun(statement))
             return await new DatabaseRunner(this, store, evaluation, cancellationToken).RunAsync(statement).ConfigureAwait(false);
-        if (statement is CreateTableAs create)
-            return await CreateFromQueryAsync(create, script, store, catalog, evaluation, cancellationToken).ConfigureAwait(false);
         if (DefinitionRunner.CanRun(statement))
-        {
-            DefinitionRunner definitions = new(new DefinitionContext(store, catalog, evaluation, cancellationToken));
-            return SessionStatements.Done(await definitions.RunAsync(statement).ConfigureAwait(false));
-        }
+            return await DefineAsync(statement, script, new DefinitionContext(store, catalog, evaluation, cancellationToken))
+                .ConfigureAwait(false);
 
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
+        if (plan.CallsVolatileRoutine && statement is Query && store is CommittedStore { Use: SnapshotUse.Alone })
+            return s_needsTransaction;
+        bool onlyReads = !plan.Writes && !plan.CallsVolatileRoutine;
         StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
-        if (script.MaySuspend && statement is Query paged && paged.OnlyReads() && store.Freeze() is { } frozen)
+        if (script.MaySuspend && onlyReads && store.Freeze() is { } frozen)
             run = run.With(frozen);
         IAsyncEnumerable<List<SqlValue[]>> rows = ResultRows.ReadAsync(plan, run);
-        if (statement is Query query && query.OnlyReads())
+        if (onlyReads)
         {
             if (Transaction.Status == TransactionStatus.Idle && store is CommittedStore { Use: SnapshotUse.Alone }
                 && store.Transaction.Writes.Count == 0 && script.Text.Statements.Count == 1)
@@ -339,9 +351,24 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             Tag = plan.Tag,
             Columns = ResultRows.Describe(plan),
             HasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange,
-            ChangedCount = plan.IsChange ? all.Count : -1,
+            ChangedCount = statement is not Query ? all.Count : -1,
             Rows = all.ToBatches(),
         };
+    }
+
+    private ValueTask<StatementResult> DefineAsync(Statement statement, ScriptRun script, DefinitionContext context)
+    {
+        return TemporaryObjects.FindName(statement) is null
+            ? RunInAsync(statement, context.Catalog) : Temporary.CreateAsync(statement, context, RunInAsync);
+
+        async ValueTask<StatementResult> RunInAsync(Statement placed, CatalogImage catalog)
+        {
+            DefinitionContext current = new(context.Store, catalog, CreateContext(catalog), context.Cancellation);
+            return placed is CreateTableAs { IsMaterializedView: false } create
+                ? await CreateFromQueryAsync(create, script, current.Store, catalog, current.Evaluation, current.Cancellation)
+                    .ConfigureAwait(false)
+                : SessionStatements.Done(await new DefinitionRunner(current).RunAsync(placed).ConfigureAwait(false));
+        }
     }
 
     private async ValueTask<StatementResult> CreateFromQueryAsync(CreateTableAs create, ScriptRun script, TransactionStore store,
@@ -378,7 +405,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     }
 
     /// <summary>For what no client has asked for.</summary>
-    private StatementRun CreateRun(CatalogImage catalog, TransactionStore store, EvaluationContext evaluation,
+    public StatementRun CreateRun(CatalogImage catalog, TransactionStore store, EvaluationContext evaluation,
         CancellationToken cancellationToken) => new()
         {
             Parameters = [],
@@ -388,11 +415,19 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             Width = 0,
             TransactionId = store.Id,
             Cancellation = cancellationToken,
+            Memory = Memory,
             References = new ReferenceQueue(catalog, store.Deferred),
         };
 
-    /// <summary>Foreign keys that have waited for the commit.</summary>
+    /// <summary>Everything that has waited for the commit.</summary>
     private async ValueTask CompleteDeferredAsync(TransactionStore store, CancellationToken cancellationToken)
+    {
+        await CompleteConstraintsAsync(store, cancellationToken).ConfigureAwait(false);
+        if (_temporary is not null)
+            await _temporary.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
+    }
+
+    private async ValueTask CompleteConstraintsAsync(TransactionStore store, CancellationToken cancellationToken)
     {
         if (store.Deferred.Count == 0)
             return;
@@ -412,6 +447,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             DateOrder = view.DateOrder,
             IntervalStyle = view.IntervalStyle,
             SearchPath = view.GetPath(catalog),
+            TemporarySchema = view.TemporarySchema,
             UserName = view.UserName,
             SessionUserName = view.SessionUserName,
             StatementStart = now,
@@ -486,5 +522,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         Transaction.Rollback();
         _channels?.Reset();
         _locks?.EndSession();
+        _temporary?.Close();
     }
 }

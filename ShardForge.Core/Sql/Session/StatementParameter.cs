@@ -10,6 +10,13 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
     /// <summary>The type is known, and the value is its text still, which is read with the settings of the statement.</summary>
     public bool IsText { get; init; }
 
+    private bool IsBinary { get; init; }
+
+    /// <summary>A user-defined type may have changed since the statement was prepared, so its value is read with the plan's
+    /// catalog.</summary>
+    public static StatementParameter OfBytes(SqlType type, ReadOnlySpan<byte> bytes) =>
+        new(type, SqlValue.From(bytes.ToArray())) { IsBinary = true };
+
     /// <summary>The values in the types that a plan has found for them.</summary>
     public static SqlValue[] ConvertAll(IReadOnlyList<StatementParameter> given, IReadOnlyList<SqlType> types, EvaluationContext context)
     {
@@ -23,5 +30,6 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
     }
 
     public SqlValue ConvertTo(SqlType type, EvaluationContext context) =>
-        (Type != SqlTypes.Unknown && !IsText) || Value.IsNull ? Value : type.Format.Parse(Value.Text, context);
+        IsBinary ? type.Format.Read(Value.Bytes)
+        : (Type != SqlTypes.Unknown && !IsText) || Value.IsNull ? Value : type.Format.Parse(Value.Text, context);
 }

@@ -1,7 +1,10 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog.Relations;
 using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
 
@@ -46,14 +49,23 @@ internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, 
     /// <summary>Without those that no name means.</summary>
     public IReadOnlyList<ColumnEntry> Columns { get; set; } = [];
 
+    public ColumnEntry GetColumn(string name) => Columns.FirstOrDefault(column => column.Name == name)
+        ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{Name}\" does not exist");
+
     /// <returns>Null: the column has no name.</returns>
     public ColumnEntry? FindColumn(int id) => Columns.FirstOrDefault(column => column.Column!.Id == id);
 }
 
 /// <summary><paramref name="Number"/>: from 1. <paramref name="Column"/>: null: of no table of a user.</summary>
 internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Name, SqlType Type, int Modifier, bool IsNotNull,
-    Column? Column = null)
+    Column? Column = null) : IOfRelation
 {
+    /// <summary>By which rights, comments and views refer to it. It stays when other columns go.</summary>
+    public int Id => Column?.Id ?? Number;
+
+    /// <summary>A column of a domain has none of its own.</summary>
+    public int Modifier { get; } = Type.Parent is null ? Modifier : TypeModifier.None;
+
     /// <summary>An expression; null: NULL. The next number of a sequence is <c>nextval(</c>oid<c>)</c>.</summary>
     public string? Default { get; init; }
 
@@ -63,6 +75,7 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
 
 /// <summary><paramref name="Kind"/>: the letter of <c>contype</c>. <paramref name="Numbers"/>: of its columns, from 1.</summary>
 internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Relation, char Kind, Lazy<IReadOnlyList<int>> Numbers)
+    : IOfRelation
 {
     public IReadOnlyList<int> Columns => Numbers.Value;
 
@@ -84,8 +97,8 @@ internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Rela
 /// <remarks>Oids below 16,384 are PostgreSQL's own; those of users' objects are their numbers in the catalog, moved above.</remarks>
 internal sealed class CatalogObjects
 {
-    private const uint FirstUserOid = 16_384;
-    private const uint PublicOid = 2_200;
+    public const uint FirstUserOid = 16_384;
+    public const uint PublicOid = 2_200;
 
     private static readonly SchemaEntry s_pgCatalog = new(11, SystemRelation.PgCatalog);
     private static readonly SchemaEntry s_information = new(13_000, SystemRelation.InformationSchema);
@@ -117,8 +130,10 @@ internal sealed class CatalogObjects
                 _constraints.Add(ToConstraint(key, tables[table.Id], tables[key.ReferencedTable]));
         }
 
-        foreach (View view in image.Views)
+        foreach (View view in image.Views.Where(static view => !view.IsMaterialized))
             AddView(view);
+        foreach (UserType type in image.Defined.Types.Definitions.Where(static type => type.Kind == UserTypeKind.Composite))
+            AddWithColumns(new RelationEntry(type.Oid, type.Name, _schemas[type.Schema], 'c'), type.Parts);
     }
 
     public IReadOnlyCollection<SchemaEntry> Schemas => _schemas.Values;
@@ -146,6 +161,8 @@ internal sealed class CatalogObjects
     public bool TryGetRelation(string schema, string name, [NotNullWhen(true)] out RelationEntry? relation) =>
         _relationsByName.TryGetValue((schema, name), out relation);
 
+    public RelationEntry GetRelation(long id) => _relationsByOid[OidOf(id)];
+
     public ConstraintEntry? FindConstraint(uint oid) => _constraints.Find(constraint => constraint.Oid == oid);
 
     public SchemaEntry? FindSchema(string name) => _schemas.GetValueOrDefault(name);
@@ -163,39 +180,34 @@ internal sealed class CatalogObjects
 
     private SchemaEntry CreateSchema(string name)
     {
-        if (name != CatalogImage.PublicSchema)
-        {
-            uint oid = OidOf(_image.GetSchemaOid(name));
-            return new SchemaEntry(oid, name)
-            {
-                Role = _image.Security.OwnerOf(oid),
-                Access = AccessList.Of(_image.Security, oid, Privileges.OfSchema),
-            };
-        }
-
-        // Everybody may use it from the begin, and only the owner of the database may put something there.
-        return new SchemaEntry(PublicOid, name)
-        {
-            Role = Role.DatabaseOwner.Oid,
-            Access = AccessList.Write(
-                Role.DatabaseOwner.Name, Privileges.OfSchema, Privileges.Usage, [.. _image.Security.GrantsOn(PublicOid)], _image.Security),
-        };
+        SchemaEntry schema = new(_image.GetSchemaOid(name) is > 0 and long id ? OidOf(id) : PublicOid, name);
+        uint owner = _image.Security.OwnerOf(schema.Oid);
+        IReadOnlyList<PrivilegeGrant>? initial = schema.Oid == PublicOid ? AccessList.DefaultOf(NamedObject.Of(schema), owner) : null;
+        return schema with { Role = owner, Access = AccessList.Write(_image.Security.GrantsOn(schema.Oid) ?? initial, _image.Security) };
     }
 
     /// <summary>What a new entry says of who may do what.</summary>
-    private RelationEntry WithRights(RelationEntry entry, Privileges ofOwner) => entry with
+    private RelationEntry WithRights(RelationEntry entry) => entry with
     {
         Role = _image.Security.OwnerOf((entry.Owner ?? entry).Oid),
-        Access = AccessList.Of(_image.Security, entry.Oid, ofOwner),
+        Access = AccessList.Write(_image.Security.GrantsOn(entry.Oid), _image.Security),
     };
 
-    private void AddView(View view)
+    private void AddView(View view) =>
+        AddWithColumns(new RelationEntry(OidOf(view.Id), view.Name, _schemas[view.Schema], 'v') { View = view },
+        view.Columns.Select(static column => new TypePart(column.Name, column.TypeOid, column.Modifier)));
+
+    /// <summary>Row types are made of these entries, so a column of a view that has one is listed as a record.</summary>
+    private void AddWithColumns(RelationEntry relation, IEnumerable<TypePart> columns)
     {
-        RelationEntry entry = WithRights(
-            new RelationEntry(OidOf(view.Id), view.Name, _schemas[view.Schema], 'v') { View = view }, Privileges.OfTable);
-        entry.Columns = [.. view.Columns.Select(
-            (column, i) => new ColumnEntry(entry, i + 1, column.Name, column.Type, column.Modifier, IsNotNull: false))];
+        RelationEntry entry = WithRights(relation);
+        entry.Columns =
+            [.. columns.Select((column, i) =>
+            new ColumnEntry(entry, i + 1, column.Name, TypeOf(column.Type), column.Modifier, IsNotNull: false))];
         Add(entry);
+
+        SqlType TypeOf(uint oid) =>
+            _image.Defined.Types.Find(oid) ?? ((oid & UserTypes.ArrayBit) == 0 ? SqlTypes.Record : SqlTypes.Record.Array);
     }
 
     private static RelationEntry ToEntry(SystemRelation relation)
@@ -222,10 +234,11 @@ internal sealed class CatalogObjects
 
     private RelationEntry AddTable(Table table)
     {
-        RelationEntry entry = WithRights(
-            new RelationEntry(OidOf(table.Oid), table.Name, _schemas[table.Schema], 'r') { Table = table }, Privileges.OfTable);
+        View? view = _image.FindMaterialized(table.Id);
+        RelationEntry entry = WithRights(new RelationEntry(OidOf(table.Oid), table.Name, _schemas[table.Schema], view is null
+            ? 'r' : 'm') { Table = table, View = view });
         entry.Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select((column, i) =>
-            new ColumnEntry(entry, i + 1, column.Name, column.Type, column.Modifier, column.IsNotNull, column)
+            new ColumnEntry(entry, i + 1, column.Name, column.DeclaredType, column.Modifier, column.IsNotNull, column)
             {
                 Default = DefaultOf(column),
                 Sequence = column.SequenceId is { } sequence ? _sequences.GetValueOrDefault(sequence) : null,
@@ -245,7 +258,8 @@ internal sealed class CatalogObjects
                 Owner = entry,
                 Role = entry.Role,
             };
-            ColumnEntry?[] columns = [.. index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(entry.FindColumn)];
+            ColumnEntry?[] columns =
+                [.. index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(entry.FindColumn)];
             indexEntry.Columns = [.. IndexText.ColumnNamesOf(table, index).Select((name, i) => new ColumnEntry(indexEntry, i + 1, name,
                 columns[i]?.Type ?? table.Storage.KeyColumnsOf(index)[i].Type, columns[i]?.Modifier ?? TypeModifier.None,
                 IsNotNull: false))];
@@ -271,7 +285,8 @@ internal sealed class CatalogObjects
     private string? DefaultOf(Column column)
     {
         if (column.Default is { } text)
-            return text.StartsWith('\'') || text.StartsWith("E'", StringComparison.Ordinal) ? $"({text})::{column.Type}" : text;
+            return text.StartsWith('\'') || text.StartsWith("E'", StringComparison.Ordinal)
+                ? $"({text})::{column.Type.NameIn(EvaluationContext.Default with { SearchPath = [] })}" : text;
         return column is { SequenceId: { } id, Identity: IdentityKind.None } && _sequences.TryGetValue(id, out RelationEntry? sequence)
             ? $"nextval({sequence.Oid})" : null;
     }
@@ -279,8 +294,7 @@ internal sealed class CatalogObjects
     private RelationEntry AddSequence(Sequence sequence)
     {
         RelationEntry entry = WithRights(
-            new RelationEntry(OidOf(sequence.Id), sequence.Name, _schemas[sequence.Schema], 'S') { Sequence = sequence },
-                Privileges.OfSequence);
+            new RelationEntry(OidOf(sequence.Id), sequence.Name, _schemas[sequence.Schema], 'S') { Sequence = sequence });
         entry.Columns =
         [
             new ColumnEntry(entry, 1, "last_value", SqlTypes.Int8, TypeModifier.None, IsNotNull: true),

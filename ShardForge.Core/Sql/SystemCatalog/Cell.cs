@@ -1,3 +1,4 @@
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 
@@ -21,4 +22,7 @@ internal static class Cell
 
     public static SqlValue Vector(SqlType element, IEnumerable<SqlValue> values) =>
         SqlValue.From(VectorFormat.Create(element, [.. values]));
+
+    public static SqlValue AccessItems(IReadOnlyList<PrivilegeGrant>? grants, SecurityImage security) =>
+        AccessList.Write(grants, security) is { } items ? Array(SqlTypes.AclItem, items.Select(Text)) : SqlValue.Null;
 }

@@ -1,7 +1,11 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Parsing;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.SystemCatalog.Relations;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
@@ -26,7 +30,9 @@ internal readonly struct ObjectNames(CatalogObjects objects)
     public uint? Find(NamedKind kind, string text, EvaluationContext context)
     {
         if (kind == NamedKind.Type)
-            return FindType(text);
+            return CreatePlan(context).Types.Find(SqlParser.ParseType(text))?.Oid;
+        if (kind is NamedKind.Procedure or NamedKind.Function && FindRoutine(text, context) is { } routine)
+            return routine.Oid;
         if (kind == NamedKind.Procedure)
             return BuiltInFunction.Find(text)?.Oid;
         if (SqlParser.ParseExpression(text) is not ColumnReference { Parts: { Count: <= 2 } parts })
@@ -42,21 +48,16 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         };
     }
 
-    private static uint? FindType(string text)
-    {
-        try
-        {
-            return TypeBinder.Resolve(SqlParser.ParseType(text)).Oid;
-        }
-        catch (SqlException error) when (error.SqlState == SqlState.UndefinedObject)
-        {
-            return null;
-        }
-    }
+    private static PlanContext CreatePlan(EvaluationContext context) =>
+        new(context.Server!.Catalog, context, new ParameterTable([], names: null));
+
+    private static NamedObject? FindRoutine(string text, EvaluationContext context) =>
+        context.Server!.Catalog.Defined.Routines.Count == 0 ? null
+        : new ObjectFinder(CreatePlan(context)).Find(ObjectKind.Routine, new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Routine));
 
     public RelationEntry? FindRelation(IReadOnlyList<string> parts, EvaluationContext context)
     {
-        IEnumerable<string> schemas = parts.Count == 2 ? [parts[0]] : PathOf(context);
+        IEnumerable<string> schemas = parts.Count == 2 ? [context.ResolveSchema(parts[0])] : PathOf(context);
         foreach (string schema in schemas)
         {
             if (objects.TryGetRelation(schema, parts[^1], out RelationEntry? found))
@@ -76,7 +77,10 @@ internal readonly struct ObjectNames(CatalogObjects objects)
     public string? Write(NamedKind kind, uint oid, EvaluationContext context) => kind switch
     {
         NamedKind.Relation => objects.TryGetRelation(oid, out RelationEntry? relation) ? Write(relation, context) : null,
-        NamedKind.Type => SqlTypes.TryGet(oid, out SqlType? type) ? type.DisplayName : null,
+        NamedKind.Type => context.Server!.Catalog.Types.Find(oid)?.NameIn(context),
+        NamedKind.Function or NamedKind.Procedure when context.Server!.Catalog.Defined.Routines.TryGetValue(oid, out Routine? routine) =>
+            kind == NamedKind.Function
+                ? Dependents.NameOf(routine.Schema, routine.Name, context) : routine.Describe(context.Server.Catalog, context),
         NamedKind.Schema => objects.Schemas.FirstOrDefault(schema => schema.Oid == oid) is { } schema ? Identifiers.Quote(schema.Name)
             : null,
         NamedKind.Role => context.Server!.Catalog.Security.Find(oid) is { } role ? Identifiers.Quote(role.Name) : null,

@@ -16,8 +16,17 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
     public SqlSession Session { get; } = session;
 
     /// <summary>As whom the session acts. Of a role that is gone by now, nothing is left but its name.</summary>
-    public Role User => Catalog.Security.Find(Session.Settings.View.UserName)
-        ?? new Role(uint.MaxValue, Session.Settings.View.UserName) { Attributes = RoleAttributes.None };
+    public Role User
+    {
+        get => field ?? Catalog.Security.Find(Session.Settings.View.UserName)
+            ?? new Role(uint.MaxValue, Session.Settings.View.UserName) { Attributes = RoleAttributes.None };
+        init;
+    }
+
+    /// <summary>A role that a statement names, also by <c>current_user</c> and its kin.</summary>
+    public Role GetRole(string name) => name is "current_user" or "current_role" ? User
+        : Catalog.Security.Find(name == "session_user" ? Session.Settings.View.SessionUserName : name)
+            ?? throw SecurityRunner.MissingRole(name);
 
     /// <summary>Of all nodes; null until the statement reads <c>pg_stat_activity</c>.</summary>
     public List<Session.Clients.ClientReport>? Clients { get; set; }

@@ -9,10 +9,11 @@ namespace ShardForge.Sql.SystemCatalog;
 /// <remarks>Cells are read one by one, so a query pays for the columns that it uses.</remarks>
 internal abstract class SystemRows
 {
-    private static readonly Dictionary<string, SystemRows> s_byRelation = Collect(
+    private static readonly ILookup<string, SystemRows> s_byRelation = Collect(
         [
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
-            InformationConstraints.All, InformationOthers.All, SessionRelations.All,
+            InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
+            RoutineRelations.All, RightsRelations.All, SessionRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];
@@ -32,12 +33,28 @@ internal abstract class SystemRows
     /// <summary>Relations that nobody fills are empty.</summary>
     public static SystemRows For(SystemRelation relation)
     {
-        SystemRows rows = s_byRelation.GetValueOrDefault(relation.Schema == SystemRelation.PgCatalog
-            ? relation.Name : $"{relation.Schema}.{relation.Name}") ?? new SystemRows<object>(static _ => []);
-        foreach (string column in rows.Cells.Keys)
-            relation.IndexOf(column);
-        rows._cells = [.. relation.Columns.Select(column => rows.Cells.GetValueOrDefault(column.Name) ?? CreateConstant(column))];
-        return rows;
+        SystemRows[] parts =
+            [.. s_byRelation[relation.Schema == SystemRelation.PgCatalog ? relation.Name : $"{relation.Schema}.{relation.Name}"]];
+        foreach (SystemRows part in parts)
+        {
+            foreach (string column in part.Cells.Keys)
+                relation.IndexOf(column);
+            part._cells = [.. relation.Columns.Select(column => part.Cells.GetValueOrDefault(column.Name) ?? CreateConstant(column))];
+        }
+
+        return parts is [var only] ? only
+            : new SystemRows<PartRow>(server => parts.SelectMany(part => part.Read(server), static (part, row) => new PartRow(part, row)))
+        {
+            IsKept = parts.All(static part => part.IsKept),
+            _cells = [.. Enumerable.Range(0, relation.Columns.Count).Select(PartRow.CellAt)],
+        };
+    }
+
+    /// <summary>A row of a relation that several groups fill, as built-in and user-defined functions fill <c>pg_proc</c>.</summary>
+    internal sealed record PartRow(SystemRows Part, object Row)
+    {
+        public static Func<object, EvaluationContext, SqlValue> CellAt(int column) => (row, context) =>
+            ((PartRow)row).Part.Get(((PartRow)row).Row, column, context);
     }
 
     /// <summary>Of a column that says nothing here: NULL, or what stands for nothing where NULL may not be.</summary>
@@ -51,8 +68,8 @@ internal abstract class SystemRows
         return (_, _) => value;
     }
 
-    private static Dictionary<string, SystemRows> Collect(IEnumerable<IReadOnlyDictionary<string, SystemRows>> groups) =>
-        groups.SelectMany(static group => group).ToDictionary(static each => each.Key, static each => each.Value);
+    private static ILookup<string, SystemRows> Collect(IEnumerable<IReadOnlyDictionary<string, SystemRows>> groups) =>
+        groups.SelectMany(static group => group).ToLookup(static each => each.Key, static each => each.Value);
 }
 
 /// <summary><paramref name="read"/>: gives the objects; an entry for each column that is more than a constant follows in braces.</summary>

@@ -1,3 +1,5 @@
+using ShardForge.Sql.Procedures;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types.Times;
 
@@ -20,7 +22,7 @@ internal enum IntervalStyle
 }
 
 /// <summary>What a value's text and a function's result depend on besides their arguments: settings, and who asks when.</summary>
-internal sealed class EvaluationContext
+internal sealed record EvaluationContext
 {
     /// <summary>UTC, everything as a new session has it; for what depends on nothing.</summary>
     public static EvaluationContext Default { get; } = new();
@@ -53,4 +55,27 @@ internal sealed class EvaluationContext
 
     /// <summary>Schemas in which names without one are looked for.</summary>
     public IReadOnlyList<string> SearchPath { get; init; } = ["public"];
+
+    /// <summary>Where the session keeps temporary objects; null: it has no such schema.</summary>
+    public string? TemporarySchema { get; init; }
+
+    /// <summary>The routines that are running; null: none.</summary>
+    public CallFrame? Frame { get; init; }
+
+    /// <summary>The server works on its own behalf: no right is checked, and no notice is sent.</summary>
+    public bool ChecksNothing { get; init; }
+
+    /// <summary>The first schema of the search path that exists, apart from the temporary one.</summary>
+    public string? CurrentSchema =>
+        SearchPath.FirstOrDefault(name =>
+        name != TemporarySchema && (Server is null || Server.Catalog.HasSchema(name) || name == "pg_catalog"));
+
+    public string ResolveSchema(string name) => name == "pg_temp" ? TemporarySchema ?? name : name;
+
+    /// <summary>The same with the rights of another role.</summary>
+    public EvaluationContext As(Role role) => this with
+    {
+        UserName = role.Name,
+        Server = Server is null ? null : new ServerView(Server.Catalog, Server.Session) { User = role },
+    };
 }

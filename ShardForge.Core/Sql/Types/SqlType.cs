@@ -1,3 +1,5 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types;
@@ -7,8 +9,10 @@ internal enum TypeCategory
 {
     Array = 'A',
     Boolean = 'B',
+    Composite = 'C',
     DateTime = 'D',
     Enum = 'E',
+    Network = 'I',
     Numeric = 'N',
     Pseudo = 'P',
     String = 'S',
@@ -52,6 +56,42 @@ internal sealed class SqlType : IEquatable<SqlType>
 
     public required TypeFormat Format { get; init; }
 
+    public string Schema { get; init; } = "pg_catalog";
+
+    /// <summary>Of an enum, a domain or a composite type.</summary>
+    public UserType? Definition { get; init; }
+
+    /// <summary>Of a composite type, and of a record whose shape is known.</summary>
+    public IReadOnlyList<TypeField>? Fields { get; init; }
+
+    /// <summary>What a domain is defined over. An array of a domain has the array of the base type here.</summary>
+    public SqlType? Parent { get; init; }
+
+    public int ParentModifier { get; init; } = TypeModifier.None;
+
+    /// <summary>The type without any domain. Values are stored, computed and sent in it; only a conversion looks at the domain.</summary>
+    public SqlType Base => Parent?.Base ?? this;
+
+    public bool IsUserDefined => Schema != "pg_catalog";
+
+    public bool IsDomain => Parent is not null && !IsArray;
+
+    public bool IsRow => Format is RecordFormat;
+
+    /// <summary>A domain brings its own length or precision.</summary>
+    public int ModifierOr(int modifier) => Parent is null ? modifier : ParentModifier;
+
+    /// <summary>Whether it is the type with that oid, or is built of it.</summary>
+    public bool Contains(uint oid) => Contains(oid, []);
+
+    private bool Contains(uint oid, HashSet<uint> seen) => Oid == oid
+        || (seen.Add(Oid) && ((Element ?? Parent)?.Contains(oid, seen) ?? Fields?.Any(each => each.Type.Contains(oid, seen)) ?? false));
+
+    /// <summary>With its schema, unless that is in the search path.</summary>
+    public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName
+        : Element is { } element ? element.NameIn(context) + "[]"
+        : (context.SearchPath.Contains(Schema) ? "" : Identifiers.Quote(Schema) + ".") + Identifiers.Quote(Name);
+
     /// <summary>The array of this type.</summary>
     public SqlType Array => field ??= new SqlType
     {
@@ -60,6 +100,9 @@ internal sealed class SqlType : IEquatable<SqlType>
         DisplayName = DisplayName + "[]",
         Category = TypeCategory.Array,
         Element = this,
+        Schema = Schema,
+        Parent = Parent is null ? null : Base.Array,
+        ParentModifier = ParentModifier,
         Format = new ArrayFormat(this),
     };
 

@@ -180,6 +180,18 @@ internal static class SqlTypes
 
     public static bool TryGet(uint oid, [NotNullWhen(true)] out SqlType? type) => s_byOid.TryGetValue(oid, out type);
 
+    /// <summary>Equal to <see cref="Record"/>, with fields that the binder can select.</summary>
+    public static SqlType RecordOf(IReadOnlyList<TypeField> fields) => new()
+    {
+        Name = Record.Name,
+        Oid = Record.Oid,
+        ArrayOid = Record.ArrayOid,
+        DisplayName = Record.DisplayName,
+        Category = Record.Category,
+        Format = Record.Format,
+        Fields = fields,
+    };
+
     private static IEnumerable<SqlType> Arrays() => All.Where(type => type.ArrayOid != 0).Select(type => type.Array);
 
     private static SqlType Range(string name, uint oid, uint arrayOid, SqlType element) => new()

@@ -11,14 +11,18 @@ internal sealed class AlterationParser(Grammar grammar)
     public Statement Parse()
     {
         int position = _tokens.Expect("alter");
+        if (_tokens.Accept("default", "privileges"))
+            return _grammar.Grants.ParseDefaults(position);
         ObjectKind kind = _grammar.Definitions.ParseKind() ?? throw Unsupported();
         if (kind == ObjectKind.Role)
             return _grammar.Sessions.ParseRole(position, isNew: false);
         bool ifExists = _grammar.Options.AcceptIfExists();
         NamedTable target = kind == ObjectKind.Table
             ? _grammar.Sources.ParseRelation()
-            : new NamedTable(_tokens.Position, _tokens.ObjectName());
+            : new NamedTable(_tokens.Position, _grammar.Routines.ParseNameOf(kind));
         ObjectName name = target.Name;
+        if (_grammar.Objects.TryParseActions(kind) is { } own)
+            return new Alter(position, kind, name, ifExists, own);
         if (kind == ObjectKind.Type && _tokens.Accept("rename", "value"))
             return ParseRenameLabel(position, name);
         if (_tokens.Is("rename"))

@@ -70,7 +70,7 @@ internal sealed class CallParser(Grammar grammar)
             return isCall ? ParseCall(name) : ParseLiteralOf(new TypeReference(first.Position, name, [], 0));
         }
 
-        return _grammar.Expressions.ParseParts(new ColumnReference(first.Position, parts));
+        return _grammar.Expressions.ParseParts(new ColumnReference(first.Position, parts) { IsStored = _grammar.IsStored });
     }
 
     private CastExpression ParseTypedLiteral(int position) => ParseLiteralOf(_grammar.Types.ParseElement(position));
@@ -89,7 +89,7 @@ internal sealed class CallParser(Grammar grammar)
 
     private Expression ParseCall(ObjectName name)
     {
-        FunctionCall call = ParseArguments(name);
+        FunctionCall call = ParseArguments(name) with { IsStored = _grammar.IsStored };
         if (_tokens.Current.Kind == TokenKind.String && call is { IsStar: false, IsDistinct: false, IsVariadic: false, OrderBy.Count: 0 })
             return ParseLiteralOf(new TypeReference(name.Position, name, ToModifiers(call), 0));
 

@@ -8,10 +8,11 @@ internal sealed class ConstraintParser(Grammar grammar)
     private readonly Grammar _grammar = grammar;
     private readonly TokenReader _tokens = grammar.Tokens;
 
-    public ColumnDefinition ParseColumn()
+    public ColumnDefinition ParseColumn() => ParseColumn(_tokens.Position, _tokens.Name());
+
+    /// <summary>What stands behind the name.</summary>
+    public ColumnDefinition ParseColumn(int position, string name)
     {
-        int position = _tokens.Position;
-        string name = _tokens.Name();
         TypeReference type = _grammar.Types.Parse();
         if (_tokens.Is("compression") || _tokens.Is("storage"))
             throw SqlException.NotSupported(_tokens.Current.Text.ToUpperInvariant(), _tokens.Position);

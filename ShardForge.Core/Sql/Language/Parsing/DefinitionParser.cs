@@ -31,6 +31,8 @@ internal sealed class DefinitionParser(Grammar grammar)
         TablePersistence persistence = ParsePersistence();
         if (_tokens.IsAny("view", "recursive"))
             return ParseView(position, isReplaced, persistence == TablePersistence.Temporary);
+        if (persistence == TablePersistence.Permanent && _tokens.IsAny("function", "procedure"))
+            return _grammar.Routines.ParseCreate(position, isReplaced);
         if (isReplaced)
             throw Unsupported("CREATE OR REPLACE");
         if (_tokens.Accept("table"))
@@ -58,6 +60,9 @@ internal sealed class DefinitionParser(Grammar grammar)
             case "type":
                 _tokens.Take();
                 return ParseType(position);
+            case "domain":
+                _tokens.Take();
+                return _grammar.Objects.ParseDomain(position);
             case "database":
                 _tokens.Take();
                 return new CreateDatabase(position, _tokens.Name(), ParseDatabaseOptions());
@@ -177,7 +182,9 @@ internal sealed class DefinitionParser(Grammar grammar)
         List<string> columns = _tokens.OptionalNamesInBrackets();
         List<OptionItem> options = ParseTableOptions(out OnCommitAction onCommit);
         _tokens.Expect("as");
+        int start = _tokens.Current.Start;
         Statement source = _tokens.Is("execute") ? _grammar.Sessions.ParseExecute() : _grammar.Queries.Parse();
+        string text = _tokens.Text[start.._tokens.EndOfPrevious];
         bool withData = true;
         if (_tokens.Accept("with"))
         {
@@ -192,6 +199,7 @@ internal sealed class DefinitionParser(Grammar grammar)
             OnCommit = onCommit,
             WithData = withData,
             IsMaterializedView = isMaterializedView,
+            SourceText = text,
         };
     }
 
@@ -292,7 +300,7 @@ internal sealed class DefinitionParser(Grammar grammar)
             // A schema holds no schemas.
             if (_tokens.Peek().Is("schema"))
                 throw _tokens.Unexpected(_tokens.Peek());
-            elements.Add(_tokens.Is("create") ? ParseCreate() : _grammar.Sessions.ParseGrant());
+            elements.Add(_tokens.Is("create") ? ParseCreate() : _grammar.Grants.Parse());
         }
 
         if (ifNotExists && elements.Count > 0)
@@ -366,11 +374,13 @@ internal sealed class DefinitionParser(Grammar grammar)
         }
     }
 
-    private CreateEnum ParseType(int position)
+    private Statement ParseType(int position)
     {
         ObjectName name = _tokens.ObjectName();
+        if (_tokens.Is("as", "(") && _tokens.Accept("as"))
+            return _grammar.Objects.ParseComposite(position, name);
         if (!_tokens.Is("as", "enum"))
-            throw SqlException.NotSupported("CREATE TYPE other than AS ENUM", position);
+            throw SqlException.NotSupported("CREATE TYPE of a base or range type", position);
         _tokens.Expect("as", "enum");
         _tokens.Expect("(");
         List<string> labels = _tokens.Is(")") ? [] : _tokens.List(_tokens.String);
@@ -385,8 +395,8 @@ internal sealed class DefinitionParser(Grammar grammar)
         _tokens.Accept("with");
         while (_tokens.IsAny("schema", "version"))
         {
-            _tokens.Take();
-            _grammar.Options.ParseValue();
+            extension = _tokens.Take().Is("schema")
+                ? extension with { Schema = _tokens.Name() } : extension with { Version = _grammar.Options.ParseValue() };
         }
 
         _tokens.Accept("cascade");
@@ -416,7 +426,7 @@ internal sealed class DefinitionParser(Grammar grammar)
         ObjectKind kind = ParseKind() ?? throw Unsupported("DROP");
         bool isConcurrent = kind == ObjectKind.Index && _tokens.Accept("concurrently");
         bool ifExists = _grammar.Options.AcceptIfExists();
-        List<ObjectName> names = _tokens.List(_tokens.ObjectName);
+        List<ObjectName> names = _tokens.List(() => _grammar.Routines.ParseNameOf(kind));
         if (kind == ObjectKind.Database && (_tokens.Is("with") || _tokens.Is("(")))
         {
             _tokens.Accept("with");
@@ -444,6 +454,9 @@ internal sealed class DefinitionParser(Grammar grammar)
             "database" => ObjectKind.Database,
             "role" or "user" or "group" => ObjectKind.Role,
             "extension" => ObjectKind.Extension,
+            "function" => ObjectKind.Function,
+            "procedure" => ObjectKind.Procedure,
+            "routine" => ObjectKind.Routine,
             _ => null,
         };
         if (kind is not null)

@@ -25,6 +25,15 @@ internal sealed class Grammar
 
     public TokenReader Tokens { get; }
 
+    /// <summary>The text is an expression that the catalog keeps.</summary>
+    public bool IsStored { get; init; }
+
+    public ObjectParser Objects => field ??= new ObjectParser(this);
+
+    public RoutineParser Routines => field ??= new RoutineParser(this);
+
+    public GrantParser Grants => field ??= new GrantParser(this);
+
     public TreeHeight Height { get; } = new(SqlParser.NestingMax);
 
     public OptionParser Options { get; }

@@ -397,6 +397,8 @@ internal sealed class SessionParser(Grammar grammar)
                 "password" => new OptionItem(option.Position, "password", _tokens.Accept("null") ? null : _tokens.String()),
                 "connection" => new OptionItem(option.Position, "connection_limit", ParseLimit()),
                 "valid" => new OptionItem(option.Position, "valid_until", ParseUntil()),
+                "in" or "role" or "admin" or "user" when isNew => ParseMembership(option),
+                "rename" when !isNew && _tokens.Accept("to") => new OptionItem(option.Position, "rename", _tokens.Name()),
                 "rename" or "set" or "reset" or "in" or "role" or "admin" or "user" =>
                     throw SqlException.NotSupported($"{option.Text.ToUpperInvariant()} of a role", option.Position),
                 _ when s_roleOptions.Contains(option.Text) => new OptionItem(option.Position, option.Text, null),
@@ -425,51 +427,10 @@ internal sealed class SessionParser(Grammar grammar)
         return _tokens.String();
     }
 
-    public Grant ParseGrant()
+    private OptionItem ParseMembership(Token word)
     {
-        Token word = _tokens.Take();
-        bool isRevoke = word.Text == "revoke";
-        if (isRevoke && _tokens.Is("grant", "option"))
-            throw SqlException.NotSupported("REVOKE GRANT OPTION FOR", word.Position);
-        List<string> privileges = _tokens.Accept("all") ? [] : _tokens.List(_tokens.Label);
-        if (privileges.Count == 0)
-            _tokens.Accept("privileges");
-
-        ObjectKind? kind = null;
-        List<ObjectName> objects = [];
-        bool isAllInSchema = false;
-        if (_tokens.Accept("on"))
-        {
-            isAllInSchema = _tokens.Accept("all");
-            kind = isAllInSchema ? ParsePlural() : _grammar.Definitions.ParseKind() ?? ObjectKind.Table;
-            objects = _tokens.List(_tokens.ObjectName);
-        }
-
-        _tokens.Expect(isRevoke ? "from" : "to");
-        List<string> roles = _tokens.List(_tokens.RoleName);
-        bool withOption = false;
-        if (!isRevoke && _tokens.Accept("with"))
-        {
-            if (!_tokens.Accept("admin"))
-                _tokens.Expect("grant");
-            _tokens.Expect("option");
-            withOption = true;
-        }
-
-        _grammar.Options.AcceptCascade();
-        return new Grant(word.Position, isRevoke, privileges, kind, objects, roles)
-        {
-            WithGrantOption = withOption,
-            IsAllInSchema = isAllInSchema,
-        };
-    }
-
-    private ObjectKind ParsePlural()
-    {
-        ObjectKind kind = _tokens.Accept("tables") ? ObjectKind.Table : ObjectKind.Sequence;
-        if (kind == ObjectKind.Sequence)
-            _tokens.Expect("sequences");
-        _tokens.Expect("in", "schema");
-        return kind;
+        if (word.Is("in") && !_tokens.Accept("group"))
+            _tokens.Expect("role");
+        return new OptionItem(word.Position, word.Is("user") ? "role" : word.Text, null) { Values = _tokens.List(_tokens.RoleName) };
     }
 }

@@ -40,6 +40,9 @@ internal sealed class StatementParser(Grammar grammar)
             "copy" => _grammar.Changes.ParseCopy(),
             "create" => _grammar.Definitions.ParseCreate(),
             "alter" => _grammar.Alterations.Parse(),
+            "drop" or "reassign" when _tokens.Peek().Is("owned") => _grammar.Grants.ParseOwned(),
+            "call" => _grammar.Routines.ParseCall(),
+            "refresh" => _grammar.Objects.ParseRefresh(),
             "drop" => _grammar.Definitions.ParseDrop(),
             "comment" => ParseComment(),
             "begin" or "start" => _grammar.Sessions.ParseBegin(),
@@ -61,11 +64,11 @@ internal sealed class StatementParser(Grammar grammar)
             "notify" => _grammar.Sessions.ParseNotify(),
             "listen" => _grammar.Sessions.ParseListen(),
             "unlisten" => _grammar.Sessions.ParseUnlisten(),
-            "grant" or "revoke" => _grammar.Sessions.ParseGrant(),
+            "grant" or "revoke" => _grammar.Grants.Parse(),
             "explain" => ParseExplain(),
             "analyze" or "analyse" or "vacuum" => ParseAnalyze(),
             "do" => ParseDo(),
-            "call" or "checkpoint" or "cluster" or "import" or "load" or "reassign" or "refresh" or "reindex" or "security" =>
+            "checkpoint" or "cluster" or "import" or "load" or "reindex" or "security" =>
                 throw SqlException.NotSupported(first.Text.ToUpperInvariant(), first.Position),
             _ => throw _tokens.Unexpected(),
         };
@@ -172,16 +175,16 @@ internal sealed class StatementParser(Grammar grammar)
         }
         else if (_tokens.Accept("constraint"))
         {
-            kind = ObjectKind.Constraint;
             column = _tokens.Name();
             _tokens.Expect("on");
+            kind = !_tokens.Peek().Is("is") && _tokens.Accept("domain") ? ObjectKind.Domain : ObjectKind.Constraint;
             name = _tokens.ObjectName();
         }
         else
         {
             kind = _grammar.Definitions.ParseKind()
                 ?? throw SqlException.NotSupported($"COMMENT ON {_tokens.Current.Text.ToUpperInvariant()}", _tokens.Position);
-            name = _tokens.ObjectName();
+            name = _grammar.Routines.ParseNameOf(kind);
         }
 
         _tokens.Expect("is");

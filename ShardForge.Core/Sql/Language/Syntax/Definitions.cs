@@ -23,6 +23,8 @@ internal enum ObjectKind
     Role,
     Extension,
     Function,
+    Procedure,
+    Routine,
 }
 
 internal sealed record CreateTable(int Position, ObjectName Name, TablePersistence Persistence, bool IfNotExists) : Statement(Position)
@@ -53,6 +55,9 @@ internal sealed record CreateTableAs(int Position, ObjectName Name, TablePersist
     public bool WithData { get; init; } = true;
 
     public bool IsMaterializedView { get; init; }
+
+    /// <summary>The query as it was written, which a materialized view keeps.</summary>
+    internal string SourceText { get; init; } = "";
 }
 
 /// <summary>What becomes of a temporary table's rows, or of the table.</summary>
@@ -233,7 +238,8 @@ internal sealed record RenameEnumLabel(int Position, ObjectName Type, string Lab
 
 internal sealed record CreateDatabase(int Position, string Name, IReadOnlyList<OptionItem> Options) : Statement(Position);
 
-internal sealed record CreateExtension(int Position, string Name, bool IfNotExists) : Statement(Position);
+internal sealed record CreateExtension(int Position, string Name, bool IfNotExists, string? Schema = null, string? Version = null)
+    : Statement(Position);
 
 /// <summary>CREATE ROLE, USER or GROUP, and ALTER of them.</summary>
 /// <remarks><paramref name="Options"/>: as words: <c>login</c>, <c>nosuperuser</c>, <c>password</c> with its value.</remarks>

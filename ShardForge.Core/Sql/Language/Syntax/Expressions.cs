@@ -54,6 +54,9 @@ internal enum SessionValueKind
 internal sealed record ColumnReference(int Position, IReadOnlyList<string> Parts) : Expression(Position)
 {
     public string Name => Parts[^1];
+
+    /// <summary>It stands in an expression of the catalog, such as a check, which may read the column whoever the user is.</summary>
+    internal bool IsStored { get; init; }
 }
 
 /// <summary><c>*</c> or <c>t.*</c>.</summary>
@@ -174,6 +177,11 @@ internal sealed record FunctionCall(int Position, ObjectName Name, IReadOnlyList
     public Expression? Filter { get; init; }
 
     public WindowReference? Over { get; init; }
+
+    public bool IsProcedure { get; init; }
+
+    /// <summary>It stands in an expression of the catalog, where no function that is defined later may replace a built-in one.</summary>
+    internal bool IsStored { get; init; }
 }
 
 /// <summary><paramref name="Name"/>: of <c>days => 3</c>; null: by its place.</summary>

@@ -21,6 +21,9 @@ internal sealed record Query(int Position, QueryBody Body) : Statement(Position)
 
     public IReadOnlyList<RowLock> Locks { get; init; } = [];
 
+    /// <summary>It was written as CALL.</summary>
+    public bool IsCall { get; init; }
+
     /// <summary>Nothing in its WITH changes rows, and none is locked.</summary>
     public bool OnlyReads() => Locks.Count == 0 && (With is null || With.Tables.All(static table => table.Body is Query));
 }

@@ -117,6 +117,8 @@ internal sealed record Listen(int Position, string Channel) : Statement(Position
 /// <summary><paramref name="Channel"/>: null: all.</summary>
 internal sealed record Unlisten(int Position, string? Channel) : Statement(Position);
 
+internal sealed record ColumnPrivilege(int Position, string Privilege, string Column) : SyntaxNode(Position);
+
 /// <summary>GRANT or REVOKE, of privileges on objects or of roles.</summary>
 /// <remarks><paramref name="Privileges"/>: in lower case, empty: ALL; of roles: their names.
 /// <paramref name="Kind"/>: null: roles are granted.</remarks>
@@ -124,7 +126,13 @@ internal sealed record Grant(int Position, bool IsRevoke, IReadOnlyList<string> 
     IReadOnlyList<ObjectName> Objects, IReadOnlyList<string> Roles)
     : Statement(Position)
 {
+    /// <summary>Of REVOKE: only the option goes.</summary>
     public bool WithGrantOption { get; init; }
+
+    public bool IsCascade { get; init; }
+
+    /// <summary>Privileges on single columns. If there are some, empty <see cref="Privileges"/> mean none.</summary>
+    public IReadOnlyList<ColumnPrivilege> Columns { get; init; } = [];
 
     /// <summary>ON ALL TABLES IN SCHEMA and its kin: <see cref="Objects"/> are schemas.</summary>
     public bool IsAllInSchema { get; init; }

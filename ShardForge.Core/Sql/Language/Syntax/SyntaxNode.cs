@@ -13,6 +13,9 @@ internal sealed record ObjectName(int Position, string? Schema, string Name) : S
     /// <summary>The database, where one was written; it must be the session's own.</summary>
     public string? Catalog { get; init; }
 
+    /// <summary>Of a routine that is named with its parameters.</summary>
+    public IReadOnlyList<ParameterDefinition>? Parameters { get; init; }
+
     public static ObjectName BuiltIn(int position, string name) => new(position, "pg_catalog", name);
 
     /// <summary>As messages show it, without quotes.</summary>
@@ -32,6 +35,9 @@ internal sealed record TypeReference(int Position, ObjectName Name, IReadOnlyLis
 
     /// <summary>Returned by functions only.</summary>
     public bool IsSetOf { get; init; }
+
+    /// <summary><c>%type</c>: the name is that of a column.</summary>
+    public bool IsOfColumn { get; init; }
 
     public static TypeReference BuiltIn(int position, string name, params int[] modifiers) =>
         new(position, ObjectName.BuiltIn(position, name), modifiers, 0);

@@ -8,9 +8,12 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// <remarks><paramref name="modifier"/>: of the type, as far as it is known; clients are told.</remarks>
 internal abstract class BoundExpression(SqlType type, int modifier = TypeModifier.None)
 {
-    public SqlType Type { get; } = type;
+    /// <summary>Never a domain: see <see cref="DeclaredType"/>.</summary>
+    public SqlType Type { get; } = type.Base;
 
-    public int Modifier { get; } = modifier;
+    public SqlType DeclaredType { get; } = type;
+
+    public int Modifier { get; } = type.ModifierOr(modifier);
 
     public virtual IReadOnlyList<BoundExpression> Operands => [];
 
@@ -27,7 +30,7 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
             && Operands.Zip(other.Operands).All(pair => pair.First.Matches(pair.Second, slotInOther));
 
     /// <summary>The same for expressions over one row.</summary>
-    public bool Matches(BoundExpression other)
+    public virtual bool Matches(BoundExpression other)
     {
         if (GetType() != other.GetType() || Type != other.Type || Operands.Count != other.Operands.Count || !HasSameData(other))
             return false;
@@ -58,6 +61,9 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
 internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier = TypeModifier.None) : BoundExpression(type, modifier)
 {
     public SqlValue Value { get; } = value;
+
+    /// <summary>Of a string in the statement's text.</summary>
+    public int Position { get; init; }
 
     public override bool IsConstant => true;
 

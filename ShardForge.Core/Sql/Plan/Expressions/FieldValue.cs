@@ -8,6 +8,8 @@ internal sealed class FieldValue(SqlType type, int modifier, BoundExpression rec
 {
     private readonly int _index = index;
 
+    public string Name => Operands[0].Type.Fields![_index].Name;
+
     public override IReadOnlyList<BoundExpression> Operands { get; } = [record];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)

@@ -26,7 +26,8 @@ internal sealed class FunctionValue : BoundExpression
 
     public override IReadOnlyList<BoundExpression> Operands => _arguments;
 
-    public override bool IsConstant => Function.Volatility == Volatility.Immutable && (_arguments.Length == 0 || base.IsConstant);
+    public override bool IsConstant =>
+        Function is { Volatility: Volatility.Immutable, Schema: null } && (_arguments.Length == 0 || base.IsConstant);
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
@@ -58,7 +59,9 @@ internal sealed class FunctionValue : BoundExpression
     private SqlValue Call(ReadOnlySpan<SqlValue> arguments, StatementRun run) => _body(arguments, run.Context);
 
     protected override bool HasSameData(BoundExpression other) =>
-        ((FunctionValue)other).Function == Function && Function.Volatility != Volatility.Volatile;
+        ((FunctionValue)other).Function is var theirs && Function.Schema is null
+            ? theirs == Function && Function.Volatility != Volatility.Volatile
+            : theirs.Schema == Function.Schema && theirs.Name == Function.Name;
 
     [System.Runtime.CompilerServices.InlineArray(2)]
     private struct TwoValues

@@ -49,7 +49,7 @@ internal sealed class NullTestValue(BoundExpression operand, bool isNegated) : B
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
         SqlValue value = Operands[0].Evaluate(row, run);
-        if (!value.IsNull && Operands[0].Type == SqlTypes.Record)
+        if (!value.IsNull && Operands[0].Type.IsRow)
             return SqlValue.From(Array.TrueForAll(value.Record.Values, field => field.IsNull != IsNegated));
         return SqlValue.From(value.IsNull != IsNegated);
     }

@@ -10,8 +10,8 @@ internal static class PureExpressions
 
     public static bool Is(BoundExpression expression) => expression switch
     {
-        FunctionValue call => call.Function.Volatility == Volatility.Immutable,
         ArrayComparisonValue any => any.Comparison.Volatility == Volatility.Immutable,
+        FunctionValue call => call.Function is { Volatility: Volatility.Immutable, Schema: null },
         CastValue cast => cast.Cast.Volatility == Volatility.Immutable,
         _ => expression is ConstantValue or ParameterValue or SlotValue or LogicValue or NotValue or NullTestValue or BooleanTestValue
             or DistinctTestValue or CaseValue or CoalesceValue or ExtremeValue or NullIfValue or ArrayValue,

@@ -16,12 +16,21 @@ internal sealed class ContextValue(SqlType type, int modifier, string name, Func
 }
 
 /// <summary><c>row(a, b)</c>.</summary>
-internal sealed class RowValue(IReadOnlyList<BoundExpression> fields) : BoundExpression(SqlTypes.Record)
+/// <remarks><paramref name="type"/> is null for a record whose fields are called f1, f2 and so on.</remarks>
+internal sealed class RowValue(IReadOnlyList<BoundExpression> fields, SqlType? type = null)
+    : BoundExpression(type ?? ShapeOf(fields, static i => $"f{i + 1}"))
 {
     private readonly SqlType[] _types = [.. fields.Select(static field => field.Type)];
+    private readonly string[]? _names = type?.Fields!.Select(static field => field.Name).ToArray();
 
-    /// <summary>Null: the fields are called f1, f2 and so on.</summary>
-    public IReadOnlyList<string>? Names { get; init; }
+    /// <summary>The fields before their strings became text, for a cast that gives them other types.</summary>
+    public IReadOnlyList<BoundExpression>? Written { get; init; }
+
+    public static RowValue Named(IReadOnlyList<BoundExpression> fields, IReadOnlyList<string> names) =>
+        new(fields, ShapeOf(fields, i => names[i]));
+
+    private static SqlType ShapeOf(IReadOnlyList<BoundExpression> fields, Func<int, string> nameOf) =>
+        SqlTypes.RecordOf([.. fields.Select((field, i) => new TypeField(nameOf(i), field.Type, field.Modifier))]);
 
     public override IReadOnlyList<BoundExpression> Operands => fields;
 
@@ -30,6 +39,6 @@ internal sealed class RowValue(IReadOnlyList<BoundExpression> fields) : BoundExp
         SqlValue[] values = new SqlValue[fields.Count];
         for (int i = 0; i < values.Length; i++)
             values[i] = fields[i].Evaluate(row, run);
-        return SqlValue.From(new SqlRecord(_types, values) { Names = Names });
+        return SqlValue.From(new SqlRecord(_types, values) { Names = _names });
     }
 }

@@ -27,7 +27,7 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
         if (column.Generated is not null || table.ForeignKeys.Any(key => key.Columns.Contains(column.Id))
             || context.Change.GetReferences(table.Id).Any(reference => reference.Key.ReferencedColumns.Contains(column.Id)))
             throw SqlException.NotSupported("Another type for a generated column or one with a foreign key", set.Position);
-        SqlType type = TypeBinder.Resolve(set.Type);
+        SqlType type = context.CreatePlan().Types.Resolve(set.Type);
         Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
         PlanContext plan = context.CreatePlan();
         ScopeTable names = new(table.Name,

@@ -2,7 +2,10 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
@@ -19,14 +22,48 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
 
     public CancellationToken Cancellation { get; } = cancellationToken;
 
-    public CatalogChange Change { get; } = new(store, catalog) { Owner = evaluation.Server?.User };
+    public CatalogChange Change { get; } = new(store, catalog)
+    {
+        Owner = evaluation.Server?.User,
+        Qualify = text => BoundText.Qualify(text, new PlanContext(catalog, evaluation, new ParameterTable([], names: null))),
+    };
+
+    public ObjectFinder Finder => new(CreatePlan());
+
+    /// <summary>An expression as the catalog keeps it.</summary>
+    public string Write(Expression expression) => Change.Qualify(ExpressionText.Write(expression));
+
+    /// <summary>The context for another change, which sees those that were finished so far.</summary>
+    public async ValueTask<DefinitionContext> ReloadAsync(bool checksNothing = false)
+    {
+        SqlSession session = Evaluation.Server!.Session;
+        CatalogImage current = await session.Engine.Catalogs.ReadAsync(Store, Cancellation).ConfigureAwait(false);
+        ServerView server = new(current, session) { User = Evaluation.Server.User };
+        return new DefinitionContext(Store, current, Evaluation with { Server = server, ChecksNothing = checksNothing }, Cancellation);
+    }
+
+    /// <summary>Runs a statement that this one brings about, whoever owns what it changes.</summary>
+    public async ValueTask RunStepAsync(Statement step) =>
+        await new DefinitionRunner(await ReloadAsync(checksNothing: true).ConfigureAwait(false)).RunAsync(step).ConfigureAwait(false);
+
+    public void Notice(string message, string state = SessionNotices.Success)
+    {
+        if (!Evaluation.ChecksNothing)
+            Evaluation.Server?.Session.Notices.Add("NOTICE", state, message);
+    }
+
+    /// <summary>Throws the error, or makes a notice of it under IF EXISTS and IF NOT EXISTS.</summary>
+    public void Skip(SqlException error, bool isAllowed) => Notice(isAllowed ? $"{error.Message}, skipping" : throw error,
+        error.Message.EndsWith("exists", StringComparison.Ordinal) ? error.SqlState : SessionNotices.Success);
 
     public PlanContext CreatePlan() => new(Catalog, Evaluation, new ParameterTable([], names: null));
 
     /// <summary>Where something new goes.</summary>
     public string SchemaOf(ObjectName name)
     {
-        string schema = name.Schema ?? Evaluation.SearchPath[0];
+        string schema = Evaluation.ResolveSchema(name.Schema ?? Evaluation.CurrentSchema
+            ?? throw new SqlException(RuntimeState.UndefinedSchema, "no schema has been selected to create in", name.Position));
+        Authorization.CheckSchema(Evaluation, schema, Privileges.Create);
         if (schema is "pg_catalog" or "information_schema")
             throw new SqlException("42501", $"permission denied to create \"{schema}.{name.Name}\"", name.Position);
         return Catalog.HasSchema(schema)

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 
 namespace ShardForge.Sql.Session.Definitions;
@@ -12,12 +13,15 @@ internal sealed class DefinitionRunner(DefinitionContext context)
     public static bool CanRun(Statement statement) =>
         statement is CreateTable or CreateTableAs or CreateSchema or CreateSequence or CreateIndex or CreateView
         or AlterSequence or Alter or Drop or Truncate
-        || SecurityRunner.CanRun(statement);
+        || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
 
     /// <returns>The tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)
     {
-        Authorization.Check(context.Evaluation, statement);
+        if (ObjectRunner.CanRun(statement) || (statement is Drop needed && ObjectDrops.IsNeeded(needed, context)))
+            return await new ObjectRunner(context).RunAsync(statement).ConfigureAwait(false);
+        statement = new MaterializedViews(context).Translate(statement);
+        new DefinitionRights(context).Check(statement);
         if (SecurityRunner.CanRun(statement))
             return new SecurityRunner(context).Run(statement);
         switch (statement)
@@ -60,8 +64,6 @@ internal sealed class DefinitionRunner(DefinitionContext context)
     private void Create(CreateTable create)
     {
         string schema = context.SchemaOf(create.Name);
-        if (create.Persistence == TablePersistence.Temporary)
-            throw SqlException.NotSupported("A temporary table", create.Position);
 
         if (context.Catalog.IsTaken(schema, create.Name.Name))
         {
@@ -106,7 +108,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
             { Detail = "The prefix \"pg_\" is reserved for system schemas." };
         }
 
-        context.Change.PutSchema(name);
+        context.Change.PutSchema(name, create.Owner is null ? null : context.Evaluation.Server!.GetRole(create.Owner));
         context.Change.Finish();
     }
 

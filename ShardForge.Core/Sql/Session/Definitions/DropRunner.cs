@@ -41,7 +41,8 @@ internal sealed class DropRunner(DefinitionContext context)
 
     private T? Find<T>(ObjectName name, Func<string, T?> inSchema) where T : class =>
         name.Schema is { } schema
-            ? inSchema(schema) : context.Evaluation.SearchPath.Select(inSchema).FirstOrDefault(static found => found is not null);
+            ? inSchema(context.Evaluation.ResolveSchema(schema))
+                : context.Evaluation.SearchPath.Select(inSchema).FirstOrDefault(static found => found is not null);
 
     private bool DropTable(ObjectName name, Drop drop)
     {
@@ -196,10 +197,8 @@ internal sealed class DropRunner(DefinitionContext context)
 
     private bool DropSchema(ObjectName name, Drop drop)
     {
-        if (!context.Catalog.HasSchema(name.Name) || name.Name == CatalogImage.PublicSchema)
+        if (!context.Catalog.HasSchema(name.Name))
         {
-            if (name.Name == CatalogImage.PublicSchema)
-                throw SqlException.NotSupported("DROP SCHEMA public", drop.Position);
             return drop.IfExists ? false : throw new SqlException(RuntimeState.UndefinedSchema, $"schema \"{name.Name}\" does not exist");
         }
 

@@ -20,7 +20,7 @@ internal static class SequenceBuilder
             switch (option.Kind)
             {
                 case SequenceOptionKind.As:
-                    SqlType type = TypeBinder.Resolve(option.Type!);
+                    SqlType type = SqlTypes.TryGet(option.Type!.Name.Name, out SqlType? named) ? named : SqlTypes.Unknown;
                     typeMax = type == SqlTypes.Int2 ? short.MaxValue : type == SqlTypes.Int4 ? int.MaxValue : type == SqlTypes.Int8
                         ? long.MaxValue
                         : throw new SqlException(SqlState.InvalidParameterValue, "sequence type must be smallint, integer, or bigint",

@@ -140,7 +140,7 @@ internal sealed class TableBuilder
             {
                 Id = _nextPartId++,
                 Name = column.Name,
-                Type = column.Type,
+                Type = column.DeclaredType,
                 Modifier = column.Modifier,
                 IsNotNull = column.IsNotNull,
                 Default = like.Including.Contains("defaults") ? column.Default : null,
@@ -175,7 +175,7 @@ internal sealed class TableBuilder
         if (definition.Collation is { Name: not ("C" or "POSIX" or "default") } collation)
             throw SqlException.NotSupported($"Collation \"{collation.Name}\"", collation.Position);
         SqlType? serial = SerialType(definition.Type);
-        SqlType type = serial ?? TypeBinder.Resolve(definition.Type);
+        SqlType type = serial ?? _context.CreatePlan().Types.Resolve(definition.Type);
         if (type.IsPseudo || type == SqlTypes.Unknown)
         {
             throw new SqlException(RuntimeState.InvalidTableDefinition, $"column \"{definition.Name}\" has pseudo-type {type}",

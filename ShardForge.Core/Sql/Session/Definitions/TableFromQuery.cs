@@ -20,10 +20,6 @@ internal static class TableFromQuery
     /// <returns>The rows to be inserted; null: the table was there, or is to stay empty.</returns>
     public static Insert? Create(DefinitionContext context, CreateTableAs create, PlanContext plan)
     {
-        if (create.IsMaterializedView)
-            throw SqlException.NotSupported("A materialized view", create.Position);
-        if (create.Persistence == TablePersistence.Temporary)
-            throw SqlException.NotSupported("A temporary table", create.Position);
         if (create.Source is not Query source)
             throw SqlException.NotSupported("CREATE TABLE AS of a statement that is no query", create.Position);
         string schema = context.SchemaOf(create.Name);
@@ -46,7 +42,7 @@ internal static class TableFromQuery
             {
                 Id = TableIndex.PrimaryId + 1 + columns.Count,
                 Name = name,
-                Type = column.Value.Type == SqlTypes.Unknown ? SqlTypes.Text : column.Value.Type,
+                Type = column.Value.Type == SqlTypes.Unknown ? SqlTypes.Text : column.Value.DeclaredType,
                 Modifier = column.Value.Modifier,
             });
         }

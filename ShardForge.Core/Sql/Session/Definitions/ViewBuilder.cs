@@ -1,136 +1,137 @@
-using System.Text;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>CREATE VIEW, and what happens to views when something that they read gets another name.</summary>
+/// <summary>CREATE and ALTER VIEW, and what happens to views when something that they read gets another name.</summary>
 internal sealed class ViewBuilder(DefinitionContext context)
 {
     public void Create(CreateView create)
     {
-        RefuseWhatIsMissing(create);
-        string schema = context.SchemaOf(create.Name);
-        View? old = context.Catalog.TryGetView(schema, create.Name.Name, out View? found) ? found : null;
-        if (old is null && context.Catalog.IsTaken(schema, create.Name.Name))
+        string name = Identifiers.Quote(create.Name.Name);
+        string columns = string.Join(", ", create.Columns.Select(Identifiers.Quote));
+        string text = create.IsRecursive
+            ? $"WITH RECURSIVE {name}({columns}) AS ({create.QueryText}) SELECT {columns} FROM {name}" : create.QueryText;
+        View view = Build(create.Name, create.Columns, text);
+        view = WithOptions(view, create.CheckOption is { } check
+            ? [.. create.Options, new OptionItem(0, "check_option", check)] : create.Options, missing: "true");
+        View? old = context.Catalog.TryGetView(view.Schema, view.Name, out View? found) ? found : null;
+        if (context.Catalog.IsTaken(view.Schema, view.Name))
         {
-            throw create.IsReplaced
-                ? new SqlException(RuntimeState.WrongObjectType, $"\"{create.Name.Name}\" is not a view")
-                : new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            if (!create.IsReplaced)
+                throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{view.Name}\" already exists");
+            context.Finder.GetOwn(ObjectKind.View, create.Name with { Schema = view.Schema });
+            RequireSameColumns(old!, view);
         }
 
-        if (old is not null && !create.IsReplaced)
-            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
-        View view = Build(old?.Id ?? context.Change.TakeId(), schema, create);
-        if (old is not null)
-            RequireSameColumns(old, view);
-        context.Change.Put(view);
+        context.Change.Put(view with { Id = old?.Id ?? context.Change.TakeId() });
         context.Change.Finish();
     }
 
-    private static void RefuseWhatIsMissing(CreateView create)
+    /// <summary>The definition without its id. A view that reads something temporary is temporary itself.</summary>
+    public View Build(ObjectName name, IReadOnlyList<string> names, string text)
     {
-        string? missing = create switch
-        {
-            { IsTemporary: true } => "A temporary view",
-            { IsRecursive: true } => "A recursive view",
-            { CheckOption: not null } => "WITH CHECK OPTION",
-            { Options.Count: > 0 } => $"View option {create.Options[0].Name}",
-            _ => null,
-        };
-        if (missing is not null)
-            throw SqlException.NotSupported(missing, create.Position);
-    }
-
-    private View Build(long id, string schema, CreateView create)
-    {
-        PlanContext plan = context.CreatePlan();
-        QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(create.QueryText)[0].Statement, outer: null);
+        // The rights on what it reads are checked whenever it is read.
+        PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator));
+        QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(text)[0].Statement, outer: null);
+        foreach (string schema in plan.Relations.Select(static used => used.Schema)
+            .Concat(plan.Objects.Where(static used => used.LiteralType is null).Select(static used => used.Schema)))
+            Authorization.CheckSchema(context.Evaluation, schema, Privileges.Usage);
         if (plan.Parameters.Types.Count > 0)
-            throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1", create.Position);
-        if (create.Columns.Count > query.Columns.Count)
-            throw new SqlException(SqlState.SyntaxError, "CREATE VIEW specifies more column names than columns", create.Position);
-        ViewColumn[] columns = [.. query.Columns.Select((column, i) => new ViewColumn(
-            i < create.Columns.Count ? create.Columns[i] : column.Name, column.Name,
-            column.Value.Type == SqlTypes.Unknown ? SqlTypes.Text : column.Value.Type, column.Value.Modifier))];
-        if (columns.GroupBy(static column => column.Name).FirstOrDefault(static group => group.Count() > 1) is { } twice)
-            throw new SqlException(SqlState.DuplicateColumn, $"column \"{twice.Key}\" specified more than once");
+            throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1", name.Position);
+        if (plan.Changes.Count > 0)
+            throw new SqlException(SqlState.FeatureNotSupported, "views must not contain data-modifying statements in WITH");
+        if (plan.Relations.Exists(static used => TemporarySchemas.IsOne(used.Schema)))
+            name = TemporaryObjects.InTemporarySchema(name, context.Evaluation.TemporarySchema!);
         return new View
         {
-            Id = id,
-            Schema = schema,
-            Name = create.Name.Name,
-            Text = WithSchemas(create.QueryText, plan.Relations),
-            Columns = columns,
+            Id = 0,
+            Schema = context.SchemaOf(name),
+            Name = name.Name,
+            Text = new BoundText(text, plan.Objects, plan.Relations).Qualify(),
+            Columns = BuildColumns(query, names),
             Sources = [.. plan.Relations.Select(static relation => relation.Id).Distinct()],
+            Reads = [.. plan.Relations.GroupBy(static used => used.Id).SelectMany(uses => ColumnsOf(uses.Key).Select(column =>
+                new ViewSource(uses.Key, column.Id, column.Name,
+                    uses.Any(used => used.Columns.Any(each => each.Id == column.Id && each.Column.IsNamed)))))],
         };
     }
+
+    private IReadOnlyList<ColumnEntry> ColumnsOf(long relation) => context.Catalog.Objects.GetRelation(relation).Columns;
+
+    private static ViewColumn[] BuildColumns(QueryPlan query, IReadOnlyList<string> names)
+    {
+        if (names.Count > query.Columns.Count)
+            throw new SqlException(SqlState.SyntaxError, "CREATE VIEW specifies more column names than columns");
+        if (query.Columns.FirstOrDefault(static column => (column.Value.Type.Element ?? column.Value.Type).IsPseudo) is { } pseudo)
+            throw new SqlException(RuntimeState.InvalidTableDefinition, $"column \"{pseudo.Name}\" has pseudo-type {pseudo.Value.Type}");
+        return RequireDistinct([.. query.Columns.Select((column, i) => new ViewColumn(i < names.Count ? names[i] : column.Name,
+            column.Value.Type == SqlTypes.Unknown ? SqlTypes.Text.Oid : column.Value.DeclaredType.Oid, column.Value.Modifier))]);
+    }
+
+    private static ViewColumn[] RequireDistinct(ViewColumn[] columns) =>
+        columns.GroupBy(static column => column.Name).FirstOrDefault(static group => group.Count() > 1) is { } twice
+            ? throw new SqlException(SqlState.DuplicateColumn, $"column \"{twice.Key}\" specified more than once")
+            : columns;
 
     private static void RequireSameColumns(View old, View view)
     {
         if (view.Columns.Count < old.Columns.Count)
             throw new SqlException(RuntimeState.InvalidTableDefinition, "cannot drop columns from view");
-        for (int i = 0; i < old.Columns.Count; i++)
+        foreach ((ViewColumn before, ViewColumn after) in old.Columns.Zip(view.Columns))
         {
-            (ViewColumn before, ViewColumn after) = (old.Columns[i], view.Columns[i]);
             if (before.Name != after.Name)
-            {
                 throw new SqlException(RuntimeState.InvalidTableDefinition,
-                    $"cannot change name of view column \"{before.Name}\" to \"{after.Name}\"")
-                {
-                    Hint = "Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead.",
-                };
-            }
+                    $"cannot change name of view column \"{before.Name}\" to \"{after.Name}\"");
+            if (before != after)
+                throw new SqlException(RuntimeState.InvalidTableDefinition, $"cannot change data type of view column \"{before.Name}\"");
+        }
+    }
 
-            if (before.Type != after.Type || before.Modifier != after.Modifier)
+    /// <summary><paramref name="missing"/> stands for a value that is left out; null: the option goes.</summary>
+    private static View WithOptions(View view, IReadOnlyList<OptionItem> options, string? missing)
+    {
+        List<string> kept = [.. view.Options];
+        foreach (OptionItem option in options)
+        {
+            kept.RemoveAll(old => old.Split('=')[0] == option.Name);
+            if ((option.Value ?? missing) is not { } value)
+                continue;
+            kept.Add(option.Name switch
             {
-                throw new SqlException(RuntimeState.InvalidTableDefinition,
-                    $"cannot change data type of view column \"{before.Name}\" from {TypeModifier.Format(before.Type, before.Modifier)} to "
-                        + TypeModifier.Format(after.Type, after.Modifier));
-            }
+                "check_option" when value is "local" or "cascaded" => $"check_option={value}",
+                "security_barrier" or "security_invoker" =>
+                    option.Name + (SqlTypes.Boolean.Format.Parse(value, EvaluationContext.Default).Boolean ? "=true" : "=false"),
+                _ => throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter or value \"{option.Name}\""),
+            });
         }
+
+        return view with { Options = kept };
     }
 
-    /// <summary>The text with the schema of everything that it reads. What had no other name keeps its own as an alias, since the rest of
-    /// the text may say <c>users.id</c>.</summary>
-    private static string WithSchemas(string text, IEnumerable<UsedRelation> relations)
+    /// <summary>RENAME COLUMN, SET and RESET.</summary>
+    public void Alter(RelationEntry relation, AlterAction action)
     {
-        List<Token> tokens = Lexer.Read(text, null, out _);
-        StringBuilder result = new();
-        int copied = 0;
-        foreach (UsedRelation relation in relations.OrderBy(static relation => relation.Source.Name.Position))
-        {
-            ObjectName name = relation.Source.Name;
-            int first = tokens.FindIndex(token => token.Position == name.Position);
-            int last = first + (name.Schema is null ? 0 : 2) + (name.Catalog is null ? 0 : 2);
-            result.Append(text, copied, tokens[first].Start - copied)
-                .Append(Identifiers.Quote(relation.Schema)).Append('.').Append(Identifiers.Quote(relation.Name));
-            if (relation.Source.Alias is null && relation.Name != name.Name)
-                result.Append(" AS ").Append(Identifiers.Quote(name.Name));
-            copied = tokens[last].End;
-        }
-
-        return result.Append(text, copied, text.Length - copied).ToString();
+        View view = relation.View!;
+        context.Change.Put(action is RenameColumn rename && relation.GetColumn(rename.Column).Name is var name
+            ? view with { Columns =
+                RequireDistinct([.. view.Columns.Select(each => each.Name == name ? each with { Name = rename.NewName } : each)]) }
+            : WithOptions(view, ((SetOptions)action).Options, missing: null));
     }
 
-    /// <summary>Views read the relation under its new name.</summary>
-    public void Follow(long id, string schema, string name)
-    {
-        foreach (View view in context.Catalog.Views.Where(view => view.Sources.Contains(id)))
-        {
-            PlanContext plan = context.CreatePlan();
-            plan.Queries.Plan(view.Query, outer: null);
-            IEnumerable<UsedRelation> relations = plan.Relations
-                .Select(relation => relation.Id == id ? relation with { Schema = schema, Name = name } : relation);
-            context.Change.Put(view with { Text = WithSchemas(view.Text, relations) });
-        }
-    }
+    /// <summary>Views and routines read the relation under its new name.</summary>
+    public void Follow(long id, string schema, string name) => new StoredTexts(context).Follow(CatalogObjects.OidOf(id), schema, name);
 
     /// <summary>Views that read the column.</summary>
-    public IEnumerable<View> FindUsers(long id, string column) => context.Catalog.Views.Where(view => view.Sources.Contains(id)
-        && (ExpressionColumns.Mentions(view.Text, column) || view.Columns.Any(each => each.Source == column)));
+    public IEnumerable<View> FindUsers(long id, string column) => ColumnsOf(id).Where(each => each.Name == column)
+        .SelectMany(found =>
+            context.Catalog.Views.Where(view => view.Reads.Any(read => read.Relation == id && read.Column == found.Id && read.IsUsed)));
 }

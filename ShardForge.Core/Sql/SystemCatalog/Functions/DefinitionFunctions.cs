@@ -18,7 +18,8 @@ internal static class DefinitionFunctions
                 ? Text(DefinitionText.OfExpression(arguments[0].Text, relation, FlagOf(arguments, 2), context)) : SqlValue.Null);
         Add(catalog, "pg_get_constraintdef(oid, bool?) text", static (arguments, server, context) =>
             server.Objects.FindConstraint(OidOf(arguments[0])) is { } constraint
-                ? Text(DefinitionText.OfConstraint(constraint, FlagOf(arguments, 1), context)) : SqlValue.Null);
+                ? Text(DefinitionText.OfConstraint(constraint, FlagOf(arguments, 1), context))
+                : Text(UserTypeRelations.DescribeCheck(OidOf(arguments[0]), FlagOf(arguments, 1), context)));
         Add(catalog, "pg_get_indexdef(oid) text", static (arguments, server, context) => GetIndex(arguments, server, context));
         Add(catalog, "pg_get_indexdef(oid, int4, bool) text", static (arguments, server, context) => GetIndex(arguments, server, context));
         Add(catalog, "pg_get_serial_sequence(text, text) text", static (arguments, server, context) =>
@@ -35,7 +36,7 @@ internal static class DefinitionFunctions
                 Text(NameFunctions.GetRelation(arguments[0].Text, server, context).View?.Text));
         }
 
-        AddFunctions(catalog);
+        RoutineText.AddTo(catalog);
         AddProperties(catalog);
     }
 
@@ -60,19 +61,6 @@ internal static class DefinitionFunctions
             ?? throw new SqlException(SqlState.UndefinedColumn,
                 $"column \"{arguments[1].Text}\" of relation \"{table.Name}\" does not exist");
         return Text(column.Sequence is { } sequence ? DefinitionText.NameOf(sequence) : null);
-    }
-
-    private static void AddFunctions(FunctionCatalog catalog)
-    {
-        foreach (string name in (string[])["pg_get_function_arguments", "pg_get_function_identity_arguments"])
-        {
-            catalog.Add($"{name}(oid) text", static (arguments, _) => Text(BuiltInFunction.Find(OidOf(arguments[0])) is { } function
-                ? string.Join(", ", function.Arguments.Select(BuiltInFunction.TypeNameOf)) : null), Volatility.Stable);
-        }
-
-        catalog.Add("pg_get_function_result(oid) text", static (arguments, _) =>
-            Text(BuiltInFunction.Find(OidOf(arguments[0])) is { } function
-            ? (function.GivesRows ? "SETOF " : "") + BuiltInFunction.TypeNameOf(function.Result) : null), Volatility.Stable);
     }
 
     private static void AddProperties(FunctionCatalog catalog)

@@ -1,4 +1,6 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.SystemCatalog.Relations;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
@@ -13,9 +15,9 @@ internal static class NameFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
     {
-        catalog.AddNullable("format_type(oid, int4) text", static (arguments, _) => arguments[0].IsNull
+        catalog.AddNullable("format_type(oid, int4) text", static (arguments, context) => arguments[0].IsNull
             ? SqlValue.Null
-            : Text(FormatType(OidOf(arguments[0]), arguments[1].IsNull ? TypeModifier.None : (int)arguments[1].Integer)),
+            : Text(FormatType(OidOf(arguments[0]), arguments[1].IsNull ? TypeModifier.None : (int)arguments[1].Integer, context)),
                 Volatility.Stable);
         Add(catalog, "pg_get_userbyid(oid) name", static (arguments, server, _) =>
             Text(server.Catalog.Security.Find(OidOf(arguments[0]))?.Name ?? $"unknown (OID={arguments[0].Integer})"));
@@ -33,18 +35,23 @@ internal static class NameFunctions
         AddSearch(catalog);
     }
 
-    private static string FormatType(uint oid, int modifier) =>
-        oid == 0 ? "-" : SqlTypes.TryGet(oid, out SqlType? type) ? TypeModifier.Format(type, modifier) : "???";
+    private static string FormatType(uint oid, int modifier, EvaluationContext context) =>
+        oid == 0 ? "-" : SqlTypes.TryGet(oid, out SqlType? type)
+            ? TypeModifier.Format(type, modifier) : context.Server?.Catalog.Types.Find(oid)?.NameIn(context) ?? "???";
 
     private static void AddVisibility(FunctionCatalog catalog)
     {
         Add(catalog, "pg_table_is_visible(oid) bool", static (arguments, server, context) =>
             server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation)
                 ? Flag(server.Names.IsVisible(relation, context)) : SqlValue.Null);
-        catalog.Add("pg_type_is_visible(oid) bool",
-            static (arguments, context) => SqlTypes.TryGet(OidOf(arguments[0]), out _) ? Flag(true) : SqlValue.Null, Volatility.Stable);
-        catalog.Add("pg_function_is_visible(oid) bool",
-            static (arguments, _) => BuiltInFunction.Find(OidOf(arguments[0])) is null ? SqlValue.Null : Flag(true), Volatility.Stable);
+        Add(catalog, "pg_type_is_visible(oid) bool",
+            static (arguments, server, context) => server.Catalog.Types.Find(OidOf(arguments[0])) is { } type
+            ? Flag(server.Catalog.Types.Find(new ObjectName(0, null, type.Name), context.SearchPath) == type)
+            : SqlValue.Null);
+        Add(catalog, "pg_function_is_visible(oid) bool", static (arguments, server, context) =>
+            server.Catalog.Defined.Routines.TryGetValue(OidOf(arguments[0]), out Routine? routine)
+                ? Flag(context.SearchPath.Contains(routine.Schema))
+            : BuiltInFunction.Find(OidOf(arguments[0])) is null ? SqlValue.Null : Flag(true));
         foreach (string kind in (
             string[])["operator", "opclass", "opfamily", "collation", "conversion", "statistics_obj", "ts_config", "ts_dict",
             "ts_parser", "ts_template"])

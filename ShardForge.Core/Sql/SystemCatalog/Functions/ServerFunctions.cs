@@ -1,4 +1,5 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.SystemCatalog.Relations;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using static ShardForge.Sql.SystemCatalog.Cell;
@@ -17,6 +18,7 @@ internal static class ServerFunctions
         DefinitionFunctions.AddTo(catalog);
         PrivilegeFunctions.AddTo(catalog);
         SizeFunctions.AddTo(catalog);
+        CommentRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
         SilentFunctions.AddTo(catalog);

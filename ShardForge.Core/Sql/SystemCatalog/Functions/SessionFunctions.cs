@@ -1,5 +1,6 @@
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using static ShardForge.Sql.SystemCatalog.Cell;
@@ -18,9 +19,10 @@ internal static class SessionFunctions
             static (_, _) => Text($"PostgreSQL {SessionSettings.DefaultOf("server_version")} (ShardForge {s_version})"),
                 Volatility.Stable);
         catalog.Add("current_database() name", static (_, context) => Text(context.DatabaseName), Volatility.Stable);
-        catalog.Add("current_schema() name", static (_, context) => Text(SchemasOf(context).FirstOrDefault()), Volatility.Stable);
+        catalog.Add("current_schema() name", static (_, context) => Text(context.CurrentSchema), Volatility.Stable);
         catalog.Add("current_schemas(bool) name[]", static (arguments, context) => Names(arguments[0].Boolean
-            ? SchemasOf(context).Prepend(SystemRelation.PgCatalog).Distinct() : SchemasOf(context)), Volatility.Stable);
+            ? context.SearchPath.Where(TemporarySchemas.IsOne).Union([SystemRelation.PgCatalog, .. SchemasOf(context)])
+                : SchemasOf(context)), Volatility.Stable);
         catalog.AddBound("pg_typeof(any) regtype", static types => (_, _) => Number(types[0].Oid), Volatility.Stable, isStrict: false);
         AddSettings(catalog);
         AddNotifications(catalog);
@@ -29,7 +31,7 @@ internal static class SessionFunctions
 
     /// <summary>Those of the search path that exist.</summary>
     public static IEnumerable<string> SchemasOf(EvaluationContext context) =>
-        context.SearchPath.Where(name => context.Server?.Objects.FindSchema(name) is not null);
+        context.SearchPath.Where(name => name != context.TemporarySchema && context.Server?.Objects.FindSchema(name) is not null);
 
     private static void AddSettings(FunctionCatalog catalog)
     {
@@ -73,8 +75,11 @@ internal static class SessionFunctions
         AddConstant(catalog, "pg_is_in_recovery() bool", Flag(false));
         AddConstant(catalog, "pg_is_wal_replay_paused() bool", Flag(false));
         AddConstant(catalog, "pg_jit_available() bool", Flag(false));
-        AddConstant(catalog, "pg_my_temp_schema() oid", Number(0));
-        AddConstant(catalog, "pg_is_other_temp_schema(oid) bool", Flag(false));
+        Add(catalog, "pg_my_temp_schema() oid",
+            static (_, server, context) => Number(server.Objects.FindSchema(context.TemporarySchema ?? "")?.Oid ?? 0));
+        Add(catalog, "pg_is_other_temp_schema(oid) bool", static (arguments, server, context) => Flag(server.Objects.Schemas
+            .Any(schema =>
+                schema.Oid == OidOf(arguments[0]) && TemporarySchemas.IsOne(schema.Name) && schema.Name != context.TemporarySchema)));
         AddConstant(catalog, "pg_blocking_pids(int4) int4[]", Cell.Array(SqlTypes.Int4, []));
         AddConstant(catalog, "pg_client_encoding() name", Text("UTF8"));
         AddConstant(catalog, "getdatabaseencoding() name", Text("UTF8"));

@@ -8,10 +8,6 @@ internal static class SilentFunctions
 {
     private static readonly string[] s_signatures =
     [
-        // Comments.
-        "obj_description(oid, name) text", "obj_description(oid) text", "col_description(oid, int4) text",
-            "shobj_description(oid, name) text",
-
         // Where a connection comes from. A session inside the process has no address.
         "inet_client_addr() text", "inet_client_port() int4", "inet_server_addr() text", "inet_server_port() int4",
 
@@ -23,8 +19,7 @@ internal static class SilentFunctions
 
         // Definitions of things that cannot be defined here.
         "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text", "pg_get_triggerdef(oid) text",
-        "pg_get_triggerdef(oid, bool) text", "pg_get_functiondef(oid) text", "pg_get_function_arg_default(oid, int4) text",
-        "pg_get_function_sqlbody(oid) text", "pg_get_partkeydef(oid) text", "pg_get_partition_constraintdef(oid) text",
+        "pg_get_triggerdef(oid, bool) text", "pg_get_partkeydef(oid) text", "pg_get_partition_constraintdef(oid) text",
         "pg_get_statisticsobjdef(oid) text", "pg_get_statisticsobjdef_columns(oid) text", "pg_describe_object(oid, oid, int4) text",
         "txid_current_if_assigned() int8", "pg_last_xact_replay_timestamp() timestamptz",
         "pg_xact_commit_timestamp(xid) timestamptz",

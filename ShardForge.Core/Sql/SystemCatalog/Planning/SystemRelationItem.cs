@@ -25,8 +25,7 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
             SystemRelation.TryGet(SystemRelation.InformationSchema, name, out relation);
         if (relation is null)
             return null;
-        if (relation.Name is "pg_authid" or "pg_shadow" && plan.Evaluation.Server is { User.IsSuperuser: false })
-            throw SecurityRunner.Denied($"permission denied for {(relation.IsView ? "view" : "table")} {relation.Name}");
+        Authorization.Check(plan, relation.Oid, Privileges.Select);
         FromBinder.CheckAliases(source.Alias, relation.Columns.Count, source.Alias?.Name ?? name);
         ScopeColumn[] columns = [.. relation.Columns.Select((column, i) => new ScopeColumn(
             plan.Layout, source.Alias is { } alias && i < alias.Columns.Count ? alias.Columns[i] : column.Name, column.Type,

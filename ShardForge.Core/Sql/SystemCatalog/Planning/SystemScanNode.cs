@@ -1,6 +1,7 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.SystemCatalog.Relations;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Planning;
@@ -23,6 +24,9 @@ internal sealed class SystemScanNode(
         List<SqlValue[]> rows = [];
         foreach (object entry in key is null ? table.Rows : table.Find(keyColumn, key.Evaluate(seed, run), run.Context))
         {
+            if (relation.Schema == SystemRelation.InformationSchema
+                && !RightsRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))
+                continue;
             SqlValue[] row = Copy(seed);
             foreach ((int column, int slot) in used)
                 row[slot] = table.Get(entry, column, run.Context);

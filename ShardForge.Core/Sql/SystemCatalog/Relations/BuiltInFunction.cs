@@ -34,7 +34,7 @@ internal sealed record BuiltInFunction(
     private static IEnumerable<BuiltInFunction> ReadAll()
     {
         HashSet<string> ofTypes = [.. BaseType.All.SelectMany(static type => type.Functions), "array_in", "array_out", "array_recv",
-            "array_send"];
+            "array_send", "domain_in", "domain_recv"];
         HashSet<string> callable = [.. FunctionCatalog.BuiltIn.AllFunctions.Select(static function => function.Name)];
         foreach (string line in DataFile.ReadLines("Functions.txt"))
         {

@@ -11,8 +11,10 @@ internal static class InformationConstraints
 {
     /// <summary><paramref name="Rule"/>: null: <paramref name="Column"/> is NOT NULL. Of a list of columns,
     /// <paramref name="Position"/> is the place, from 1.</summary>
-    private sealed record Part(RelationEntry Table, ConstraintEntry? Rule, ColumnEntry? Column, int Position = 0)
+    private sealed record Part(RelationEntry Table, ConstraintEntry? Rule, ColumnEntry? Column, int Position = 0) : IOfRelation
     {
+        public RelationEntry Relation => Table;
+
         public string Name => Rule?.Name ?? $"{Table.Schema.Oid}_{Table.Oid}_{Column!.Number}_not_null";
     }
 

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.SystemCatalog.Cell;
@@ -13,7 +14,8 @@ internal static class InformationOthers
             Privileges.Trigger,
     ];
 
-    private sealed record TableRight(RelationEntry Table, string Owner, string Grantee, Privileges Privilege, bool IsGrantable);
+    private sealed record TableRight(RelationEntry Relation, string Owner, string Grantee, Privileges Privilege, bool IsGrantable)
+        : IOfRelation;
 
     private sealed record Parameter(BuiltInFunction Function, int Position, string Type);
 
@@ -95,8 +97,8 @@ internal static class InformationOthers
         IsKept = true,
         ["grantor"] = static right => Text(right.Owner),
         ["grantee"] = static right => Text(right.Grantee),
-        ["table_schema"] = static right => Text(right.Table.Schema.Name),
-        ["table_name"] = static right => Text(right.Table.Name),
+        ["table_schema"] = static right => Text(right.Relation.Schema.Name),
+        ["table_name"] = static right => Text(right.Relation.Name),
         ["privilege_type"] = static right => Text(right.Privilege.ToString().ToUpperInvariant()),
         ["is_grantable"] = static right => Word(right.IsGrantable),
         ["with_hierarchy"] = static right => Word(right.Privilege == Privileges.Select),
@@ -108,15 +110,13 @@ internal static class InformationOthers
         SecurityImage security = server.Catalog.Security;
         foreach (RelationEntry table in server.Objects.Relations.Where(InformationTables.HasRows))
         {
-            string owner = security.Find(table.Role)?.Name ?? "";
-            foreach (Privileges privilege in s_ofTables)
+            foreach (PrivilegeGrant grant in security.GrantsOn(table.Oid) ?? AccessList.DefaultOf(NamedObject.Of(table), table.Role))
             {
-                yield return new TableRight(table, owner, owner, privilege, IsGrantable: true);
-                foreach (PrivilegeGrant grant in security.GrantsOn(table.Oid).Where(grant => (grant.Privileges & privilege) != Privileges.None))
-                {
-                    string grantee = grant.Grantee == Role.Public ? "PUBLIC" : security.Find(grant.Grantee)?.Name ?? "";
-                    yield return new TableRight(table, owner, grantee, privilege, (grant.Grantable & privilege) != Privileges.None);
-                }
+                string grantor = security.Find(grant.Grantor)?.Name ?? "";
+                string grantee = grant.Grantee == Role.Public ? "PUBLIC" : security.Find(grant.Grantee)?.Name ?? "";
+                foreach (Privileges privilege in s_ofTables.Where(one => grant.Privileges.HasFlag(one)))
+                    yield return new TableRight(table, grantor, grantee, privilege,
+                        grant.Grantee == table.Role || grant.Grantable.HasFlag(privilege));
             }
         }
     }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.SystemCatalog.Cell;
@@ -21,11 +22,13 @@ internal static class InformationTables
             IsKept = true,
             ["table_schema"] = static table => Text(table.Schema.Name),
             ["table_name"] = static table => Text(table.Name),
-            ["table_type"] = static table => Text(table.Kind == 'v' ? "VIEW" : "BASE TABLE"),
+            ["table_type"] = static table =>
+                Text(table.Kind == 'v' ? "VIEW" : TemporarySchemas.IsOne(table.Schema.Name) ? "LOCAL TEMPORARY" : "BASE TABLE"),
             ["is_insertable_into"] = static table => Word(table.Kind == 'r'),
             ["is_typed"] = static _ => Word(false),
         }.InDatabase("table_catalog"),
-        ["information_schema.columns"] = Columns(),
+        ["information_schema.columns"] =
+            UserTypeRelations.WithTypeFacts(Columns(), TypeOf, static column => column.Type.ModifierOr(column.Modifier)),
         ["information_schema.element_types"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.Relations.Where(HasRows).SelectMany(static table => table.Columns)
                 .Where(static column => column.Type.IsArray))
@@ -62,7 +65,7 @@ internal static class InformationTables
             ["table_schema"] = static view => Text(view.Schema.Name),
             ["table_name"] = static view => Text(view.Name),
             ["view_definition"] = static view => Text(view.View?.Text),
-            ["check_option"] = static _ => Text("NONE"),
+            ["check_option"] = static view => Text(view.View?.CheckOption?.ToUpperInvariant() ?? "NONE"),
             ["is_updatable"] = static _ => Word(false),
             ["is_insertable_into"] = static _ => Word(false),
             ["is_trigger_updatable"] = static _ => Word(false),
@@ -84,18 +87,13 @@ internal static class InformationTables
             ["table_name"] = static column => Text(column.Relation.Name),
             ["column_name"] = static column => Text(column.Name),
             ["ordinal_position"] = static column => Number(column.Number),
-            ["is_nullable"] = static column => Word(!column.IsNotNull),
-            ["data_type"] = static column => TypeFacts.NameOf(column.Type),
-            ["character_maximum_length"] = static column => TypeFacts.LengthOf(column.Type, column.Modifier),
-            ["character_octet_length"] = static column => TypeFacts.BytesOf(column.Type, column.Modifier),
-            ["numeric_precision"] = static column => TypeFacts.PrecisionOf(column.Type, column.Modifier),
-            ["numeric_precision_radix"] = static column => TypeFacts.RadixOf(column.Type),
-            ["numeric_scale"] = static column => TypeFacts.ScaleOf(column.Type, column.Modifier),
-            ["datetime_precision"] = static column => TypeFacts.TimePrecisionOf(column.Type, column.Modifier),
+            ["is_nullable"] = static column => Word(!column.IsNotNull && column.Type.Definition?.IsNotNull != true),
+            ["domain_schema"] = static column => Text(column.Type.IsDomain ? column.Type.Schema : null),
+            ["domain_name"] = static column => Text(column.Type.IsDomain ? column.Type.Name : null),
             ["collation_schema"] = static column => Text(column.Type == SqlTypes.Name ? SystemRelation.PgCatalog : null),
             ["collation_name"] = static column => Text(column.Type == SqlTypes.Name ? "C" : null),
-            ["udt_schema"] = static _ => Text(SystemRelation.PgCatalog),
-            ["udt_name"] = static column => Text(column.Type.Name),
+            ["udt_schema"] = static column => Text(TypeOf(column).Schema),
+            ["udt_name"] = static column => Text(TypeOf(column).Name),
             ["dtd_identifier"] = static column => Text($"{column.Number}"),
             ["is_self_referencing"] = static _ => Word(false),
             ["is_identity"] = static column => Word(IdentityOf(column) is not null),
@@ -120,4 +118,6 @@ internal static class InformationTables
 
     private static Sequence? IdentityOf(ColumnEntry column) =>
         column.Column is { Identity: not IdentityKind.None } ? column.Sequence?.Sequence : null;
+
+    private static SqlType TypeOf(ColumnEntry column) => column.Type.IsDomain ? column.Type.Parent! : column.Type;
 }

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.SystemCatalog.Cell;
 
@@ -39,12 +40,13 @@ internal static class ObjectRelations
             ["relfilenode"] = static relation => Number(relation.Kind == 'v' ? 0 : relation.Oid),
             ["reltuples"] = static relation => SqlValue.From(relation.Kind == 'r' ? -1.0 : 0.0),
             ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
-            ["relpersistence"] = static _ => Letter('p'),
+            ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
+            ["relpersistence"] = static relation => Letter(TemporarySchemas.IsOne(relation.Schema.Name) ? 't' : 'p'),
             ["relkind"] = static relation => Letter(relation.Kind),
             ["relnatts"] = static relation => Number(relation.Columns.Count),
             ["relchecks"] = static relation => Number(relation.Kind == 'r' ? relation.Table?.Checks.Count ?? 0 : 0),
             ["relhastriggers"] = static relation => Flag(relation.HasReferences),
-            ["relispopulated"] = static _ => Flag(true),
+            ["relispopulated"] = static relation => Flag(relation.View?.IsPopulated != false),
             ["relreplident"] = static relation => Letter(relation.Kind == 'r' && relation.Table is not null ? 'd' : 'n'),
         },
         ["pg_attribute"] = new SystemRows<ColumnEntry>(
@@ -73,7 +75,8 @@ internal static class ObjectRelations
             ["attislocal"] = static _ => Flag(true),
             ["attstattarget"] = static _ => Number(-1),
             ["attcollation"] = static column => Number(BaseType.Of(column.Type).Collation),
-        },
+        }.With("attacl", static (column, context) =>
+            AccessItems(context.Server!.Catalog.Security.GrantsOn(column.Relation.Oid, column.Id), context.Server.Catalog.Security)),
         ["pg_attrdef"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.UserColumns.Where(static column => column.Default is not null))
         {

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
@@ -38,7 +39,7 @@ internal static class ServerRelations
             ["dattablespace"] = static _ => Number(DefaultTablespace),
             ["datcollate"] = static _ => Text("C"),
             ["datctype"] = static _ => Text("C.UTF-8"),
-        }.With("oid", static (name, context) => Number(name == context.DatabaseName ? GrantTargets.DatabaseOid : OtherNameOid)),
+        }.With("oid", static (name, context) => Number(name == context.DatabaseName ? ObjectFinder.DatabaseOid : OtherNameOid)),
         ["pg_tablespace"] = new SystemRows<Tablespace>(static _ => s_tablespaces)
         {
             IsKept = true,

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Clients;
@@ -16,7 +17,7 @@ internal static class SessionRelations
             static server => server.Clients!.Select(client => ClientRights.Restrict(server, client)))
         {
             Load = LoadClientsAsync,
-            ["datid"] = static _ => Number(GrantTargets.DatabaseOid),
+            ["datid"] = static _ => Number(ObjectFinder.DatabaseOid),
             ["pid"] = static client => Number(client.ProcessId),
             ["usename"] = static client => Text(client.User),
             ["application_name"] = static client => Text(client.Application),

@@ -1,6 +1,8 @@
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Procedures;
+using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Texts;
@@ -15,6 +17,14 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     public string Print(BoundExpression expression) => expression switch
     {
         ConstantValue constant => PrintConstant(constant),
+        SlotValue when names.Columns.Count == 0 => "VALUE",
+        DomainValue value => value.DeclaredType.Parent is null
+            ? Print(value.Operands[0]) : $"({Print(value.Operands[0])})::{value.DeclaredType.NameIn(context)}",
+        RoutineValue call => $"{Dependents.NameOf(call.Routine.Schema, call.Routine.Name, context)}({PrintAll(call.Arguments)})",
+        FunctionValue { Function.Schema: { } schema } call =>
+            $"{Dependents.NameOf(schema, call.Function.Name, context)}({PrintAll(call.Operands)})",
+        FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
+        RowValue row => $"ROW({PrintAll(row.Operands)})",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value),
         CastValue cast => $"{Enclose(cast.Operand, isSimple: IsName(cast.Operand))}::{TypeModifier.Format(cast.Type, cast.Modifier)}",
@@ -76,7 +86,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private string PrintConstant(ConstantValue constant)
     {
         // char without a length is another type than char(1), and has another name.
-        string type = constant.Type == SqlTypes.Char && constant.Modifier < 0 ? constant.Type.Name : constant.Type.DisplayName;
+        string type = constant.Type == SqlTypes.Char && constant.Modifier < 0 ? constant.Type.Name : constant.Type.NameIn(context);
         if (constant.Value.IsNull)
             return $"NULL::{type}";
         string text = constant.Type.Format.Format(constant.Value, context);

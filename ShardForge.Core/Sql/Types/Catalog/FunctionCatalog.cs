@@ -1,5 +1,6 @@
 using ShardForge.Sql.SystemCatalog.Functions;
 using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.Catalog;
 
@@ -24,8 +25,10 @@ internal sealed class FunctionCatalog
         TimeFunctions.AddTo(this);
         ArrayFunctions.AddTo(this);
         RangeFunctions.AddTo(this);
+        EnumFunctions.AddTo(this);
         JsonFunctions.AddTo(this);
         JsonMakers.AddTo(this);
+        JsonRecords.AddTo(this);
         JsonPathFunctions.AddTo(this);
         SetFunctions.AddTo(this);
         AggregateFunctions.AddTo(this);
@@ -73,9 +76,11 @@ internal sealed class FunctionCatalog
                 isStrict: true));
 
     /// <summary>NULLs are passed on to the function.</summary>
-    public void AddNullableRows(string signature, SetFunctionBody body) =>
+    public void AddNullableRows(string signature, SetFunctionBody body) => AddNullableRows(signature, _ => body);
+
+    public void AddNullableRows(string signature, Func<IReadOnlyList<SqlType>, SetFunctionBody> bind) =>
         Add(_functions,
-            Signature.Parse(signature, new Signature.Work(FunctionKind.Set, null, _ => body, null, []), Volatility.Immutable,
+            Signature.Parse(signature, new Signature.Work(FunctionKind.Set, null, bind, null, []), Volatility.Immutable,
                 isStrict: false));
 
     public void AddAggregate(string signature, Func<IReadOnlyList<SqlType>, Func<Accumulator>> bind) =>

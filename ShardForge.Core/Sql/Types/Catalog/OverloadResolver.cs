@@ -20,7 +20,14 @@ internal static class OverloadResolver
 {
     /// <exception cref="SqlException">42883: there is none; 42725: there are several.</exception>
     public static ResolvedFunction ResolveFunction(FunctionCatalog table, string name, IReadOnlyList<SqlType> arguments, int position) =>
-        Choose(Fit(table.GetFunctions(name), arguments), arguments, out bool isAmbiguous)
+        ResolveFunction(table.GetFunctions(name), name, arguments, position);
+
+    public static bool CanResolve(IEnumerable<SqlFunction> functions, IReadOnlyList<SqlType> arguments) =>
+        Fit(functions, arguments).Count > 0;
+
+    public static ResolvedFunction ResolveFunction(IEnumerable<SqlFunction> functions, string name, IReadOnlyList<SqlType> arguments,
+        int position) =>
+        Choose(Fit(functions, arguments), arguments, out bool isAmbiguous)
             ?? throw Missing("function", $"{name}({string.Join(", ", arguments)})", isAmbiguous, position);
 
     /// <summary>Null for <paramref name="left"/>: a prefix operator.</summary>
@@ -75,9 +82,7 @@ internal static class OverloadResolver
         int missing = declared.Count - count;
         if (!function.IsVariadic || missing > 0)
             return missing == 0 ? declared : missing > 0 && missing <= function.OptionalCount ? [.. declared.Take(count)] : null;
-        SqlType last = declared[^1];
-        SqlType element = last == SqlTypes.AnyArray ? SqlTypes.AnyElement
-            : last == SqlTypes.AnyCompatibleArray ? SqlTypes.AnyCompatible : last.Element ?? last;
+        SqlType element = PolymorphicTypes.ElementOf(declared[^1]);
         return [.. declared.Take(declared.Count - 1), .. Enumerable.Repeat(element, 1 - missing)];
     }
 

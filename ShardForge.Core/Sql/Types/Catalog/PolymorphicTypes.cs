@@ -9,10 +9,22 @@ internal static class PolymorphicTypes
     /// <summary>Arguments of these kinds may differ, and meet in a common type.</summary>
     private static bool IsCompatible(SqlType type) => type == SqlTypes.AnyCompatible || type == SqlTypes.AnyCompatibleArray;
 
+    /// <summary>All arguments of these kinds must agree in their type.</summary>
+    public static bool IsExact(SqlType type) => Is(type) && !IsCompatible(type);
+
+    /// <summary>Whether an argument of one polymorphic type tells what another one stands for.</summary>
+    public static bool Determines(SqlType argument, SqlType result) =>
+        result == SqlTypes.AnyRange || result == SqlTypes.AnyEnum ? argument == result : IsCompatible(argument) == IsCompatible(result);
+
+    /// <summary>What each argument of a variadic parameter is. A type that is no array stays as it is.</summary>
+    public static SqlType ElementOf(SqlType type) =>
+        type == SqlTypes.AnyArray ? SqlTypes.AnyElement : type == SqlTypes.AnyCompatibleArray ? SqlTypes.AnyCompatible : type.Element
+            ?? type;
+
     /// <summary>Whether a value of the type can stand there, looked at alone.</summary>
     public static bool Accepts(SqlType declared, SqlType actual)
     {
-        if (declared == SqlTypes.Any)
+        if (declared == SqlTypes.Any || (declared.IsRow && actual.IsRow && (declared.IsPseudo || actual.IsPseudo)))
             return true;
         if (!Is(declared))
             return false;
@@ -55,6 +67,11 @@ internal static class PolymorphicTypes
 
         if (!hasPolymorphic)
             return declared;
+        if (declared.Contains(SqlTypes.AnyEnum) && element?.Category != TypeCategory.Enum)
+            return null;
+        if ((element is { IsArray: true } && declared.Contains(SqlTypes.AnyArray))
+            || (compatible is { IsArray: true } && declared.Contains(SqlTypes.AnyCompatibleArray)))
+            return null;
         if (declared.Contains(SqlTypes.AnyRange) && (element is null || RangeOf(element) is null))
             return null;
 

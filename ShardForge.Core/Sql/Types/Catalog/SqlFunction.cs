@@ -39,6 +39,9 @@ internal sealed class SqlFunction
     /// <summary>The symbol of an operator.</summary>
     public required string Name { get; init; }
 
+    /// <summary>Of a function that a user has defined; null: it is built in.</summary>
+    public string? Schema { get; init; }
+
     public required IReadOnlyList<SqlType> Arguments { get; init; }
 
     /// <summary>By which a call may give them (<c>days => 3</c>); null: it may not.</summary>

@@ -5,7 +5,7 @@ using ShardForge.Sql.Language;
 namespace ShardForge.Sql.Types.Formats;
 
 /// <summary>Rows as values: <c>(1,"a b",)</c>. NULL is nothing at all, an empty text a pair of quotes.</summary>
-internal sealed class RecordFormat : TypeFormat
+internal class RecordFormat : TypeFormat
 {
     public override SqlValue Parse(string text, EvaluationContext context) =>
         throw new SqlException(SqlState.FeatureNotSupported, "input of anonymous composite types is not implemented");
@@ -57,8 +57,15 @@ internal sealed class RecordFormat : TypeFormat
     public override int Compare(SqlValue left, SqlValue right)
     {
         SqlRecord first = left.Record;
-        int order = CompareAll(first.Values, right.Record.Values, i => first.Types[i]);
-        return order != 0 ? order : first.Values.Length.CompareTo(right.Record.Values.Length);
+        SqlRecord second = right.Record;
+        StackGuard.Check();
+        int order = CompareAll(first.Values, second.Values, TypeAt);
+        return order != 0 || first.Values.Length == second.Values.Length ? order
+            : throw new SqlException(SqlState.DatatypeMismatch, "cannot compare record types with different numbers of columns");
+
+        SqlType TypeAt(int i) => first.Types[i] == second.Types[i] || (first.Types[i].IsRow && second.Types[i].IsRow) ? first.Types[i]
+            : throw new SqlException(SqlState.DatatypeMismatch,
+                $"cannot compare dissimilar column types {first.Types[i]} and {second.Types[i]} at record column {i + 1}");
     }
 
     /// <summary>Up to the first difference; NULL is above all else, and equal to itself.</summary>

@@ -104,20 +104,3 @@ internal sealed class JsonbFormat : TypeFormat
 
     public override int Hash(SqlValue value) => value.Json.GetHashCode();
 }
-
-/// <summary>Of one enum: labels in their order, which need not be that of their names.</summary>
-internal sealed class EnumFormat(string typeName, IReadOnlyDictionary<string, long> orders) : TypeFormat
-{
-    private readonly string _typeName = typeName;
-    private readonly IReadOnlyDictionary<string, long> _orders = orders;
-
-    public override SqlValue Parse(string text, EvaluationContext context) => _orders.TryGetValue(text, out long order)
-        ? SqlValue.Enum(order, text)
-        : throw new SqlException(SqlState.InvalidText, $"invalid input value for enum {_typeName}: \"{text}\"");
-
-    public override string Format(SqlValue value, EvaluationContext context) => value.Text;
-
-    public override void Write(SqlValue value, IBufferWriter<byte> output) => Encoding.UTF8.GetBytes(value.Text, output);
-
-    public override SqlValue Read(ReadOnlySpan<byte> bytes) => Parse(TextFormat.ReadText(bytes), EvaluationContext.Default);
-}

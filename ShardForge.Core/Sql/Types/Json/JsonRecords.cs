@@ -1,9 +1,8 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types.Json;
-
-/// <summary>A column that a statement gives to a function which returns <c>record</c>.</summary>
-internal sealed record RecordColumn(string Name, SqlType Type, int Modifier);
 
 /// <summary><c>json_to_record(…) as x(a int, b text)</c>: members of objects as columns.</summary>
 internal static class JsonRecords
@@ -12,14 +11,14 @@ internal static class JsonRecords
         function is "json_to_record" or "jsonb_to_record" or "json_to_recordset" or "jsonb_to_recordset";
 
     /// <summary>Of type json, parts of the text stay as they are written.</summary>
-    public static IEnumerable<SqlValue[]> Read(string function, SqlType type, SqlValue json, IReadOnlyList<RecordColumn> columns,
-        EvaluationContext context)
+    public static IEnumerable<SqlValue[]> Read(string function, SqlType type, SqlValue json, IReadOnlyList<TypeField> columns,
+        EvaluationContext context, SqlValue initial = default)
     {
         string text = type == SqlTypes.Jsonb ? json.Json.ToString() : json.Text;
         if (!function.EndsWith("set", StringComparison.Ordinal))
-            return [ReadRow(text, $"cannot call {function} on {DescribeKind(text)}", columns, context)];
+            return [ReadRow(text, $"cannot call {function} on {DescribeKind(text)}", columns, context, initial)];
         return JsonParser.Split(text) is { } rows && text.AsSpan().TrimStart()[0] == '['
-            ? rows.Select(row => ReadRow(row.Text, $"argument of {function} must be an array of objects", columns, context))
+            ? rows.Select(row => ReadRow(row.Text, $"argument of {function} must be an array of objects", columns, context, initial))
             : throw new SqlException(SqlState.InvalidParameterValue, $"cannot call {function} on {DescribeKind(text)}");
     }
 
@@ -30,15 +29,38 @@ internal static class JsonRecords
         _ => "a scalar",
     };
 
-    private static SqlValue[] ReadRow(string json, string fault, IReadOnlyList<RecordColumn> columns, EvaluationContext context)
+    /// <summary><c>json_populate_record</c> and its kin: the first argument has the type, and the values of fields without a
+    /// member.</summary>
+    public static void AddTo(FunctionCatalog catalog)
+    {
+        foreach (SqlType json in (SqlType[])[SqlTypes.Json, SqlTypes.Jsonb])
+        {
+            string one = $"{json.Name}_populate_record";
+            catalog.AddBound($"{one}(anyelement, {json.Name}) anyelement", types => (arguments, context) =>
+                arguments[1].IsNull
+                    ? arguments[0] : Populate(one, types[0], [.. arguments], context).First()[0], Volatility.Stable, isStrict: false);
+            catalog.AddNullableRows($"{one}set(anyelement, {json.Name}) anyelement", types => (arguments, context) =>
+                arguments[1].IsNull ? [] : Populate($"{one}set", types[0], arguments, context));
+
+            IEnumerable<SqlValue[]> Populate(string name, SqlType type, SqlValue[] arguments, EvaluationContext context) =>
+                Read(name, json, arguments[1], type.Fields
+                    ?? throw new SqlException(SqlState.DatatypeMismatch, $"first argument of {name} must be a row type"), context,
+                    arguments[0])
+                    .Select(row => new[] { (type.Format as CompositeFormat ?? new CompositeFormat(type.Fields)).Create(row) });
+        }
+    }
+
+    private static SqlValue[] ReadRow(string json, string fault, IReadOnlyList<TypeField> columns, EvaluationContext context,
+        SqlValue initial)
     {
         if (json.AsSpan().TrimStart()[0] != '{')
             throw new SqlException(SqlState.InvalidParameterValue, fault);
         List<(string? Key, string Text)> members = JsonParser.Split(json)!;
-        SqlValue[] row = new SqlValue[columns.Count];
+        SqlValue[] row = initial.IsNull ? new SqlValue[columns.Count] : [.. initial.Record.Values];
         for (int i = 0; i < row.Length; i++)
         {
-            (string name, SqlType type, int modifier) = (columns[i].Name, columns[i].Type, columns[i].Modifier);
+            (string name, SqlType type, int modifier) =
+                (columns[i].Name, columns[i].Type.Base, columns[i].Type.ModifierOr(columns[i].Modifier));
             int at = members.FindLastIndex(member => member.Key == name);
             if (at < 0)
                 continue;
@@ -54,10 +76,13 @@ internal static class JsonRecords
     /// <summary>By its text, but for JSON itself and arrays.</summary>
     private static SqlValue Convert(JsonValue value, SqlType type, EvaluationContext context)
     {
+        if (value.TypeName == "null")
+            return SqlValue.Null;
         if (type == SqlTypes.Jsonb)
             return SqlValue.From(value);
-        if (value.TypeName == "null")
-            return type == SqlTypes.Json ? SqlValue.From("null") : SqlValue.Null;
+        if (type.Format is CompositeFormat composite && value is not JsonString)
+            return composite.Create(
+                ReadRow(value.ToString(), "cannot populate a row from an array or a scalar", type.Fields!, context, SqlValue.Null));
         if (type.Element is { } element && value is not JsonString)
             return SqlValue.From(ToArray(value, element, context));
         return type.Format.Parse(value is JsonString text && type != SqlTypes.Json ? text.Value : value.ToString(), context);

@@ -13,7 +13,7 @@ internal static class JsonWriter
         StringBuilder text = new();
         if (!breaksLines || value.IsNull)
             Write(text, type, value, context);
-        else if (type == SqlTypes.Record)
+        else if (type.IsRow)
             WriteRecord(text, value.Record, context, ",\n ");
         else
             WriteArray(text, type.Element!, value.Array, context, ",\n ");
@@ -26,7 +26,7 @@ internal static class JsonWriter
             text.Append("null");
         else if (type.Element is { } element)
             WriteArray(text, element, value.Array, context);
-        else if (type == SqlTypes.Record)
+        else if (type.IsRow)
             WriteRecord(text, value.Record, context);
         else if (type == SqlTypes.Boolean)
             text.Append(value.Boolean ? "true" : "false");

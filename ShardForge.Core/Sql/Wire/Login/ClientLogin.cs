@@ -1,6 +1,7 @@
 using System.Security.Cryptography;
 using System.Text;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Wire.Messages;
@@ -35,7 +36,7 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
             throw new SqlException(WireState.InvalidAuthorization, $"role \"{request.User}\" is not permitted to log in");
         if (!await DatabaseRunner.ExistsAsync(engine, request.Database, cancellationToken).ConfigureAwait(false))
             throw DatabaseRunner.Missing(request.Database);
-        if (!security.May(role, GrantTargets.DatabaseOid, Privileges.Connect, ofPublic: Privileges.Connect))
+        if (!security.May(role, NamedObject.Database(name: ""), Privileges.Connect))
             throw SecurityRunner.Denied($"permission denied for database \"{request.Database}\"");
         channel.Writer.Begin('R');
         channel.Writer.WriteInt32((int)AuthenticationKind.Ok);

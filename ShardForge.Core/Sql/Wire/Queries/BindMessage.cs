@@ -52,6 +52,7 @@ internal readonly struct BindMessage
             SqlType type = TypeOf(statement, i);
             int length = body.ReadInt32();
             parameters[i] = length == -1 ? new StatementParameter(type, SqlValue.Null)
+                : _formats.IsBinary(i) && type.IsUserDefined ? StatementParameter.OfBytes(type, body.Take(length))
                 : _formats.IsBinary(i) ? new StatementParameter(type, type.Format.Read(body.Take(length)))
                 : new StatementParameter(type, SqlTypes.Text.Format.Read(body.Take(length))) { IsText = type != SqlTypes.Unknown };
         }

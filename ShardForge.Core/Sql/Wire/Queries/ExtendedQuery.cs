@@ -1,7 +1,9 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Wire.Login;
 using ShardForge.Sql.Wire.Messages;
@@ -57,6 +59,8 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
                 types[i] = SqlTypes.Unknown;
             else if (SqlTypes.TryGet(oid, out SqlType? type))
                 types[i] = type;
+            else if (oid >= CatalogObjects.FirstUserOid)
+                types[i] = UserTypes.Unresolved(oid);
             else
                 throw new SqlException(SqlState.UndefinedObject, $"type with OID {oid} does not exist");
         }

@@ -99,7 +99,8 @@ internal sealed class ReferenceLink
 
     /// <summary>MATCH FULL: some of the columns are NULL, and others are not.</summary>
     public bool IsMixed(SqlValue[] row) =>
-        Key.IsMatchFull && Array.Exists(_ordinals, ordinal => row[ordinal].IsNull) && Array.Exists(_ordinals, ordinal => !row[ordinal].IsNull);
+        Key.IsMatchFull && Array.Exists(_ordinals, ordinal => row[ordinal].IsNull)
+            && Array.Exists(_ordinals, ordinal => !row[ordinal].IsNull);
 
     /// <summary>Where something is as long as the row is there that has these values.</summary>
     public byte[] EntryKeyOf(SqlValue[] target) =>
@@ -154,7 +155,7 @@ internal sealed class ReferenceLink
         if (_plans.TryGetValue(text, out StatementPlan? known))
             return known;
         SqlType[] types = Array.ConvertAll(_targetOrdinals, ordinal => Target.Columns[ordinal].Type);
-        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(text)[0].Statement, Catalog, evaluation,
+        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(text)[0].Statement, Catalog, evaluation with { ChecksNothing = true },
             new ParameterTable([.. types, .. types], names: null));
 
         // A default may be a literal that the settings of the session have a say in.
@@ -176,7 +177,8 @@ internal sealed class ReferenceLink
             ReferentialAction.Cascade when isDelete => $"DELETE FROM ONLY {table} WHERE {where}",
             ReferentialAction.Cascade =>
                 $"UPDATE ONLY {table} SET {string.Join(", ", columns.Select((column, i) => $"{column} = ${columns.Length + i + 1}"))} WHERE {where}",
-            ReferentialAction.SetNull => $"UPDATE ONLY {table} SET {string.Join(", ", changed.Select(static column => $"{column} = NULL"))} WHERE {where}",
+            ReferentialAction.SetNull =>
+                $"UPDATE ONLY {table} SET {string.Join(", ", changed.Select(static column => $"{column} = NULL"))} WHERE {where}",
             _ => $"UPDATE ONLY {table} SET {string.Join(", ", changed.Select(static column => $"{column} = DEFAULT"))} WHERE {where}",
         };
     }

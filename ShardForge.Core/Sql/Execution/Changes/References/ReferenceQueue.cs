@@ -23,6 +23,9 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 {
     private List<ReferenceEvent> _events = [];
 
+    /// <summary>For a statement that begins and ends within this one.</summary>
+    public ReferenceQueue CreateInner() => new(catalog, deferred);
+
     public void NoteInsert(Table table, SqlValue[] row)
     {
         foreach (ReferenceLink link in catalog.GetReferences(table).Outgoing)

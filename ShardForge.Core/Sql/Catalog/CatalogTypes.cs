@@ -1,0 +1,53 @@
+using System.Collections.Concurrent;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Catalog;
+
+/// <summary>Finds any type of one version of the catalog: a built-in one, a user-defined one, or the row type of a table or view.</summary>
+internal sealed class CatalogTypes(CatalogImage catalog)
+{
+    /// <summary>Set in the oid of a row type; the other bits are the oid of its relation.</summary>
+    public const uint RowBit = 1 << 30;
+
+    private readonly ConcurrentDictionary<uint, SqlType> _rows = new();
+
+    /// <summary>All that are not built in, without their arrays.</summary>
+    public IEnumerable<SqlType> OfUsers => catalog.Defined.Types.Definitions.Select(type => Get(type.Oid))
+        .Concat(catalog.Objects.Relations.Select(FindRow).OfType<SqlType>());
+
+    /// <summary>The oid of the definition or relation that a type comes and goes with.</summary>
+    public static uint SourceOf(uint type) => type & ~(RowBit | UserTypes.ArrayBit);
+
+    public SqlType Get(uint oid) => Find(oid) ?? throw new SqlException(SqlState.UndefinedObject, $"type with OID {oid} does not exist");
+
+    public SqlType? Find(uint oid)
+    {
+        if ((oid & RowBit) == 0)
+            return catalog.Defined.Types.Find(oid);
+        SqlType? row = catalog.Objects.TryGetRelation(SourceOf(oid), out RelationEntry? relation) ? FindRow(relation) : null;
+        return (oid & UserTypes.ArrayBit) == 0 ? row : row?.Array;
+    }
+
+    /// <summary>Built-in types come first, wherever the search path has <c>pg_catalog</c>.</summary>
+    public SqlType? Find(ObjectName name, IEnumerable<string> schemas) =>
+        name.Schema is null or SystemRelation.PgCatalog && SqlTypes.TryGet(name.Name, out SqlType? builtIn) ? builtIn
+        : schemas.Select(schema => Find(schema, name.Name) ?? (name.Name is ['_', .. var element] ? Find(schema, element)?.Array : null))
+            .FirstOrDefault(static found => found is not null);
+
+    public SqlType? Find(string schema, string name) => catalog.Defined.Types.Find(schema, name)
+        ?? (catalog.IsTaken(schema, name) && catalog.Objects.TryGetRelation(schema, name, out RelationEntry? relation)
+            ? FindRow(relation) : null);
+
+    /// <summary>0: the relation has no type.</summary>
+    public static uint RowOidOf(RelationEntry relation) => relation.Kind == 'c' ? relation.Oid
+        : relation.Kind is 'r' or 'v' or 'm' && !CatalogObjects.IsSystem(relation.Schema) ? relation.Oid | RowBit : 0;
+
+    private SqlType? FindRow(RelationEntry relation) => (RowOidOf(relation) & RowBit) != 0
+        ? _rows.GetOrAdd(relation.Oid,
+            static (oid, relation) => UserTypes.CreateComposite(relation.Schema.Name, relation.Name, oid | RowBit,
+            [.. relation.Columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]), relation)
+        : null;
+}

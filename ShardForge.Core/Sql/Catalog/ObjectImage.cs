@@ -1,0 +1,60 @@
+using ShardForge.Mvcc;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Catalog;
+
+/// <summary>The rows of <see cref="ObjectTables"/> as of one version of the catalog. Immutable.</summary>
+internal sealed class ObjectImage
+{
+    private readonly ILookup<string, Routine> _routinesByName;
+
+    private ObjectImage(IReadOnlyList<(Table Table, SqlValue[] Row)> rows)
+    {
+        Types = new UserTypes(Of(ObjectTables.Types).Select(ObjectTables.ToType));
+        Routines = Of(ObjectTables.Routines).Select(ObjectTables.ToRoutine).ToDictionary(static routine => routine.Oid);
+        _routinesByName = Routines.Values.ToLookup(static routine => routine.Name, StringComparer.Ordinal);
+        Extensions = [.. Of(ObjectTables.Extensions).Select(static row => new Extension(row[0].Integer, row[1].Text, row[2].Text))];
+        Comments = Of(ObjectTables.Comments)
+            .ToDictionary(static row => new CommentKey(row[0].Text, (uint)row[1].Integer, (int)row[2].Integer), static row => row[3].Text);
+        TemporarySchemas = Of(ObjectTables.Temporary).ToDictionary(static row => row[0].Text, static row => row[1].Uuid);
+
+        IEnumerable<SqlValue[]> Of(Table table) => rows.Where(each => each.Table.Id == table.Id).Select(static each => each.Row);
+    }
+
+    public static ObjectImage Empty { get; } = new([]);
+
+    public UserTypes Types { get; }
+
+    public IReadOnlyDictionary<uint, Routine> Routines { get; }
+
+    public IReadOnlyList<Extension> Extensions { get; }
+
+    public IReadOnlyDictionary<CommentKey, string> Comments { get; }
+
+    /// <summary>For each schema of a session, the lease of that session's node.</summary>
+    public IReadOnlyDictionary<string, Guid> TemporarySchemas { get; }
+
+    public IEnumerable<SchemaObject> All => Types.Definitions.Concat<SchemaObject>(Routines.Values).Concat(Extensions);
+
+    /// <summary>All overloads, in the order of the schemas.</summary>
+    public IReadOnlyList<Routine> FindRoutines(string name, IEnumerable<string> schemas) => _routinesByName.Contains(name)
+        ? [.. schemas.Distinct().SelectMany(schema => _routinesByName[name].Where(routine => routine.Schema == schema))]
+        : [];
+
+    public static async ValueTask<ObjectImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
+    {
+        List<(Table, SqlValue[])> rows = [];
+        IReadOnlyList<Table> tables = ObjectTables.All;
+        await foreach ((byte[] key, byte[] value) in store
+            .ScanAsync(SystemTables.RangeOf(tables[0].Id, tables[^1].Id), new ScanOptions(), cancellationToken).ConfigureAwait(false))
+        {
+            ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
+            Table table = tables[(int)(KeyEncoding.ReadInteger(ref bytes) - tables[0].Id)];
+            rows.Add((table, table.Storage.Read(key, value)));
+        }
+
+        return new ObjectImage(rows);
+    }
+}

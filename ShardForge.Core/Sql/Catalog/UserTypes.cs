@@ -1,0 +1,94 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Catalog;
+
+/// <summary>Turns the definitions of enums, domains and composite types into types that values can have. Immutable once built.</summary>
+internal sealed class UserTypes
+{
+    /// <summary>Set in the oid of an array of a user-defined type; the other bits are the oid of the element.</summary>
+    public const uint ArrayBit = 1 << 29;
+
+    /// <summary>Values are read and written by recursion over their type, so the nesting of types has a bound.</summary>
+    private const int DepthMax = 64;
+
+    private readonly Dictionary<uint, UserType> _definitions;
+    private readonly Dictionary<uint, (SqlType Type, int Depth)> _built = [];
+    private readonly Dictionary<(string Schema, string Name), SqlType> _byName = [];
+
+    /// <exception cref="SqlException">54001: types are nested too deeply.</exception>
+    public UserTypes(IEnumerable<UserType> definitions)
+    {
+        _definitions = definitions.ToDictionary(static type => type.Oid);
+        foreach (UserType definition in _definitions.Values)
+            _byName[(definition.Schema, definition.Name)] = Find(definition.Oid)!;
+    }
+
+    public IReadOnlyCollection<UserType> Definitions => _definitions.Values;
+
+    /// <summary>The types as they would be after a definition was added or replaced.</summary>
+    public UserTypes With(UserType changed) => new(Definitions.Where(other => other.Id != changed.Id).Append(changed));
+
+    public SqlType? Find(string schema, string name) => _byName.GetValueOrDefault((schema, name));
+
+    /// <summary>Finds built-in types too, but not the row types of relations.</summary>
+    public SqlType? Find(uint oid)
+    {
+        if (SqlTypes.TryGet(oid, out SqlType? builtIn))
+            return builtIn;
+        if ((oid & ArrayBit) != 0)
+            return _definitions.ContainsKey(oid & ~ArrayBit) ? Find(oid & ~ArrayBit)!.Array : null;
+        if (_built.TryGetValue(oid, out (SqlType Type, int Depth) known) || !_definitions.TryGetValue(oid, out UserType? definition))
+            return known.Type;
+        SqlType type = Build(definition);
+        int depth = 1 + definition.Parts.Select(part => _built.GetValueOrDefault(part.Type & ~ArrayBit).Depth).DefaultIfEmpty().Max();
+        _built[oid] = (type, depth);
+        return depth <= DepthMax
+            ? type : throw new SqlException(SqlState.StatementTooComplex, $"types are nested more than {DepthMax} deep");
+    }
+
+    private SqlType Build(UserType definition)
+    {
+        TypeField[] parts = [.. definition.Parts.Select(part => new TypeField(part.Name, Find(part.Type)!, part.Modifier))];
+        if (definition.Kind == UserTypeKind.Composite)
+            return CreateComposite(definition.Schema, definition.Name, definition.Oid, parts, definition);
+        SqlType? parent = definition.Kind == UserTypeKind.Domain ? parts[0].Type : null;
+        string shown = DisplayNameOf(definition.Schema, definition.Name);
+        return new SqlType
+        {
+            Schema = definition.Schema,
+            Name = definition.Name,
+            DisplayName = shown,
+            Oid = definition.Oid,
+            ArrayOid = definition.Oid | ArrayBit,
+            Definition = definition,
+            Category = parent?.Category ?? TypeCategory.Enum,
+            Length = parent?.Length ?? sizeof(int),
+            Format = parent?.Format ?? new EnumFormat(shown, definition.Labels),
+            Parent = parent,
+            ParentModifier = parent?.ModifierOr(parts[0].Modifier) ?? TypeModifier.None,
+        };
+    }
+
+    public static SqlType CreateComposite(string schema, string name, uint oid, IReadOnlyList<TypeField> fields,
+        UserType? definition = null) => new()
+    {
+        Schema = schema,
+        Name = name,
+        DisplayName = DisplayNameOf(schema, name),
+        Oid = oid,
+        ArrayOid = oid | ArrayBit,
+        Definition = definition,
+        Category = TypeCategory.Composite,
+        Fields = fields,
+        Format = new CompositeFormat(fields),
+    };
+
+    /// <summary>Stands for the type of a parameter that a client has given by its oid, until the statement is planned.</summary>
+    public static SqlType Unresolved(uint oid) =>
+        new() { Schema = "", Name = "", DisplayName = $"{oid}", Oid = oid, Category = TypeCategory.User, Format = SqlTypes.Text.Format };
+
+    private static string DisplayNameOf(string schema, string name) =>
+        schema == CatalogImage.PublicSchema ? Identifiers.Quote(name) : $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
+}

@@ -1,0 +1,91 @@
+using ShardForge.Sql.Language.Syntax;
+
+namespace ShardForge.Sql.Language.Parsing;
+
+/// <summary>GRANT, REVOKE, and the other statements about who owns and may use objects.</summary>
+internal sealed class GrantParser(Grammar grammar)
+{
+    private readonly TokenReader _tokens = grammar.Tokens;
+
+    /// <summary><paramref name="isOfDefaults"/>: a kind of objects stands in the place of their names.</summary>
+    public Grant Parse(bool isOfDefaults = false)
+    {
+        int position = _tokens.Position;
+        bool isRevoke = _tokens.Accept("revoke");
+        if (!isRevoke)
+            _tokens.Expect("grant");
+        bool withOption = isRevoke && AcceptOption();
+        if (withOption)
+            _tokens.Expect("for");
+        List<(string Name, List<string> Columns)> privileges = _tokens.List(
+            () => (_tokens.Accept("all", "privileges") ? "all" : _tokens.Label(), _tokens.OptionalNamesInBrackets()));
+        (ObjectKind? kind, List<ObjectName> objects, bool isAllInSchema) = isOfDefaults || _tokens.Is("on")
+            ? ParseTargets(isOfDefaults) : (null, [], false);
+        _tokens.Expect(isRevoke ? "from" : "to");
+        List<string> roles = _tokens.List(ParseGrantee);
+        if (!isRevoke && _tokens.Accept("with"))
+            withOption = AcceptOption() ? true : throw _tokens.Unexpected();
+        if (_tokens.Is("granted"))
+            throw SqlException.NotSupported("GRANTED BY", _tokens.Position);
+        string[] ofWhole = [.. privileges.Where(each => each.Columns.Count == 0 && (kind is null || each.Name != "all"))
+            .Select(static each => each.Name)];
+        return new Grant(position, isRevoke, ofWhole, kind, objects, roles)
+        {
+            Columns = [.. privileges.SelectMany(each => each.Columns.Select(column => new ColumnPrivilege(position, each.Name, column)))],
+            WithGrantOption = withOption,
+            IsAllInSchema = isAllInSchema,
+            IsCascade = grammar.Options.AcceptCascade(),
+        };
+    }
+
+    private bool AcceptOption() => _tokens.Accept("grant", "option") || _tokens.Accept("admin", "option");
+
+    private string ParseGrantee()
+    {
+        _tokens.Accept("group");
+        return _tokens.RoleName();
+    }
+
+    private (ObjectKind? Kind, List<ObjectName> Objects, bool IsAllInSchema) ParseTargets(bool isOfDefaults)
+    {
+        _tokens.Expect("on");
+        if (isOfDefaults)
+            return (ParsePlural(), [], false);
+        bool isAll = _tokens.Accept("all");
+        ObjectKind kind = isAll ? ParsePlural() : grammar.Definitions.ParseKind() ?? ObjectKind.Table;
+        if (isAll)
+            _tokens.Expect("in", "schema");
+        return (kind, _tokens.List(() => grammar.Routines.ParseNameOf(kind)), isAll);
+    }
+
+    private ObjectKind ParsePlural() => _tokens.IsAny("tables", "sequences", "functions", "procedures", "routines", "types", "schemas")
+        ? Enum.Parse<ObjectKind>(_tokens.Take().Text[..^1], ignoreCase: true)
+        : throw _tokens.Unexpected();
+
+    public AlterDefaultPrivileges ParseDefaults(int position)
+    {
+        List<string> owners = [];
+        List<string> schemas = [];
+        while (true)
+        {
+            if (_tokens.Accept("for", "role") || _tokens.Accept("for", "user"))
+                owners = _tokens.List(_tokens.RoleName);
+            else if (_tokens.Accept("in", "schema"))
+                schemas = _tokens.List(_tokens.Name);
+            else
+                return new AlterDefaultPrivileges(position, owners, schemas, Parse(isOfDefaults: true));
+        }
+    }
+
+    /// <summary>DROP OWNED or REASSIGN OWNED.</summary>
+    public Statement ParseOwned()
+    {
+        Token verb = _tokens.Take();
+        _tokens.Expect("owned", "by");
+        List<string> roles = _tokens.List(_tokens.RoleName);
+        if (verb.Is("drop"))
+            return new DropOwned(verb.Position, roles, grammar.Options.AcceptCascade());
+        _tokens.Expect("to");
+        return new ReassignOwned(verb.Position, roles, _tokens.RoleName());
+    }
+}

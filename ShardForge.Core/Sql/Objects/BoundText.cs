@@ -1,0 +1,87 @@
+using System.Text;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Parsing;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+
+namespace ShardForge.Sql.Objects;
+
+/// <summary>SQL that a definition keeps, with what its names mean.</summary>
+internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects, IReadOnlyList<UsedRelation> Relations)
+{
+    public IEnumerable<uint> Needs => Objects.Select(static used => CatalogTypes.SourceOf(used.Oid))
+        .Concat(Relations.Select(static used => CatalogObjects.OidOf(used.Id)));
+
+    /// <summary>The text with a schema before each name, so that it means the same under every search path.</summary>
+    public string Qualify() => Rename(oid: 0, "", "");
+
+    /// <summary>The same, with another name for one object.</summary>
+    /// <remarks>A relation without an alias keeps its old name as one, since the rest of the text may say <c>users.id</c>.</remarks>
+    public string Rename(uint oid, string schema, string name)
+    {
+        Dictionary<int, string> names = [];
+        foreach (UsedObject used in Objects.Where(static used => used.LiteralType is null))
+        {
+            string prefix = (used.Oid & UserTypes.ArrayBit) == 0 ? "" : "_";
+            names[used.Position] = CatalogTypes.SourceOf(used.Oid) == oid ? Join(schema, prefix + name) : Join(used.Schema, used.Name);
+        }
+
+        foreach (UsedRelation used in Relations)
+        {
+            string alias = used.Source.Alias is null && name != used.Name ? $" AS {Identifiers.Quote(used.Name)}" : "";
+            names[used.Source.Name.Position] = CatalogObjects.OidOf(used.Id) == oid
+                ? Join(schema, name) + alias : Join(used.Schema, used.Name);
+        }
+
+        return Replace(Text, (tokens, at) => names.GetValueOrDefault(tokens[at].Position));
+    }
+
+    public string ReplaceLiterals(Func<SqlType, string, string> change) => Replace(Text, (tokens, at) =>
+        tokens[at].Kind == TokenKind.String && Objects.FirstOrDefault(used => used.Position == tokens[at].Position)?.LiteralType is { } type
+            ? ExpressionText.Write(new StringLiteral(0, change(type, tokens[at].Text)))
+            : null);
+
+    /// <summary>Qualifies the types and functions in what <see cref="ExpressionText"/> has written, where their places tell what they
+    /// are.</summary>
+    public static string Qualify(string expression, PlanContext plan) => Replace(expression, (tokens, at) =>
+    {
+        if (!TokenReader.IsName(tokens[at]) || tokens[at + 1].Is(".") || (at > 0 && tokens[at - 1].Is(".")))
+            return null;
+        ObjectName name = new(0, null, tokens[at].Text);
+        if (at > 0 && tokens[at - 1].Is("::"))
+            return plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is { IsUserDefined: true } type
+                ? Join(type.Schema, name.Name) : null;
+        return tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name.Name).Count == 0
+            && plan.FindRoutines(name) is [var first, ..] ? Join(first.Schema, name.Name) : null;
+    });
+
+    private static string Join(string schema, string name) => $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
+
+    /// <summary><paramref name="replacementAt"/> gives what takes the place of a token and the dotted names behind it, or null.</summary>
+    private static string Replace(string text, Func<List<Token>, int, string?> replacementAt)
+    {
+        List<Token> tokens = Lexer.Read(text, null, out _);
+        StringBuilder result = new();
+        int copied = 0;
+        for (int at = 0; at < tokens.Count - 1; at++)
+        {
+            if (replacementAt(tokens, at) is not { } replacement)
+                continue;
+            result.Append(text, copied, tokens[at].Start - copied);
+            if (result.Length > 0 && char.IsLetterOrDigit(result[^1]))
+                result.Append(' ');
+            result.Append(replacement);
+            while (tokens[at + 1].Is("."))
+                at += 2;
+            copied = tokens[at].End;
+            if (copied < text.Length && char.IsLetterOrDigit(text[copied]))
+                result.Append(' ');
+        }
+
+        return result.Append(text, copied, text.Length - copied).ToString();
+    }
+}

@@ -1,0 +1,48 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Objects;
+
+/// <summary>CREATE TYPE … AS (…), ADD ATTRIBUTE and RENAME ATTRIBUTE. Stored values have their fields by position, so no row is
+/// touched.</summary>
+internal sealed class CompositeDefinitions(DefinitionContext context)
+{
+    public void Create(UserType type, IReadOnlyList<ColumnDefinition> fields) => context.Change.Put(fields.Aggregate(type, Add));
+
+    public void Alter(UserType type, IReadOnlyList<AlterAction> actions)
+    {
+        foreach (AlterAction action in actions)
+            type = action is AddColumn add ? Add(type, add.Column) : Rename(type, (RenameColumn)action);
+        new StoredTexts(context).RewriteValues(type);
+        context.Change.Put(type);
+    }
+
+    private UserType Add(UserType type, ColumnDefinition field)
+    {
+        RequireFree(type, field.Name);
+        SqlType fieldType = context.CreatePlan().Types.Resolve(field.Type);
+        if (fieldType.Contains(type.Oid))
+            throw new SqlException(RuntimeState.InvalidTableDefinition, $"composite type {type.Name} cannot be made a member of itself");
+        context.Change.RequireStorable(field.Name, fieldType);
+        return type with { Parts = [.. type.Parts, new TypePart(field.Name, fieldType.Oid, TypeModifier.Encode(fieldType, field.Type))] };
+    }
+
+    private static UserType Rename(UserType type, RenameColumn rename)
+    {
+        if (!type.Parts.Any(part => part.Name == rename.Column))
+            throw new SqlException(SqlState.UndefinedColumn, $"column \"{rename.Column}\" does not exist");
+        RequireFree(type, rename.NewName);
+        return type with { Parts =
+            [.. type.Parts.Select(part => part.Name == rename.Column ? part with { Name = rename.NewName } : part)] };
+    }
+
+    private static void RequireFree(UserType type, string name)
+    {
+        if (type.Parts.Any(part => part.Name == name))
+            throw new SqlException(SqlState.DuplicateColumn, $"column \"{name}\" of relation \"{type.Name}\" already exists");
+    }
+}

@@ -1,0 +1,102 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Objects;
+
+/// <summary>A materialized view is a table that only REFRESH writes, and a view with the same id that says what belongs in it.</summary>
+/// <remarks>REFRESH is one transaction, so readers see the old rows or the new ones and never wait, with CONCURRENTLY or without.</remarks>
+internal sealed class MaterializedViews(DefinitionContext context)
+{
+    public static SqlException NotPopulated(string name) =>
+        new(RuntimeState.NotInRequiredState, $"materialized view \"{name}\" has not been populated")
+        {
+            Hint = "Use the REFRESH MATERIALIZED VIEW command.",
+        };
+
+    /// <returns>The tag for the client.</returns>
+    public async ValueTask<string> CreateAsync(CreateTableAs create)
+    {
+        const string Tag = "CREATE MATERIALIZED VIEW";
+        if (create.Source is not Query)
+            throw new SqlException(SqlState.SyntaxError, "syntax error at or near \"execute\"", create.Source.Position);
+        View view = new ViewBuilder(context).Build(create.Name, create.Columns, create.SourceText);
+        if (TemporarySchemas.IsOne(view.Schema))
+            throw new SqlException(SqlState.FeatureNotSupported, "materialized views must not use temporary tables or views");
+        TableFromQuery.Create(context, create with { WithData = false }, context.CreatePlan());
+        if (context.Catalog.IsTaken(view.Schema, view.Name))
+            return Tag;
+        DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
+        view = view with { Id = next.CreatePlan().GetTable(NameOf(view)).Id, IsMaterialized = true };
+        long count = await FillAsync(view, create.WithData).ConfigureAwait(false);
+        return create.WithData ? $"SELECT {count}" : Tag;
+    }
+
+    public async ValueTask RefreshAsync(RefreshView refresh)
+    {
+        RelationEntry relation = context.Finder.GetOwn(ObjectKind.Table, refresh.Name).Relation!;
+        if (relation.View is not { IsMaterialized: true } view)
+            throw new SqlException(SqlState.FeatureNotSupported, $"\"{relation.Name}\" is not a materialized view");
+        if (refresh.IsConcurrent && !view.IsPopulated)
+            throw new SqlException(SqlState.FeatureNotSupported, "CONCURRENTLY cannot be used when the materialized view is not populated");
+        if (refresh.IsConcurrent && !refresh.WithData)
+            throw new SqlException(SqlState.SyntaxError, "CONCURRENTLY and WITH NO DATA options cannot be used together");
+        if (refresh.IsConcurrent && !relation.Table!.Indexes.Any(static index => index.IsKey && !index.IsHidden))
+            throw new SqlException(RuntimeState.NotInRequiredState, $"cannot refresh materialized view \"{NameOf(view)}\" concurrently");
+        await context.RunStepAsync(new Truncate(0, [new NamedTable(0, NameOf(view))], RestartsIdentity: false, IsCascade: false))
+            .ConfigureAwait(false);
+        await FillAsync(view, refresh.WithData).ConfigureAwait(false);
+    }
+
+    private static ObjectName NameOf(View view) => new(0, view.Schema, view.Name);
+
+    /// <summary>The query runs as the owner, whoever asks for the refresh.</summary>
+    private async ValueTask<long> FillAsync(View view, bool withData)
+    {
+        DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
+        next.Change.Put(view with { IsPopulated = withData });
+        next.Change.Finish();
+        if (!withData)
+            return 0;
+        EvaluationContext evaluation = next.Evaluation.As(next.Catalog.Security.GetOwner(CatalogObjects.OidOf(view.Id)));
+        PlanContext planning = new(next.Catalog, evaluation, new ParameterTable([], names: null)) { RefreshedView = view.Id };
+        StatementPlan plan = planning.BindInside(view,
+            () => StatementPlan.Create(new Insert(0, new NamedTable(0, NameOf(view)), [], view.Query), planning));
+        if (planning.UnpopulatedView is { } name)
+            throw NotPopulated(name);
+        StatementRun run = evaluation.Server!.Session.CreateRun(next.Catalog, next.Store, evaluation, next.Cancellation)
+            .ForRoutine(plan, [], evaluation);
+        long count = 0;
+        await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))
+            count += rows.Count;
+        return count;
+    }
+
+    /// <summary>Refuses what only a real table can take, and passes on the rest as statements about the table.</summary>
+    public Statement Translate(Statement statement)
+    {
+        if (statement is Alter { Kind: ObjectKind.MaterializedView } named)
+        {
+            context.Finder.Find(ObjectKind.MaterializedView, named.Name);
+            statement = named with { Kind = ObjectKind.Table };
+        }
+
+        IEnumerable<ObjectName> tables = statement switch
+        {
+            Truncate truncate when !context.Evaluation.ChecksNothing => truncate.Tables.Select(static table => table.Name),
+            Alter { Kind: ObjectKind.Table, Actions: not [RenameTo or RenameColumn or SetSchema or SetOptions] } alter => [alter.Name],
+            _ => [],
+        };
+        return tables.FirstOrDefault(name =>
+            context.CreatePlan().FindTable(name) is { } table && context.Catalog.FindMaterialized(table.Id) is not null) is { } view
+            ? throw ObjectFinder.WrongKind(ObjectKind.Table, view)
+            : statement;
+    }
+}

@@ -1,0 +1,90 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Definitions;
+
+namespace ShardForge.Sql.Objects;
+
+/// <summary>DROP of objects of any kind with what depends on them. Relations and their parts go by their own statements, one after the
+/// other, so that the catalog is whole after each step.</summary>
+internal sealed class ObjectDrops(DefinitionContext context)
+{
+    /// <summary>Relations alone need no graph: <see cref="DropRunner"/> knows what depends on them.</summary>
+    public static bool IsNeeded(Drop drop, DefinitionContext context) => !context.Evaluation.ChecksNothing
+        && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Schema
+        && (drop.Kind == ObjectKind.MaterializedView || context.Catalog.Defined.All.Any()
+            || context.Catalog.Views.Any(static view => view.IsMaterialized));
+
+    public async ValueTask RunAsync(Drop drop)
+    {
+        List<NamedObject> targets = [];
+        foreach (ObjectName name in drop.Names)
+        {
+            if (context.Finder.Find(drop.Kind, name) is not { } target)
+            {
+                context.Skip(context.Finder.Missing(drop.Kind, name), drop.IfExists);
+                continue;
+            }
+
+            if (drop.Kind == ObjectKind.Table && target.Kind != ObjectKind.Table)
+                throw ObjectFinder.WrongKind(drop.Kind, name);
+            if (!context.Catalog.HasSchema(target.Schema ?? target.Name))
+                throw SecurityRunner.Denied($"permission denied: \"{name}\" is a system catalog");
+            Authorization.CheckOwner(context.Evaluation, target, isDrop: true);
+            if (target.Definition is Routine { Extension: { } extension })
+                throw new SqlException(RuntimeState.StillNeeded, $"cannot drop {target} because extension {extension} requires it");
+            targets.Add(target);
+        }
+
+        await DropAsync(targets, drop.IsCascade).ConfigureAwait(false);
+    }
+
+    public async ValueTask DropAsync(IReadOnlyList<NamedObject> targets, bool isCascade)
+    {
+        if (targets.Count == 0)
+            return;
+        DependencyGraph graph = new(context);
+        List<(Dependent Item, NamedObject Source)> dependents = graph.FindDependents(targets);
+        (Dependent Item, NamedObject Source)[] listed =
+            [.. dependents.Where(static each => each.Item.Whole.Definition is not Routine { Extension: not null })];
+        if (listed.Length > 0 && !isCascade)
+        {
+            throw Dependents.StillNeeded(targets is [var only] ? graph.Describe(only) : "desired object(s)",
+                listed.Select(each => $"{each.Item.Description} depends on {graph.Describe(each.Source)}"));
+        }
+
+        Statement[] parts = [.. dependents.Select(static each => each.Item.Removal).OfType<Statement>()
+            .OrderBy(static removal => removal is Alter { Actions: [DropColumn] })];
+        if (parts.Any(static removal => removal is Alter { Kind: ObjectKind.Type }))
+            throw SqlException.NotSupported("DROP … CASCADE of the type of a field in a composite type");
+        if (listed.Length > 0)
+            context.Notice($"drop cascades to {(listed is [var one] ? one.Item.Description : $"{listed.Length} other objects")}");
+        await RemoveAsync([.. targets.DistinctBy(static each => each.Oid), .. dependents.Where(static each => each.Item.Removal is null)
+            .Select(static each => each.Item.Whole)], parts).ConfigureAwait(false);
+    }
+
+    private async ValueTask RemoveAsync(NamedObject[] wholes, Statement[] parts)
+    {
+        await RunAsync([.. DropsOf(ObjectKind.View), .. DropsOf(ObjectKind.MaterializedView), .. parts, .. DropsOf(ObjectKind.Table)])
+            .ConfigureAwait(false);
+        DefinitionContext current = await context.ReloadAsync().ConfigureAwait(false);
+        foreach (SchemaObject defined in wholes.Select(static each => each.Definition).OfType<SchemaObject>())
+            current.Change.Delete(defined);
+        current.Change.Finish();
+        await RunAsync([.. DropsOf(ObjectKind.Sequence), .. DropsOf(ObjectKind.Schema)]).ConfigureAwait(false);
+
+        Drop[] DropsOf(ObjectKind kind) =>
+            wholes.Where(each => each.Kind == kind).Select(static each => new ObjectName(0, each.Schema, each.Name))
+                .ToArray() is [_, ..] names
+                ? [new Drop(0, kind == ObjectKind.MaterializedView ? ObjectKind.Table : kind, names, IfExists: true, IsCascade: true)]
+                : [];
+    }
+
+    private async ValueTask RunAsync(Statement[] steps)
+    {
+        foreach (Statement step in steps)
+            await context.RunStepAsync(step).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,187 @@
+using System.Buffers;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Procedures;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Objects;
+
+/// <summary>All SQL that the catalog keeps: defaults, checks, index expressions, views and bodies. Dependencies are not stored beside it;
+/// binding a text tells them, so they cannot be out of date.</summary>
+internal sealed class StoredTexts(DefinitionContext context)
+{
+    private readonly CatalogImage _catalog = context.Catalog;
+    private readonly EvaluationContext _evaluation = context.Evaluation.As(Role.Administrator) with { ChecksNothing = true };
+
+    /// <summary><paramref name="type"/> is that of the value, for a default that is a bare string.</summary>
+    public BoundText Bind(string text, IEnumerable<Column> columns, SqlType? type = null)
+    {
+        PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        Scope scope = new(outer: null);
+        scope.Tables.Add(
+            new ScopeTable("", [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        return Collect(text, plan, () =>
+        {
+            BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
+            if (type is { IsPseudo: false })
+                plan.Types.Assign(value, type.Base, TypeModifier.None, 0);
+        });
+    }
+
+    public BoundText Bind(string text, UserType domain, bool isDefault)
+    {
+        SqlType type = _catalog.Types.Get(domain.Oid).Base;
+        return Bind(text, [new Column { Id = 1, Name = "value", Type = type }], isDefault ? type : null);
+    }
+
+    public BoundText Bind(View view)
+    {
+        PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        return Collect(view.Text, plan, () => ViewExpander.Plan(plan, view));
+    }
+
+    public BoundText Bind(Routine routine)
+    {
+        try
+        {
+            return routine.BodyKind == RoutineBodyKind.Text
+                ? new BoundText(routine.Body, [], []) : BindBody(routine, _catalog, _evaluation);
+        }
+        catch (SqlException error)
+        {
+            Faults.Add(error);
+            return new BoundText(routine.Body, [], []);
+        }
+    }
+
+    public static BoundText BindBody(Routine routine, CatalogImage catalog, EvaluationContext evaluation)
+    {
+        RoutineInstance instance = RoutineInstance.Create(routine, catalog, [.. routine.InputTypes.Select(catalog.Types.Get)]);
+        PlanContext plan = new(catalog, evaluation.As(Role.Administrator), RoutinePlan.CreateParameters(instance));
+        foreach (Statement statement in RoutinePlan.Parse(routine))
+            StatementPlan.Create(statement, plan);
+        return new BoundText(routine.Body, plan.Objects, plan.Relations);
+    }
+
+    /// <summary>Of texts that could not be bound to their end. One such text must not keep unrelated objects from being dropped.</summary>
+    private List<SqlException> Faults { get; } = [];
+
+    private BoundText Collect(string text, PlanContext plan, Action bind)
+    {
+        try
+        {
+            bind();
+        }
+        catch (SqlException error)
+        {
+            Faults.Add(error);
+        }
+
+        return new BoundText(text, plan.Objects, plan.Relations);
+    }
+
+    /// <summary>Gives an object its new name in all texts that name it.</summary>
+    public void Follow(uint oid, string schema, string name) =>
+        Rewrite(text => text.Needs.Contains(oid) ? text.Rename(oid, schema, name) : text.Text, static (_, value) => value);
+
+    /// <summary>Spells the constants of a type as its new definition does.</summary>
+    public void RewriteValues(UserType changed)
+    {
+        UserTypes after = _catalog.Defined.Types.With(changed);
+        Rewrite(text => text.ReplaceLiterals(Respell), Respell);
+
+        string Respell(SqlType type, string value)
+        {
+            if (!type.Contains(changed.Oid) || after.Find(type.Oid) is not { } next)
+                return value;
+            ArrayBufferWriter<byte> stored = new();
+            StoredValue.Write(stored, type, type.Format.Parse(value, _evaluation));
+            return next.Format.Format(StoredValue.Read(stored.WrittenSpan, next), EvaluationContext.Default);
+        }
+    }
+
+    /// <summary>Ends a change, and refuses it if it leaves a text behind that no longer makes sense.</summary>
+    public static async ValueTask FinishAndVerifyAsync(DefinitionContext context)
+    {
+        context.Change.Finish();
+        List<SqlException> faults = FindFaults(await context.ReloadAsync().ConfigureAwait(false));
+        if (faults.Count > 0 && faults.Count > FindFaults(context).Count)
+            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = faults[^1].Message };
+    }
+
+    private static List<SqlException> FindFaults(DefinitionContext context)
+    {
+        StoredTexts texts = new(context);
+        texts.Rewrite(static text => text.Text, static (_, value) => value);
+        return texts.Faults;
+    }
+
+    /// <summary>Indexes must still be computable after a function has changed, or their tables could not be read any more.</summary>
+    public static void VerifyIndexes(DefinitionContext after)
+    {
+        foreach (Table table in after.Catalog.Tables)
+        {
+            foreach (string text in table.Indexes.SelectMany(static index => index.Expressions))
+                _ = new RowExpression(table, text, isCondition: false);
+        }
+    }
+
+    private void Rewrite(Func<BoundText, string> change, Func<SqlType, string, string> changeValue)
+    {
+        foreach (Table table in _catalog.Tables)
+            Rewrite(table, change, changeValue);
+        foreach (View view in _catalog.Views)
+        {
+            if (change(Bind(view)) is var text && text != view.Text)
+                context.Change.Put(view with { Text = text });
+        }
+
+        foreach (SchemaObject old in _catalog.Defined.All)
+        {
+            SchemaObject changed = old switch
+            {
+                UserType type => type with
+                {
+                    Default = type.Default is null ? null : change(Bind(type.Default, type, isDefault: true)),
+                    Checks = [.. type.Checks.Select(check =>
+                        check with { Condition = change(Bind(check.Condition, type, isDefault: false)) })],
+                },
+                Routine routine => routine with
+                {
+                    Body = change(Bind(routine)),
+                    Parameters = [.. routine.Parameters.Select(each => each.Default is null
+                        ? each : each with { Default = change(Bind(each.Default, [], _catalog.Types.Find(each.Type))) })],
+                },
+                _ => old,
+            };
+            if (!ObjectTables.RowOf(changed).Value.AsSpan().SequenceEqual(ObjectTables.RowOf(old).Value))
+                context.Change.Put(changed);
+        }
+    }
+
+    private void Rewrite(Table table, Func<BoundText, string> change, Func<SqlType, string, string> changeValue)
+    {
+        Table changed = table with
+        {
+            Columns = [.. table.Columns.Select(column => column with
+            {
+                Default = Change(column.Default, column.Type),
+                Generated = Change(column.Generated, column.Type),
+                Missing = column.Missing is null ? null : changeValue(column.Type, column.Missing),
+            })],
+            Checks = [.. table.Checks.Select(check => check with { Condition = Change(check.Condition)! })],
+            Indexes = [.. table.Indexes.Select(index => index.WithExpressions(text => Change(text)!))],
+        };
+        if (!CatalogRows.Of(table).Zip(CatalogRows.Of(changed))
+            .All(static pair => pair.First.Value.AsSpan().SequenceEqual(pair.Second.Value)))
+            context.Change.Replace(table, changed);
+
+        string? Change(string? text, SqlType? type = null) => text is null ? null : change(Bind(text, table.Columns, type));
+    }
+}

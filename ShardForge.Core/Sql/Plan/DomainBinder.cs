@@ -1,0 +1,81 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>Binds the constraints of domains, also of those that are elements of an array or fields of a composite type.</summary>
+internal sealed class DomainBinder(PlanContext plan)
+{
+    private readonly Dictionary<uint, Action<SqlValue, StatementRun>?> _checks = [];
+
+    /// <summary><paramref name="value"/> has the base type already.</summary>
+    public BoundExpression Constrain(BoundExpression value, SqlType type) =>
+        GetCheck(type) is var check && (check is not null || type.Parent is not null) ? new DomainValue(type, value, check) : value;
+
+    /// <returns>Null: every value will do.</returns>
+    private Action<SqlValue, StatementRun>? GetCheck(SqlType type)
+    {
+        if (!type.IsUserDefined)
+            return null;
+        if (!_checks.TryGetValue(type.Oid, out Action<SqlValue, StatementRun>? check))
+            _checks[type.Oid] = check = BindCheck(type, type);
+        return check;
+    }
+
+    /// <summary>Errors name <paramref name="outermost"/>, also for a constraint that it has from another domain.</summary>
+    private Action<SqlValue, StatementRun>? BindCheck(SqlType type, SqlType outermost)
+    {
+        if (type.Definition is not { Kind: UserTypeKind.Domain } domain)
+            return BindParts(type);
+        Action<SqlValue, StatementRun>? inherited = BindCheck(type.Parent!, outermost);
+        (string Name, BoundExpression Condition)[] conditions =
+            [.. domain.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal)
+            .Select(check => (check.Name, BindCondition(plan.CreateInner(), check.Condition, type.Base)))];
+        return (value, run) =>
+        {
+            if (value.IsNull && domain.IsNotNull)
+                throw Violation(outermost, constraint: null);
+            inherited?.Invoke(value, run);
+            foreach ((string name, BoundExpression condition) in conditions)
+            {
+                if (condition.Evaluate([value], run) is { IsNull: false, Boolean: false })
+                    throw Violation(outermost, name);
+            }
+        };
+    }
+
+    private Action<SqlValue, StatementRun>? BindParts(SqlType type)
+    {
+        Action<SqlValue, StatementRun>?[] checks = type.Element is { } element
+            ? [GetCheck(element)] : [.. (type.Fields ?? []).Select(field => GetCheck(field.Type))];
+        if (Array.TrueForAll(checks, static check => check is null))
+            return null;
+        return (value, run) =>
+        {
+            SqlValue[] parts = value.IsNull ? [] : type.IsArray ? value.Array.Elements : value.Record.Values;
+            for (int i = 0; i < parts.Length; i++)
+                checks[type.IsArray ? 0 : i]?.Invoke(parts[i], run);
+        };
+    }
+
+    /// <summary>The condition reads the value from the first place of the row; <paramref name="plan"/> must be unused.</summary>
+    public static BoundExpression BindCondition(PlanContext plan, string condition, SqlType type)
+    {
+        Scope scope = new(outer: null);
+        scope.Tables.Add(new ScopeTable("", [new ScopeColumn(plan.Layout, "value", type, TypeModifier.None)]));
+        BoundExpression bound = plan.Expressions.BindCondition(SqlParser.ParseExpression(condition), scope, "CHECK");
+        return scope.Subqueries.Count == 0
+            ? bound : throw SqlException.NotSupported("A function that runs statements, in the check of a domain,");
+    }
+
+    private static SqlException Violation(SqlType domain, string? constraint)
+    {
+        (string state, string message) = constraint is null
+            ? (RuntimeState.NotNullViolation, $"domain {domain} does not allow null values")
+            : (RuntimeState.CheckViolation, $"value for domain {domain} violates check constraint \"{constraint}\"");
+        return new SqlException(state, message) { SchemaName = domain.Schema, DataTypeName = domain.Name, ConstraintName = constraint };
+    }
+}

@@ -1,0 +1,60 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>A table or view that a statement names, with its columns by their ids.</summary>
+internal sealed record UsedRelation(NamedTable Source, long Id, string Schema, string Name,
+    IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
+
+/// <summary>Makes the columns of a table or view known to a statement, as far as its user may see them.</summary>
+internal sealed class RelationBinder(PlanContext plan)
+{
+    public TableItem BindTable(NamedTable source, Privileges needed)
+    {
+        Table table = plan.GetTable(source.Name);
+        if (plan.Catalog.FindMaterialized(table.Id) is { } view && plan.RefreshedView != view.Id)
+        {
+            if (needed != Privileges.Select)
+                throw new SqlException(SqlState.WrongObjectType, $"cannot change materialized view \"{table.Name}\"");
+            if (!view.IsPopulated)
+                plan.UnpopulatedView = view.Name;
+        }
+
+        if ((needed & (Privileges.Update | Privileges.Delete)) != Privileges.None)
+            plan.ChangedTables.Add(table.Id);
+        ScopeColumn[] columns = BindColumns(source, table.Id, table.Schema, table.Columns, needed);
+        return new TableItem(table, new ScopeTable(source.Alias?.Name ?? table.Name, columns)
+        {
+            Schema = source.Alias is null ? table.Schema : null,
+            RelationOid = CatalogObjects.OidOf(table.Id),
+            NeverNull = columns[table.IndexOfColumn(table.PrimaryKey.Columns[0].ColumnId)],
+        });
+    }
+
+    /// <summary>Inside a view, a relation has the columns and the names that it had when the view was created.</summary>
+    public ScopeColumn[] BindColumns(NamedTable source, long relation, string schema, IReadOnlyList<Column> columns, Privileges needed)
+    {
+        ViewSource[]? known = plan.View?.Reads.Where(each => each.Relation == relation).ToArray();
+        IReadOnlyList<string> aliases = source.Alias?.Columns ?? [];
+        FromBinder.CheckAliases(source.Alias, known?.Length ?? columns.Count(static column => !column.IsHidden), source.Alias?.Name
+            ?? source.Name.Name);
+        ScopeColumn[] bound = new ScopeColumn[columns.Count];
+        foreach ((int index, Column column) in columns.Index())
+        {
+            int place = known is null ? index : Array.FindIndex(known, each => each.Column == column.Id);
+            string name = place < 0 ? column.Name : place < aliases.Count ? aliases[place] : known?[place].Name ?? column.Name;
+            bound[index] =
+                new ScopeColumn(plan.Layout, name, column.DeclaredType, column.Modifier) { IsHidden = column.IsHidden || place < 0 };
+        }
+
+        UsedRelation used = new(source, relation, schema, source.Name.Name, [.. columns.Select((column, i) => (column.Id, bound[i]))]);
+        Authorization.Check(plan, used, needed);
+        plan.Relations.Add(used);
+        return bound;
+    }
+}

@@ -1,0 +1,86 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>Rows as values: <c>row(a, b)</c>, the whole row of a table, fields of both, and their conversion to a composite type.</summary>
+internal sealed class RowBinder(PlanContext plan)
+{
+    public RowValue Bind(RowConstructor row, Scope scope)
+    {
+        BoundExpression[] written = BindFields(row, scope);
+        return new RowValue(Array.ConvertAll(written, field => field is ParameterValue && field.Type == SqlTypes.Unknown
+            ? field : plan.Types.Settle(field))) { Written = written };
+    }
+
+    /// <summary><c>row(t.*, 1)</c> has a field for each column of the table.</summary>
+    public BoundExpression[] BindFields(RowConstructor row, Scope scope) =>
+        [.. row.Fields.SelectMany(field => field is AllColumns or AllFields
+        ? Expand(plan.Expressions.Bind(field, scope), field.Position).Select(static column => column.Value)
+        : [plan.Expressions.Bind(field, scope)])];
+
+    /// <returns>Null: no table has that name.</returns>
+    public BoundExpression? TryBindWhole(IReadOnlyList<string> name, int position, Scope scope)
+    {
+        if (name.Count == 0 || scope.FindOwner(name) is not { } owner)
+            return null;
+        ScopeTable table = owner.FindTable(name)!;
+        ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsShown)];
+        if (table.IsScalar)
+            return Read(columns[0]);
+        SqlType? named = table.RelationOid == 0 ? null : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
+        SqlType type = named?.Fields!.Count == columns.Length
+            ? named : SqlTypes.RecordOf([.. columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]);
+        RowValue row = new([.. columns.Select(Read)], type);
+        if (!table.IsNullable)
+            return row;
+
+        // Where an outer join found no partner, the whole row is NULL, and not a row of NULLs.
+        BoundExpression isMissing = new NullTestValue(table.NeverNull is { } marker ? Read(marker) : row, isNegated: false);
+        return new CaseValue(type, TypeModifier.None, [isMissing, new ConstantValue(type, SqlValue.Null), row]);
+
+        BoundExpression Read(ScopeColumn column) => scope.Read(owner, table, column, position);
+    }
+
+    /// <summary>What <c>(value).*</c> stands for.</summary>
+    public static IEnumerable<OutputColumn> Expand(BoundExpression row, int position) =>
+        row.Type.Fields?.Select((field, i) => new OutputColumn(field.Name, FieldAt(row, i)))
+        ?? throw new SqlException(SqlState.WrongObjectType, row.Type.IsRow
+            ? "record type has not been registered" : $"type {row.Type} is not composite", position);
+
+    public static BoundExpression? FindField(BoundExpression row, string name) =>
+        row.Type.Fields is null ? null : Expand(row, 0).FirstOrDefault(column => column.Name == name)?.Value;
+
+    public static BoundExpression GetField(BoundExpression row, string name, int position) => FindField(row, name) ?? throw (row.Type.IsRow
+        ? new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" not found in data type {row.Type}", position)
+        : new SqlException(SqlState.WrongObjectType, $"column notation .{name} applied to type {row.Type}, which is not a composite type",
+            position));
+
+    private static BoundExpression FieldAt(BoundExpression row, int index) =>
+        row is RowValue ? row.Operands[index] : new FieldValue(row.Type.Fields![index].Type, row.Type.Fields[index].Modifier, row, index);
+
+    /// <summary>Converts a row field by field.</summary>
+    public BoundExpression Convert(BoundExpression row, SqlType type, CastContext context, int position)
+    {
+        IReadOnlyList<BoundExpression> given = row is RowValue written ? written.Written ?? written.Operands
+            : [.. row.Type.Fields!.Select(static (field, i) => new SlotValue(field.Type, field.Modifier, i))];
+        IReadOnlyList<TypeField> fields = type.Fields!;
+        if (given.Count != fields.Count)
+            throw CannotCast($"Input has too {(given.Count < fields.Count ? "few" : "many")} columns.");
+        RowValue converted = new([.. fields.Select((field, i) => plan.Types.Convert(given[i], field.Type, field.Modifier, context, position)
+            ?? throw CannotCast($"Cannot cast type {given[i].Type} to {field.Type} in column {i + 1}."))], type);
+        if (row is RowValue)
+            return converted;
+        SqlCast cast = new(row.Type, type, context,
+            (arguments, evaluation) => converted.Evaluate(arguments[0].Record.Values, StatementRun.For(evaluation)), Volatility.Stable);
+        return new CastValue(row, cast, TypeModifier.None, context == CastContext.Explicit);
+
+        SqlException CannotCast(string detail) =>
+            new(SqlState.CannotCoerce, $"cannot cast type record to {type}", position) { Detail = detail };
+    }
+}

@@ -1,0 +1,129 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Security;
+
+/// <summary>The rights that a change of relations or schemas needs. The right to create is checked where the schema is chosen.</summary>
+internal sealed class DefinitionRights(DefinitionContext context)
+{
+    private readonly EvaluationContext _evaluation = context.Evaluation;
+
+    /// <exception cref="SqlException">42501.</exception>
+    public void Check(Statement statement)
+    {
+        if (_evaluation.ChecksNothing || SecurityRunner.CanRun(statement)
+            || (_evaluation.Server!.User.IsSuperuser && context.Catalog.Defined.TemporarySchemas.Count == 0))
+            return;
+        switch (statement)
+        {
+            case CreateTable create:
+                foreach (SyntaxNode part in (SyntaxNode[])[.. create.Columns, .. create.Constraints, .. create.Likes])
+                    CheckPart(part, create.Name);
+                break;
+            case CreateSchema create:
+                Authorization.CheckDatabase(_evaluation, Privileges.Create);
+                Authorization.CheckMember(_evaluation.Server, _evaluation.Server.GetRole(create.Owner ?? "current_user"));
+                break;
+            case CreateSequence create:
+                CheckOwnedBy(create.Options);
+                break;
+            case AlterSequence alter:
+                CheckOwner(ObjectKind.Sequence, alter.Name);
+                CheckOwnedBy(alter.Options);
+                break;
+            case CreateIndex create:
+                CheckOwner(ObjectKind.Table, create.Table);
+                break;
+            case Alter alter:
+                CheckOwner(alter.Kind, alter.Name);
+                foreach (AlterAction action in alter.Actions)
+                    CheckPart(action, alter.Name);
+                break;
+            case Drop drop:
+                foreach (ObjectName name in drop.Names)
+                    CheckOwner(drop.Kind, name, isDrop: true);
+                break;
+            case Truncate truncate:
+                CheckTruncate(truncate);
+                break;
+            case not CreateView when !_evaluation.Server.User.IsSuperuser:
+                throw SecurityRunner.Denied("permission denied: only a superuser may run this statement");
+        }
+    }
+
+    /// <summary>What does not exist is reported by the statement itself.</summary>
+    private NamedObject? Find(ObjectName name)
+    {
+        NamedObject? found = context.Finder.Find(ObjectKind.Table, name);
+        Authorization.CheckSchema(_evaluation, found?.Schema ?? "", Privileges.Usage);
+        return found;
+    }
+
+    /// <summary>An object of another kind that comes first in the search path must not answer for the one that is changed.</summary>
+    private void CheckOwner(ObjectKind kind, ObjectName name, bool isDrop = false)
+    {
+        if (context.Finder.Find(kind, name) is not { } found)
+            return;
+        Authorization.CheckOwner(_evaluation, found, isDrop);
+        if (kind == ObjectKind.Table && found.Relation?.Kind is not ('r' or 'm')
+            && context.CreatePlan().SchemasOf(name).Any(schema => context.Catalog.TryGetTable(schema, name.Name, out _)))
+            throw ObjectFinder.WrongKind(kind, name);
+    }
+
+    private void CheckOwnedBy(IReadOnlyList<SequenceOption> options)
+    {
+        foreach (SequenceOption option in options)
+        {
+            if (option is { Kind: SequenceOptionKind.OwnedBy, Object: { Schema: { } table } column })
+                CheckOwner(ObjectKind.Table, new ObjectName(column.Position, column.Catalog, table));
+        }
+    }
+
+    private NamedObject? FindTable(ObjectName name) =>
+        context.CreatePlan().FindTable(name) is { } table ? Find(name with { Schema = table.Schema }) : Find(name);
+
+    private void CheckTruncate(Truncate truncate)
+    {
+        List<long> tables = [.. truncate.Tables.Select(table => FindTable(table.Name)?.Relation!.Table?.Id).OfType<long>()];
+        for (int i = 0; i < tables.Count; i++)
+        {
+            Authorization.Check(_evaluation, tables[i], Privileges.Truncate);
+            if (truncate.IsCascade)
+                tables.AddRange([.. context.Catalog.ReferencesTo(tables[i]).Select(static reference => reference.Table.Id).Except(tables)]);
+        }
+    }
+
+    private void CheckPart(SyntaxNode part, ObjectName table)
+    {
+        switch (part)
+        {
+            case AddColumn or AddConstraint or SetColumnType:
+                CheckPart((part as AddColumn)?.Column ?? (SyntaxNode?)(part as AddConstraint)?.Constraint
+                    ?? ((SetColumnType)part).Type, table);
+                break;
+            case ColumnDefinition column:
+                foreach (SyntaxNode inner in (SyntaxNode[])[column.Type, .. column.Constraints])
+                    CheckPart(inner, table);
+                break;
+            case TypeReference reference when context.CreatePlan().Types.Find(reference) is { } type
+                && (type.Element ?? type).Definition is { } definition:
+                Authorization.Check(_evaluation, NamedObject.Of(definition), Privileges.Usage);
+                break;
+            case LikeTable like when FindTable(like.Name) is { } source:
+                Authorization.Check(_evaluation, source, Privileges.Select);
+                break;
+            case ForeignKeyConstraint key when FindTable(key.ReferencedTable)?.Relation is { Table: { } parent } relation:
+                foreach (int column in key.ReferencedColumns.Count > 0 ? key.ReferencedColumns.Select(name => relation.GetColumn(name).Id)
+                    : parent.PrimaryKey.Columns.Select(static each => each.ColumnId))
+                    Authorization.CheckColumn(context.CreatePlan(), parent.Id, column, Privileges.References);
+                break;
+            case SetSchema set when TemporarySchemas.IsOne(context.SchemaOf(table with { Schema = set.Schema }))
+                || TemporarySchemas.IsOne(Find(table)?.Schema ?? ""):
+                throw new SqlException(SqlState.FeatureNotSupported, "cannot move objects into or out of temporary schemas");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.SystemCatalog;
+
+namespace ShardForge.Sql.Security;
+
+/// <summary>OWNER TO, REASSIGN OWNED and DROP OWNED.</summary>
+internal sealed class Ownership(DefinitionContext context)
+{
+    private readonly SecurityImage _security = context.Catalog.Security;
+    private readonly ServerView _server = context.Evaluation.Server!;
+
+    public void Give(NamedObject target, string role)
+    {
+        Role owner = _server.GetRole(role);
+
+        // An index always belongs to the owner of its table.
+        if (target.Kind == ObjectKind.Index || owner.Oid == _security.OwnerOf(target.Oid))
+            return;
+        if (target.Relation?.Sequence?.OwnerTable > 0)
+            throw new SqlException(SqlState.FeatureNotSupported, $"cannot change owner of sequence \"{target.Name}\"");
+        Authorization.CheckMember(_server, owner);
+        if (!_server.User.IsSuperuser && target.Schema is { } schema)
+            Authorization.CheckSchema(context.Evaluation.As(owner), schema, Privileges.Create);
+        Give(target.Oid, owner.Oid);
+        foreach (Sequence sequence in context.Catalog.Sequences.Where(each => each.OwnerTable == target.Relation?.Table?.Id))
+            Give(CatalogObjects.OidOf(sequence.Id), owner.Oid);
+    }
+
+    private void Give(uint oid, uint owner)
+    {
+        uint old = _security.OwnerOf(oid);
+        context.Change.SetOwner(oid, owner);
+        foreach (((_, int column), IReadOnlyList<PrivilegeGrant> grants) in _security.Grants.Where(each => each.Key.Oid == oid))
+            context.Change.SetAccess(oid, column,
+                AccessList.Merge(grants.Select(each => each with { Grantee = Swap(each.Grantee), Grantor = Swap(each.Grantor) })));
+
+        uint Swap(uint role) => role == old ? owner : role;
+    }
+
+    public void Reassign(ReassignOwned reassign)
+    {
+        uint[] roles = GetRoles(reassign.Roles);
+        Role owner = _server.GetRole(reassign.NewOwner);
+        Authorization.CheckMember(_server, owner);
+        foreach (NamedObject owned in OwnedBy(roles))
+            Give(owned.Oid, owner.Oid);
+    }
+
+    public async ValueTask DropAsync(DropOwned drop)
+    {
+        uint[] roles = GetRoles(drop.Roles);
+        foreach (((uint oid, int column), IReadOnlyList<PrivilegeGrant> grants) in _security.Grants)
+        {
+            List<PrivilegeGrant> kept = Revoke(oid, grants, column == 0 ? [] : Revoke(oid, _security.GrantsOn(oid) ?? [], []));
+            if (!kept.SequenceEqual(grants))
+                context.Change.SetAccess(oid, column, kept);
+        }
+
+        foreach ((DefaultAccessKey key, IReadOnlyList<PrivilegeGrant> grants) in _security.Defaults)
+        {
+            PrivilegeGrant[] kept = [.. grants.Where(grant => !roles.Contains(grant.Grantee))];
+            context.Change.SetDefaultAccess(key, roles.Contains(key.Owner) || (kept.Length == 0 && key.Schema != 0) ? null : kept);
+        }
+
+        context.Change.Finish();
+        await new ObjectDrops(context).DropAsync([.. OwnedBy(roles)], drop.IsCascade).ConfigureAwait(false);
+
+        List<PrivilegeGrant> Revoke(uint oid, IReadOnlyList<PrivilegeGrant> grants, IReadOnlyList<PrivilegeGrant> ofWhole) =>
+            AccessList.WithoutAbandoned([.. grants.Where(grant => !roles.Contains(grant.Grantee))], _security.OwnerOf(oid), ofWhole);
+    }
+
+    private IEnumerable<NamedObject> OwnedBy(uint[] roles) => NamedObject.AllOf(context.Catalog)
+        .Where(each => roles.Contains(_security.OwnerOf(each.Oid)) && !context.Catalog.Defined.TemporarySchemas.ContainsKey(each.Name));
+
+    private uint[] GetRoles(IReadOnlyList<string> names) => [.. names.Select(_server.GetRole).Select(role =>
+    {
+        Authorization.CheckMember(_server, role);
+        return role.Oid >= CatalogObjects.FirstUserOid ? role.Oid
+            : throw new SqlException(RuntimeState.StillNeeded, $"the objects of role {role.Name} are required by the database system");
+    })];
+}

@@ -1,0 +1,149 @@
+using ShardForge.Mvcc;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Definitions;
+
+namespace ShardForge.Sql.Session.Temporary;
+
+/// <summary>The temporary objects of one session: ordinary objects in a schema that no other session may use. So they are created, changed
+/// and rolled back like all others.</summary>
+internal sealed class TemporaryObjects(SqlSession session)
+{
+    // A rolled back table leaves its entry behind, and the next table with that id replaces it.
+    private readonly Dictionary<long, OnCommitAction> _actions = [];
+
+    private string? Schema => session.Settings.TemporarySchema;
+
+    /// <returns>Null: the statement creates nothing temporary.</returns>
+    public static ObjectName? FindName(Statement statement)
+    {
+        (ObjectName? name, bool isTemporary) = statement switch
+        {
+            CreateTable create => (create.Name, create.Persistence == TablePersistence.Temporary),
+            CreateTableAs create => (create.Name, create.Persistence == TablePersistence.Temporary),
+            CreateSequence create => (create.Name, create.Persistence == TablePersistence.Temporary),
+            CreateView create => (create.Name, create.IsTemporary),
+            CreateRoutine create => (create.Name, false),
+            CreateEnum create => (create.Name, false),
+            CreateComposite create => (create.Name, false),
+            CreateDomain create => (create.Name, false),
+            _ => default,
+        };
+        return isTemporary || name?.Schema == "pg_temp" || TemporarySchemas.IsOne(name?.Schema ?? "") ? name
+            : ActionOf(statement) == OnCommitAction.PreserveRows ? null
+            : throw new SqlException(RuntimeState.InvalidTableDefinition, "ON COMMIT can only be used on temporary tables");
+    }
+
+    private static OnCommitAction ActionOf(Statement statement) =>
+        (statement as CreateTable)?.OnCommit ?? (statement as CreateTableAs)?.OnCommit ?? OnCommitAction.PreserveRows;
+
+    public static ObjectName InTemporarySchema(ObjectName name, string schema) => name.Schema is null or "pg_temp" || name.Schema == schema
+        ? name with { Schema = schema }
+        : throw new SqlException(RuntimeState.InvalidTableDefinition, "cannot create temporary relation in non-temporary schema",
+            name.Position);
+
+    /// <summary>Creates the schema unless it is there, and has <paramref name="run"/> put the object into it.</summary>
+    public async ValueTask<StatementResult> CreateAsync(Statement statement, DefinitionContext context, Func<Statement, CatalogImage,
+        ValueTask<StatementResult>> run)
+    {
+        Authorization.CheckDatabase(context.Evaluation, Privileges.Temporary);
+        TemporarySchemas schemas = session.Engine.TemporarySchemas;
+        if (Schema is null || !context.Catalog.HasSchema(Schema))
+        {
+            Close();
+            (session.Settings.TemporarySchema, Guid lease) = await schemas.OpenAsync(context.Cancellation).ConfigureAwait(false);
+            StoredEntry row = TemporarySchemas.RowOf(Schema!, lease);
+            context.Store.Put(row.Key, row.Value);
+            context.Change.PutSchema(Schema!, Role.Administrator);
+            context.Change.Finish();
+            context = await context.ReloadAsync().ConfigureAwait(false);
+        }
+
+        ObjectName name = InTemporarySchema(FindName(statement)!, Schema!);
+        StatementResult result = await run(Rename(statement, name), context.Catalog).ConfigureAwait(false);
+        CatalogImage after = (await context.ReloadAsync().ConfigureAwait(false)).Catalog;
+        if (!context.Catalog.IsTaken(Schema!, name.Name) && after.TryGetTable(Schema!, name.Name, out Table? table))
+        {
+            _actions.Remove(table.Id);
+            if (ActionOf(statement) != OnCommitAction.PreserveRows)
+                _actions[table.Id] = ActionOf(statement);
+        }
+
+        return result;
+    }
+
+    private static Statement Rename(Statement statement, ObjectName name) => statement switch
+    {
+        CreateTable create => create with { Name = name },
+        CreateTableAs create => create with { Name = name },
+        CreateSequence create => create with { Name = name },
+        CreateView create => create with { Name = name },
+        _ => statement,
+    };
+
+    /// <summary>ON COMMIT, as the last work of the transaction.</summary>
+    public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
+    {
+        if (_actions.Count == 0 || store.Transaction.Writes.Count == 0)
+            return;
+        CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        DefinitionContext context = new(store, catalog, session.CreateContext(catalog), cancellationToken);
+        foreach (Table table in catalog.Tables.Where(table => table.Schema == Schema && _actions.ContainsKey(table.Id)))
+        {
+            ObjectName name = new(0, Schema, table.Name);
+            PlacedRange rows = new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.PrefixOf(table.PrimaryKey)), SlotRange.All);
+            if (_actions[table.Id] == OnCommitAction.Drop)
+            {
+                _actions.Remove(table.Id);
+                await DropAsync(context, ObjectKind.Table, name).ConfigureAwait(false);
+            }
+            else if (await store.ScanAsync(rows, new ScanOptions { Limit = 1 }, cancellationToken).AnyAsync(cancellationToken)
+                .ConfigureAwait(false))
+            {
+                if (catalog.ReferencesTo(table.Id).Any(reference => !_actions.ContainsKey(reference.Table.Id)))
+                    throw new SqlException(SqlState.FeatureNotSupported, "unsupported ON COMMIT and foreign key combination");
+                await context.RunStepAsync(new Truncate(0, [new NamedTable(0, name)], RestartsIdentity: false, IsCascade: true))
+                    .ConfigureAwait(false);
+            }
+        }
+    }
+
+    private static async ValueTask DropAsync(DefinitionContext context, ObjectKind kind, ObjectName name)
+    {
+        DefinitionContext own = await context.ReloadAsync(checksNothing: true).ConfigureAwait(false);
+        await new ObjectDrops(own).RunAsync(new Drop(0, kind, [name], IfExists: true, IsCascade: true)).ConfigureAwait(false);
+    }
+
+    /// <summary>DISCARD TEMP. In a transaction the schema stays, so that a rollback can bring the objects back.</summary>
+    public async ValueTask DiscardAsync(CancellationToken cancellationToken)
+    {
+        if (Schema is not { } schema)
+            return;
+        if (session.Transaction.Status == TransactionStatus.Idle)
+        {
+            await session.Engine.TemporarySchemas.DropAsync(schema, cancellationToken).ConfigureAwait(false);
+            Close();
+            return;
+        }
+
+        TransactionStore store = await session.Transaction.GetStoreAsync(cancellationToken).ConfigureAwait(false);
+        await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
+        DefinitionContext own = await new DefinitionContext(store, CatalogImage.Empty, session.CreateContext(CatalogImage.Empty),
+            cancellationToken).ReloadAsync(checksNothing: true).ConfigureAwait(false);
+        await new ObjectDrops(own).DropAsync([.. NamedObject.AllOf(own.Catalog).Where(each => each.Schema == schema)], isCascade: true)
+            .ConfigureAwait(false);
+    }
+
+    /// <summary>Gives the schema up. The node drops it in the background.</summary>
+    public void Close()
+    {
+        if (Schema is { } schema)
+            session.Engine.TemporarySchemas.Release(schema);
+        session.Settings.TemporarySchema = null;
+        _actions.Clear();
+    }
+}

@@ -1,0 +1,60 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+using static ShardForge.Sql.SystemCatalog.Cell;
+using static ShardForge.Sql.SystemCatalog.Functions.ServerFunctions;
+
+namespace ShardForge.Sql.SystemCatalog.Relations;
+
+/// <summary>Comments as clients read them: <c>pg_description</c>, <c>obj_description</c> and their kin.</summary>
+internal static class CommentRelations
+{
+    private sealed record Entry(CommentKey Key, int? Column, string Comment);
+
+    public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_description"] = CreateRows(areShared: false).With("objsubid", static (entry, _) => Number(entry.Column!.Value)),
+        ["pg_shdescription"] = CreateRows(areShared: true),
+    };
+
+    private static SystemRows<Entry> CreateRows(bool areShared) => new(server => server.Catalog.Defined.Comments
+        .Where(each => (each.Key.Class is "pg_database" or "pg_authid") == areShared)
+        .Select(each => new Entry(each.Key, NumberOf(each.Key, server.Catalog), each.Value))
+            .Where(static entry => entry.Column is not null))
+    {
+        IsKept = true,
+        ["objoid"] = static entry => Number(entry.Key.Oid),
+        ["classoid"] = static entry =>
+            Number(SystemRelation.TryGet(SystemRelation.PgCatalog, entry.Key.Class, out SystemRelation? found) ? found.Oid : 0),
+        ["description"] = static entry => Text(entry.Comment),
+    };
+
+    /// <returns>The number of the column, or 0 for a whole object; null: the index, column or constraint was dropped.</returns>
+    public static int? NumberOf(CommentKey key, CatalogImage catalog) => key.Class switch
+    {
+        "pg_class" => !catalog.Objects.TryGetRelation(key.Oid, out RelationEntry? relation) ? null
+            : key.Column == 0 ? 0 : relation.Columns.FirstOrDefault(column => column.Id == key.Column)?.Number,
+        "pg_constraint" when catalog.Objects.FindConstraint(key.Oid) is null
+            && !catalog.Defined.Types.Definitions.Any(type => type.Checks.Any(check => CatalogObjects.OidOf(check.Id) == key.Oid)) => null,
+        _ => 0,
+    };
+
+    public static void AddTo(FunctionCatalog catalog)
+    {
+        foreach (string name in (string[])["obj_description", "shobj_description"])
+            Add(catalog, $"{name}(oid, name) text",
+                static (arguments, server, _) => Find(new CommentKey(arguments[1].Text, OidOf(arguments[0])), server));
+        Add(catalog, "obj_description(oid) text", static (arguments, server, _) =>
+            Find(server.Catalog.Defined.Comments.Keys.FirstOrDefault(key => key.Oid == OidOf(arguments[0]) && key.Column == 0), server));
+        Add(catalog, "col_description(oid, int4) text", static (arguments, server, _) =>
+            server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation)
+            && (arguments[1].Integer == 0 ? 0 : relation.Columns.FirstOrDefault(each => each.Number == arguments[1].Integer)?.Id) is { } id
+                ? Find(new CommentKey("pg_class", relation.Oid, id), server)
+                : SqlValue.Null);
+    }
+
+    private static SqlValue Find(CommentKey? key, ServerView server) =>
+        Text(key is not null && server.Catalog.Defined.Comments.TryGetValue(key, out string? text)
+            && NumberOf(key, server.Catalog) is not null ? text : null);
+}

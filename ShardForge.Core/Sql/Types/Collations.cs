@@ -1,0 +1,16 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+
+namespace ShardForge.Sql.Types;
+
+/// <summary>The collations that there are. All of them order text by its UTF-8 bytes, which is the order of the code points.</summary>
+internal static class Collations
+{
+    public static void Require(ObjectName collation, SqlType type)
+    {
+        if (!(type.Element ?? type).IsString)
+            throw new SqlException(SqlState.DatatypeMismatch, $"collations are not supported by type {type}", collation.Position);
+        if (collation.Name is not ("C" or "POSIX" or "default" or "ucs_basic" or "C.utf8" or "C.UTF-8"))
+            throw SqlException.NotSupported($"Collation \"{collation.Name}\"", collation.Position);
+    }
+}
