@@ -26,8 +26,14 @@ internal enum PeerService : ushort
     /// <summary>What a node says of itself to one that is asked for an overview.</summary>
     Admin = 7,
 
+    /// <summary>A schema change asks about the writers of tables, and holds them back.</summary>
+    TableGates = 8,
+
     /// <summary>The clients of a node's SQL listener: who they are, and signals for them.</summary>
     SqlClients = 9,
+
+    /// <summary>A sequence was set: the numbers that a node has taken of it are void.</summary>
+    Sequences = 10,
 }
 
 /// <summary>What goes first when several things wait for one link. A lower one still gets a turn now and then.</summary>

@@ -242,8 +242,10 @@ internal sealed class NodeRuntime
         });
         Client = new StoreClient(Transactions, _replicas, nearest, Config.NodeId);
         SqlPeers peers = new(this);
-        Sql = new SqlEngine(Client, Config.ClusterName, peers);
+        PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping);
+        Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast);
         _core.Network.Register(PeerService.SqlClients, peers);
+        _core.Network.Register(PeerService.Sequences, Sql.Sequences);
     }
 
     private Deadline StartCall(TimeSpan limit, TimeSpan longest, CancellationToken cancellationToken) =>
@@ -263,6 +265,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch("upkeep of transactions", transactions.RunAsync(_core.Stopping)),
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new OwnLabels(_core).RunAsync(),
+            _core.Tasks.Watch("upkeep of tables", Sql.SchemaChanges.RunAsync(Sql, _core.Loggers.CreateLogger("ShardForge.Sql"))),
             _core.Tasks.Watch(ShardSizes.TaskName, new ShardSizes(_core, _replicas).RunAsync()),
             _core.Tasks.Watch("age of snapshots", _snapshotWatch.RunAsync(_core.Stopping)));
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync);

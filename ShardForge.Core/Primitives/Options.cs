@@ -141,6 +141,9 @@ public sealed record TransactionOptions
     /// <summary>Longest <see cref="Timeout"/>: well below the horizon for which a commit's result is kept (R18).</summary>
     internal static readonly TimeSpan TimeoutMax = TimeSpan.FromMinutes(5);
 
+    /// <summary>Of those of SQL. One that is older than <see cref="TimeoutMax"/> moves to a new snapshot before it commits (R18).</summary>
+    internal static readonly TimeSpan PatientTimeoutMax = TimeSpan.FromHours(24);
+
     internal void Validate()
     {
         if (Isolation is not (IsolationLevel.Snapshot or IsolationLevel.Serializable))
@@ -150,7 +153,7 @@ public sealed record TransactionOptions
             throw new ArgumentException("TransactionOptions.At and TransactionOptions.AtTimestamp are both given.", nameof(AtTimestamp));
         if (MaxAttempts < 1)
             throw new ArgumentOutOfRangeException(nameof(MaxAttempts), MaxAttempts, "TransactionOptions.MaxAttempts must be at least 1.");
-        if (Timeout <= TimeSpan.Zero || Timeout > TimeoutMax)
+        if (Timeout <= TimeSpan.Zero || Timeout > (IsPatient ? PatientTimeoutMax : TimeoutMax))
             throw new ArgumentOutOfRangeException(nameof(Timeout), Timeout,
                 $"TransactionOptions.Timeout must be above zero and at most {TimeoutMax}.");
     }

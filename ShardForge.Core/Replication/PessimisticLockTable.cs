@@ -5,6 +5,7 @@ namespace ShardForge.Replication;
 /// </summary>
 /// <remarks><code>
 /// key | holder | waiter | waiter ...        a queue position for each; the first one holds the key
+/// key | shared | shared | waiter ...        several hold it together; one of them that wants it alone queues a second position
 /// </code>
 /// Waiters are served in the order in which they came, but for two kinds that are queued by their age, the oldest first: transactions that
 /// run again, and those that hold another key already. The oldest never gives up in a deadlock, so what a younger one lets go of there has
@@ -12,7 +13,7 @@ namespace ShardForge.Replication;
 /// <para>Pessimistic locks make conflicts rare, they do not rule them out: what was read under one is checked again at the commit. So a
 /// lock that is lost (with the leadership, or because its owner was silent for too long) costs a conflict at most, and nothing of this
 /// table is replicated.</para>
-/// <para>Invariants: no queue is empty; only its first position is held; a position is in its key's queue and with its owner, or in
+/// <para>Invariants: no queue is empty; held positions come first; a position is in its key's queue and with its owner, or in
 /// neither.</para>
 /// <para>Threads: safe for concurrent use. Under the table's lock only memory is touched; whoever gets a key is woken outside of it. There
 /// is no timer: whoever waits asks again before long, and that is when an owner's silence is noticed.</para></remarks>
@@ -55,7 +56,7 @@ internal sealed class PessimisticLockTable(
         List<QueuePosition> granted = [];
         QueuePosition? position;
         lock (_gate)
-            position = EnterLocked(key, id, age, order, granted);
+            position = EnterLocked(key, id, age, order, isShared: false, granted);
         Wake(granted);
         return position;
     }
@@ -69,14 +70,16 @@ internal sealed class PessimisticLockTable(
     /// <param name="order">As there.</param>
     /// <param name="wasReleased">A release was here first: nothing was entered, since nobody may be there to hold it. Who is there asks
     /// again.</param>
-    public QueuePosition? EnterUnlessReleased(ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, out bool wasReleased)
+    /// <param name="isShared">Others may hold it in the same way.</param>
+    public QueuePosition? EnterUnlessReleased(
+        ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, out bool wasReleased, bool isShared = false)
     {
         List<QueuePosition> granted = [];
         QueuePosition? position;
         lock (_gate)
         {
             wasReleased = _released.Remove((id, KeyComparer.Instance.GetHashCode(key)));
-            position = wasReleased ? null : EnterLocked(key, id, age, order, granted);
+            position = wasReleased ? null : EnterLocked(key, id, age, order, isShared, granted);
         }
 
         Wake(granted);
@@ -102,12 +105,12 @@ internal sealed class PessimisticLockTable(
             if (_queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out List<QueuePosition>? queue))
             {
                 DropSilentLocked(queue, granted);
-                holder = queue.Count > 0 ? queue[0].Owner : null;
+                holder = OtherHolder(queue, id);
             }
         }
 
         Wake(granted);
-        return holder is not null && holder.Id != id ? holder : null;
+        return holder;
     }
 
     /// <summary>
@@ -121,7 +124,7 @@ internal sealed class PessimisticLockTable(
         {
             if (position.IsHeld || !_queues.TryGetValue(position.Key, out List<QueuePosition>? queue) || !queue.Contains(position))
                 return null;
-            return queue[0].Owner;
+            return OtherHolder(queue, position.Owner.Id);
         }
     }
 
@@ -133,8 +136,12 @@ internal sealed class PessimisticLockTable(
         {
             // Where there is one, too: its owner may have asked for it once more.
             NoteReleasedLocked((id, KeyComparer.Instance.GetHashCode(key)));
-            if (FindLocked(id, key) is { } position)
+            while (FindLocked(id, key) is { } position)
+            {
                 RemoveLocked(position, granted);
+                if (!position.IsShared)
+                    break;
+            }
         }
 
         Wake(granted);
@@ -273,7 +280,19 @@ internal sealed class PessimisticLockTable(
             _released.Remove(_releasedInOrder.Dequeue());
     }
 
-    private QueuePosition? EnterLocked(ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, List<QueuePosition> granted)
+    private static LockOwner? OtherHolder(List<QueuePosition> queue, OperationId id)
+    {
+        for (int i = 0; i < queue.Count && queue[i].IsHeld; i++)
+        {
+            if (queue[i].Owner.Id != id)
+                return queue[i].Owner;
+        }
+
+        return null;
+    }
+
+    private QueuePosition? EnterLocked(
+        ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, bool isShared, List<QueuePosition> granted)
     {
         long now = timeProvider.GetTimestamp();
         if (_owners.TryGetValue(id, out LockOwner? owner))
@@ -283,7 +302,7 @@ internal sealed class PessimisticLockTable(
         if (queues.TryGetValue(key, out List<QueuePosition>? queue))
         {
             DropSilentLocked(queue, granted);
-            QueuePosition? there = queue.Find(position => position.Owner == owner);
+            QueuePosition? there = queue.Find(position => position.Owner == owner && (isShared || !position.IsShared));
             if (there is not null)
             {
                 there.IsTaken |= there.IsHeld;
@@ -302,9 +321,13 @@ internal sealed class PessimisticLockTable(
             _queues.Add(key.ToArray(), queue);
         }
 
-        QueuePosition entered = new(queue.Count == 0 ? key.ToArray() : queue[0].Key, owner, order, now, continuations);
+        QueuePosition entered = new(queue.Count == 0 ? key.ToArray() : queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
+
+        // As in PostgreSQL, who can join the holders, or is one of them, passes those who wait.
+        bool passes = queue is [{ IsShared: true }, ..]
+            && (isShared || queue.Exists(position => position.IsHeld && position.Owner == owner));
         int place = queue.Count;
-        while (place > 0 && !queue[place - 1].IsHeld && queue[place - 1].Order > order)
+        while (place > 0 && !queue[place - 1].IsHeld && (passes || queue[place - 1].Order > order))
             place--;
         queue.Insert(place, entered);
         owner.Positions.Add(entered);
@@ -317,8 +340,13 @@ internal sealed class PessimisticLockTable(
     private void DropSilentLocked(List<QueuePosition> queue, List<QueuePosition> granted)
     {
         long now = timeProvider.GetTimestamp();
-        while (queue.Count > 0 && IsSilent(queue[0], now))
-            RemoveLocked(queue[0], granted);
+        for (int at = 0; at < queue.Count && queue[at].IsHeld;)
+        {
+            if (IsSilent(queue[at], now))
+                RemoveLocked(queue[at], granted);
+            else
+                at++;
+        }
     }
 
     private bool IsSilent(QueuePosition first, long now) =>
@@ -335,9 +363,8 @@ internal sealed class PessimisticLockTable(
     private void GrantLocked(List<QueuePosition> queue, List<QueuePosition> granted)
     {
         long now = timeProvider.GetTimestamp();
-        while (queue.Count > 0 && !queue[0].IsHeld)
+        while (NextToGrant(queue) is { } first)
         {
-            QueuePosition first = queue[0];
             if (timeProvider.GetElapsedTime(first.Owner.Heard, now) >= s_waiterLife)
             {
                 TakeOutLocked(queue, first);
@@ -349,6 +376,23 @@ internal sealed class PessimisticLockTable(
             first.GrantedAt = now;
             granted.Add(first);
         }
+    }
+
+    /// <summary>The first waiter, if the holders leave room for it. The only holder of a shared lock comes before it.</summary>
+    private static QueuePosition? NextToGrant(List<QueuePosition> queue)
+    {
+        int held = queue.FindIndex(static position => !position.IsHeld);
+        if (held <= 0 || !queue[held - 1].IsShared)
+            return held == 0 ? queue[0] : null;
+        for (int at = held; held == 1 && at < queue.Count; at++)
+        {
+            if (queue[at].Owner != queue[0].Owner)
+                continue;
+            (queue[1], queue[at]) = (queue[at], queue[1]);
+            return queue[1];
+        }
+
+        return queue[held].IsShared ? queue[held] : null;
     }
 
     private void TakeOutLocked(List<QueuePosition> queue, QueuePosition position)
@@ -407,6 +451,8 @@ internal sealed class QueuePosition(byte[] key, LockOwner owner, Timestamp order
     public Timestamp Order => order;
 
     public long EnteredAt => enteredAt;
+
+    public bool IsShared { get; init; }
 
     /// <summary>Guarded by the table.</summary>
     public bool IsHeld { get; set; }

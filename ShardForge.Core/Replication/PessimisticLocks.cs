@@ -23,7 +23,7 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
             // Its snapshot is above its age where it runs again, and where it has moved up to a lock that it holds.
             Timestamp order = request.Start > request.Age ? request.Age : Timestamps.LastKnown;
             QueuePosition? position = leader.PessimisticLocks.EnterUnlessReleased(
-                request.Key.Span, request.Transaction, request.Age, order, out bool wasReleased);
+                request.Key.Span, request.Transaction, request.Age, order, out bool wasReleased, request.IsShared);
             if (position is null)
             {
                 if (wasReleased)

@@ -140,6 +140,8 @@ internal static class ShardCodec
                 writer.Byte(wanted.MayMove ? (byte)1 : (byte)0);
                 writer.Bytes(wanted.Key.Span);
                 writer.Decided(wanted.Decided);
+                if (IsOfTable(wanted))
+                    writer.Byte(wanted.IsShared ? (byte)1 : (byte)0);
                 break;
             case AdmissionRequest admission:
                 writer.Id(admission.Call);
@@ -216,15 +218,7 @@ internal static class ShardCodec
                 Decided = reader.Decided(),
             },
             Kind.Transaction => ReadTransaction(ref reader),
-            Kind.PessimisticLock => new PessimisticLockRequest
-            {
-                Transaction = reader.Id(),
-                Age = reader.Timestamp(),
-                Start = reader.Timestamp(),
-                MayMove = reader.Boolean(),
-                Key = reader.Bytes(),
-                Decided = reader.Decided(),
-            },
+            Kind.PessimisticLock => ReadLock(ref reader),
             Kind.Admission => ReadAdmission(ref reader),
             Kind.Wait => new WaitRequest
             {
@@ -351,6 +345,22 @@ internal static class ShardCodec
         for (int i = 0; hasLives && i < write.Writes.Length; i++)
             writer.UInt64((ulong)write.Writes[i].LifeMilliseconds);
     }
+
+    private static PessimisticLockRequest ReadLock(ref ShardReader reader)
+    {
+        PessimisticLockRequest request = new()
+        {
+            Transaction = reader.Id(),
+            Age = reader.Timestamp(),
+            Start = reader.Timestamp(),
+            MayMove = reader.Boolean(),
+            Key = reader.Bytes(),
+            Decided = reader.Decided(),
+        };
+        return IsOfTable(request) && reader.Boolean() ? request with { IsShared = true } : request;
+    }
+
+    private static bool IsOfTable(PessimisticLockRequest request) => NamespaceKey.NamespaceOf(request.Key.Span) == KeyNamespace.Tables;
 
     private static AdmissionRequest ReadAdmission(ref ShardReader reader)
     {

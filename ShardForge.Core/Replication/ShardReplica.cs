@@ -80,7 +80,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _surveyor = new VacancySurveyor(_core, _vacant);
         _pointReads = new PointReads(_core, _locks, hints);
         _scanReads = new ScanReads(_core, _locks, hints, _vacant, _surveyor);
-        _validator = new ReadValidator(_core, _locks, hints, _vacant);
+        _validator = new ReadValidator(_core, _locks, hints, _vacant, _changes);
         _closedReads = new ClosedReads(_core, _pointReads, _scanReads);
         _feed = new ShardFeed(_core, _locks, _changes);
 

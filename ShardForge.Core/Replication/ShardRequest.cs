@@ -190,6 +190,9 @@ internal sealed record PessimisticLockRequest : ReadRequest
 
     /// <summary>It has read nothing at its snapshot, which may move to a newer version; else one is a conflict.</summary>
     public bool MayMove { get; init; }
+
+    /// <summary>It keeps writers out, and not others like it. Only for rows of tables, which every node then knows (R42).</summary>
+    public bool IsShared { get; init; }
 }
 
 /// <summary>

@@ -29,13 +29,13 @@ internal sealed class ClientTransaction
     private readonly TransactionContext _context;
     private readonly TransactionOptions _options;
     private readonly OperationId _id;
-    private readonly Timestamp _known, _age;
+    private readonly Timestamp _age;
     private readonly long _begun;
     private readonly TransactionWrites _writes;
     private readonly TransactionReads _reads;
     private readonly OpenSnapshots.Registration _snapshot;
     private readonly TransactionLocks _locks;
-    private Timestamp _start;
+    private Timestamp _start, _known;
     private KeyWrite[] _committing = [];
     private State _state;
 
@@ -49,6 +49,8 @@ internal sealed class ClientTransaction
         OpenSnapshots.Registration snapshot)
     {
         _snapshot = snapshot;
+        if (options.Timeout > TransactionOptions.TimeoutMax)
+            snapshot.Extension = options.Timeout - TransactionOptions.TimeoutMax;
         _context = context;
         _options = options;
         _writes = new TransactionWrites(context.Limits);
@@ -68,6 +70,18 @@ internal sealed class ClientTransaction
 
     /// <summary>The timestamp of its snapshot.</summary>
     public Timestamp Start => _start;
+
+    /// <summary>Something was read from the snapshot, so that it moves only by <see cref="AdvanceAsync"/>.</summary>
+    public bool HasRead => _reads.HasRead;
+
+    /// <summary>It has to advance before its commit: shards remember a transaction only for a horizon from its start (R18).</summary>
+    public bool IsOld =>
+        _options.Timeout > TransactionOptions.TimeoutMax && _context.TimeProvider.GetElapsedTime(_begun) > TransactionOptions.TimeoutMax;
+
+    public bool IsOverdue => _context.TimeLeft(_options, _begun) == TimeSpan.Zero;
+
+    /// <summary>Called once by <see cref="Rollback"/>, which follows a commit too.</summary>
+    public Action? OnEnd { get; set; }
 
     /// <summary>What it has written, for a caller that reads past it and merges that in.</summary>
     public TransactionWrites Writes => _writes;
@@ -228,7 +242,7 @@ internal sealed class ClientTransaction
         {
             foreach (byte[] key in InOrder(keys))
             {
-                if (!_locks.TryGet(key, out _))
+                if (!_locks.TryGet(key, out TransactionLocks.HeldKey held) || held.IsShared)
                     await TakeAsync(key, deadline).ConfigureAwait(false);
             }
         }
@@ -239,17 +253,18 @@ internal sealed class ClientTransaction
         }
     }
 
-    /// <summary>Locks a key and reads it, unless another transaction has it locked.</summary>
+    /// <summary>Locks a key and reads it, unless another transaction has it locked and the caller does not wait.</summary>
     public async ValueTask<(bool IsLocked, byte[]? Value)> TryGetForUpdateAsync(
-        ReadOnlyMemory<byte> key, CancellationToken cancellationToken)
+        ReadOnlyMemory<byte> key, bool isShared, bool waits, CancellationToken cancellationToken)
     {
         CheckWritable();
         _context.CheckAnyKey(key);
         byte[] ownKey = key.ToArray();
-        if (!_locks.TryGet(ownKey, out TransactionLocks.HeldKey held))
+        if (!_locks.TryGet(ownKey, out TransactionLocks.HeldKey held) || (held.IsShared && !isShared))
         {
             using Deadline deadline = StartDeadline(cancellationToken);
-            if (await _locks.TryTakeAsync(ownKey, _start, mayMove: !_reads.HasRead, deadline).ConfigureAwait(false) is not { } taken)
+            if (await _locks.TakeAsync(ownKey, _start, mayMove: !_reads.HasRead, waits, isShared, deadline).ConfigureAwait(false)
+                is not { } taken)
                 return (false, null);
             held = taken;
             MoveTo(held.At);
@@ -512,6 +527,37 @@ internal sealed class ClientTransaction
         await new ReadValidation(_context, spec, _start).RunAsync(deadline).ConfigureAwait(false);
     }
 
+    /// <summary>Moves the snapshot to a later moment at which everything that was read or written is as it was.</summary>
+    /// <remarks><paramref name="isOwn"/>: keys, and starts of ranges, that only the caller writes. They are not checked.</remarks>
+    /// <exception cref="TransactionConflictException">Something has changed. The snapshot stays.</exception>
+    public async ValueTask AdvanceAsync(Timestamp later, Func<ReadOnlyMemory<byte>, bool> isOwn, CancellationToken cancellationToken)
+    {
+        if (later <= _start)
+            return;
+        CommitSpec spec = new()
+        {
+            Id = _id,
+            Age = _age,
+            Start = _start,
+            Known = _known,
+            Writes = [],
+            ReadKeys = [.. _reads.Keys.Concat(_writes.Keys).Select(static key => (ReadOnlyMemory<byte>)key).Where(key => !isOwn(key))],
+            ReadRanges = [.. _reads.Ranges.Where(range => !isOwn(range.Keys.Start))],
+        };
+        using Deadline deadline = StartDeadline(cancellationToken);
+        await new ReadValidation(_context, spec, later).RunAsync(deadline).ConfigureAwait(false);
+        _start = _known = later;
+        _reads.DropAhead();
+    }
+
+    /// <summary>For a caller that works or waits past the transaction.</summary>
+    public void CheckInTime()
+    {
+        CheckOpen();
+        if (IsOverdue)
+            throw TransactionContext.TimedOut(_options, null);
+    }
+
     /// <summary>Ends it; its locks go. Does nothing where it has ended already.</summary>
     public void Rollback()
     {
@@ -521,6 +567,8 @@ internal sealed class ClientTransaction
         _snapshot.Dispose();
         _locks.Release([]);
         _writes.Clear();
+        OnEnd?.Invoke();
+        OnEnd = null;
     }
 
     /// <summary>Throws where the transaction has ended.</summary>

@@ -53,7 +53,7 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
                 if (open.HasMoved)
                     (open.HasMoved, open.MovedAt) = (false, now);
                 TimeSpan still = timeProvider.GetElapsedTime(open.MovedAt, now);
-                if (still > (open.IsScan ? Transactions.OpenScan.StillMax : s_boundedMax))
+                if (still > (open.IsScan ? Transactions.OpenScan.StillMax : s_boundedMax + open.Extension))
                 {
                     open.IsGivenUp = true;
                     _open.Remove(node);
@@ -99,6 +99,9 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
         public long OpenedAt { get; }
 
         public bool IsScan { get; }
+
+        /// <summary>How much longer than others its transaction may take.</summary>
+        public TimeSpan Extension { get; set; }
 
         /// <summary>
         /// Since the last review. Written by the reader without the lock: a move that a review misses costs a few seconds of an hour.

@@ -27,7 +27,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     private bool _isOpen;
 
     /// <summary>A key that is locked: what it held, and when.</summary>
-    internal readonly record struct HeldKey(byte[]? Value, Timestamp At);
+    internal readonly record struct HeldKey(byte[]? Value, Timestamp At, bool IsShared);
 
     /// <summary>None is held. Of the taker's thread.</summary>
     public bool IsEmpty => _held.Count == 0;
@@ -65,14 +65,11 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     /// <exception cref="DeadlockException">This one is the youngest of transactions that wait in a circle.</exception>
     /// <exception cref="TransactionConflictException">A version above the snapshot; or others held the key for all of the time.</exception>
     public async ValueTask<HeldKey> TakeAsync(byte[] key, Timestamp start, bool mayMove, Deadline deadline) =>
-        (await TakeAsync(key, start, mayMove, waits: true, deadline).ConfigureAwait(false))!.Value;
+        (await TakeAsync(key, start, mayMove, waits: true, isShared: false, deadline).ConfigureAwait(false))!.Value;
 
-    /// <summary>The same for who does not want to wait.</summary>
+    /// <summary>The same for who does not want to wait, or shares the lock.</summary>
     /// <returns>Null: another transaction has the key, or is before this one in its queue.</returns>
-    public ValueTask<HeldKey?> TryTakeAsync(byte[] key, Timestamp start, bool mayMove, Deadline deadline) =>
-        TakeAsync(key, start, mayMove, waits: false, deadline);
-
-    private async ValueTask<HeldKey?> TakeAsync(byte[] key, Timestamp start, bool mayMove, bool waits, Deadline deadline)
+    public async ValueTask<HeldKey?> TakeAsync(byte[] key, Timestamp start, bool mayMove, bool waits, bool isShared, Deadline deadline)
     {
         if (_held.Count >= context.Limits.TransactionLocksMax)
             throw new LimitExceededException(nameof(Limits.TransactionLocksMax), context.Limits.TransactionLocksMax, _held.Count + 1);
@@ -83,6 +80,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             Key = key,
             Start = start,
             MayMove = mayMove,
+            IsShared = isShared,
         };
         ShardResponse? met = null;
         bool isHeld = false;
@@ -95,7 +93,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                 switch (response.Status)
                 {
                     case ShardStatus.Ok:
-                        HeldKey held = new(response.Value, response.Timestamp);
+                        HeldKey held = new(response.Value, response.Timestamp, isShared);
                         Add(key, held);
                         isHeld = true;
                         return held;
@@ -130,7 +128,9 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         {
             if (met is not null)
                 context.Background.Track(EndWaitAsync(met.Lock!.Transaction, key));
-            if (!isHeld)
+            
+            // A release would take the shared lock along. A position that nobody asks for again ends by itself.
+            if (!isHeld && !_held.ContainsKey(key))
                 context.Background.Track(ReleaseAsync([key]));
         }
     }

@@ -8,7 +8,8 @@ namespace ShardForge.Tests.Sql.Definitions;
 public sealed class DefinitionTests
 {
     [Test]
-    public async Task Definitions_give_what_PostgreSQL_gives([Values("Indexes.txt", "References.txt", "Tables.txt")] string file)
+    public async Task Definitions_give_what_PostgreSQL_gives(
+        [Values("Indexes.txt", "Migrations.txt", "References.txt", "Tables.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {
@@ -20,6 +21,9 @@ public sealed class DefinitionTests
         }
 
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        
+        // As large tables are changed; the other files of statements take the way of small ones.
+        node.Node.Sql.SchemaChanges.SmallTableRowsMax = 0;
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         GoldenCases.Check(file, statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
     }

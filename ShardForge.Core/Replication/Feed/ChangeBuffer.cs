@@ -207,6 +207,23 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         }
     }
 
+    /// <summary>Whether nothing was applied in a range above one timestamp and up to another. False also where that is not known.</summary>
+    public bool IsKnownUnchanged(KeyRange range, Timestamp after, Timestamp upTo)
+    {
+        lock (_gate)
+        {
+            if (after < _coveredFrom)
+                return false;
+            for (int i = FirstAboveLocked(after); i < _events.Count && _events[i].Timestamp <= upTo; i++)
+            {
+                if (range.ContainsOfNamespace(_events[i].Key))
+                    return false;
+            }
+
+            return true;
+        }
+    }
+
     /// <summary>Completes when there may be something above a timestamp; at once if it is not known whether there is.</summary>
     /// <param name="after">Exclusive.</param>
     /// <param name="filter">Which keys.</param>

@@ -1,4 +1,5 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Feed;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Reads;
@@ -17,7 +18,8 @@ internal readonly record struct ReadSet(
     IReadOnlyList<DecidedTransaction> Decided);
 
 /// <summary>Validates the reads of serializable transactions (R16): as if they were read again at the commit timestamp.</summary>
-internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, CommitHints hints, VacantRanges vacant) : ReplicaPart(core)
+internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, CommitHints hints, VacantRanges vacant, ChangeBuffer changes)
+    : ReplicaPart(core)
 {
     /// <summary>Reads of a transaction over several shards, up to its commit timestamp C: as a read at C (R16).</summary>
     /// <remarks>It waits until the oracle has passed C, and looks at the lease after that (R07).</remarks>
@@ -102,6 +104,11 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
                     return locked;
             }
 
+            // A table may be far larger than what was written of late. Its rows do not expire, so only a write changes them.
+            // A lock that ended meanwhile may be gone from the engine before its version is in the buffer.
+            if (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables && !mayBeLocked.HasAny(range)
+                && changes.IsKnownUnchanged(range, reads.Start, reads.Commit))
+                continue;
             Func<ReadOnlySpan<byte>, bool>? isHidden = shape.MayHoldForeign ? shape.HidesEngineKey : null;
             if (MvccReader.HasVersionBetween(engine, range, reads.Start, reads.Commit, snapshot, isHidden, vacant.Ranges))
             {

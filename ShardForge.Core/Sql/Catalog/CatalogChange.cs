@@ -15,6 +15,7 @@ namespace ShardForge.Sql.Catalog;
 internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
 {
     private readonly Dictionary<long, Table?> _tables = [];
+    private readonly Dictionary<long, Sequence?> _sequences = [];
     private long _nextId = catalog.NextId;
 
     /// <summary>Owns what is new, in the place of the administrator; null: nobody else does.</summary>
@@ -22,6 +23,25 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
 
     /// <summary>Puts schemas before the types and functions in an expression.</summary>
     public Func<string, string> Qualify { get; init; } = static text => text;
+
+    public bool IsFinished { get; private set; }
+
+    /// <summary>Those that are new or changed, as they are now.</summary>
+    public IEnumerable<Table> Tables => _tables.Values.OfType<Table>();
+
+    /// <summary>All that are there by now.</summary>
+    public IEnumerable<Table> AllTables => catalog.Tables.Where(each => !_tables.ContainsKey(each.Id)).Concat(Tables);
+
+    public IEnumerable<Sequence> AllSequences =>
+        catalog.Sequences.Where(each => !_sequences.ContainsKey(each.Id)).Concat(_sequences.Values.OfType<Sequence>());
+
+    /// <summary>Sequences that need a new state, with their first numbers; null: their starts.</summary>
+    public Dictionary<long, long?> NewStates { get; } = [];
+
+    /// <summary>States of sequences that are of no use after the commit.</summary>
+    public List<long> OldStates { get; } = [];
+
+    public Sequence GetSequence(long id) => _sequences.GetValueOrDefault(id) ?? catalog.GetSequence(id);
 
     /// <summary>Of a table or sequence. It counts once <see cref="Finish"/> is called.</summary>
     public long TakeId() => _nextId++;
@@ -103,8 +123,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// <summary>The foreign keys that lead to a table by now.</summary>
     public IReadOnlyList<Reference> GetReferences(long table) =>
     [
-        .. catalog.Tables.Where(each => !_tables.ContainsKey(each.Id)).Concat(_tables.Values.OfType<Table>())
-            .SelectMany(static each => each.ForeignKeys, static (each, key) => new Reference(each, key))
+        .. AllTables.SelectMany(static each => each.ForeignKeys, static (each, key) => new Reference(each, key))
             .Where(reference => reference.Key.ReferencedTable == table),
     ];
 
@@ -142,17 +161,17 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     {
         if (sequence.Id >= catalog.NextId)
             Adopt(ObjectKind.Sequence, sequence.Id, sequence.Schema, sequence.OwnerTable);
+        if (sequence.StateId >= catalog.NextId)
+            NewStates.TryAdd(sequence.Id, null);
+        _sequences[sequence.Id] = sequence;
         Put(CatalogRows.Of(sequence));
     }
 
     /// <summary><paramref name="first"/>: its next number; null: that with which it began.</summary>
     public void Restart(Sequence sequence, long? first = null)
     {
-        store.Put(SequenceState.KeyOf(sequence.StateId), null);
-        Sequence restarted = sequence with { StateId = TakeId() };
-        Put(restarted);
-        if (first is { } number)
-            store.Put(SequenceState.KeyOf(restarted.StateId), SequenceState.Write(restarted.StateId, number));
+        OldStates.Add(sequence.StateId);
+        NewStates[sequence.Id] = first;
     }
 
     /// <summary>With its state.</summary>
@@ -160,7 +179,9 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     {
         store.Put(CatalogRows.Of(sequence).Key, null);
         Forget(CatalogObjects.OidOf(sequence.Id));
-        store.Put(SequenceState.KeyOf(sequence.StateId), null);
+        _sequences[sequence.Id] = null;
+        NewStates.Remove(sequence.Id);
+        OldStates.Add(sequence.StateId);
     }
 
     public void PutSchema(string name, Role? owner = null)
@@ -231,7 +252,11 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     }
 
     /// <summary>Makes it another version.</summary>
-    public void Finish() => Put(CatalogRows.OfVersion(store.NextRowId(), _nextId));
+    public void Finish()
+    {
+        Put(CatalogRows.OfVersion(store.NextRowId(), _nextId));
+        IsFinished = true;
+    }
 
     private void Put(StoredEntry entry, bool isKept = true) => store.Put(entry.Key, isKept ? entry.Value : null);
 }

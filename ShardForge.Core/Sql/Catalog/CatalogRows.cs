@@ -5,6 +5,8 @@ namespace ShardForge.Sql.Catalog;
 /// <summary>Turns definitions into rows of <see cref="SystemTables"/>.</summary>
 internal static class CatalogRows
 {
+    public static byte[] VersionKey { get; } = OfVersion(Guid.Empty, 0).Key;
+
     public static IEnumerable<StoredEntry> Of(Table table)
     {
         SqlValue id = SqlValue.From(table.Id);

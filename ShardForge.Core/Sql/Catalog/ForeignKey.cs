@@ -49,10 +49,13 @@ internal sealed record ForeignKey
     public bool IsValidated { get; init; } = true;
 
     /// <summary>The index whose entries are referred to.</summary>
-    public TableIndex FindTarget(Table referenced)
+    public TableIndex FindTarget(Table referenced) => TryFindTarget(referenced)!;
+
+    /// <summary>The same in a definition that may be older than the foreign key.</summary>
+    public TableIndex? TryFindTarget(Table referenced)
     {
         HashSet<int> columns = [.. ReferencedColumns];
-        return referenced.Indexes.First(
+        return referenced.Indexes.FirstOrDefault(
             index => index.IsKey && index.Columns.Count == columns.Count && index.Columns.All(column => columns.Contains(column.ColumnId)));
     }
 }

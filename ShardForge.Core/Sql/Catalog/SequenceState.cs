@@ -2,15 +2,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Where a sequence stands: the row that says which number nobody has taken yet.</summary>
-/// <remarks>A numeric, since the number behind the last one may be no bigint.</remarks>
-internal static class SequenceState
+/// <summary>Where a sequence stands. <paramref name="IsCalled"/>: false: <paramref name="Last"/> has not been taken yet.</summary>
+internal readonly record struct SequenceState(long Last, bool IsCalled)
 {
-    public static byte[] KeyOf(long id) => SystemTables.SequenceValues.Storage.KeyOf([SqlValue.From(id), default]);
+    public static byte[] KeyOf(long id) => SystemTables.SequenceValues.Storage.KeyOf([SqlValue.From(id)]);
 
-    public static byte[] Write(long id, Int128 next) => SystemTables.SequenceValues.Storage.ValueOf(
-        [SqlValue.From(id), SqlValue.From(SqlNumeric.Create((System.Numerics.BigInteger)next, 0))], transaction: 0);
+    /// <summary>Of a range that has this row alone.</summary>
+    public static byte[] PrefixOf(long id) => NamespaceKey.BytesOf(KeyOf(id)).ToArray();
 
-    public static Int128 Read(long id, byte[] value) =>
-        (Int128)SystemTables.SequenceValues.Storage.Read(KeyOf(id), value)[1].Numeric.Digits;
+    /// <summary><paramref name="value"/>: null: nothing is stored.</summary>
+    public static SequenceState Read(Sequence sequence, byte[]? value) =>
+        value is not null && SystemTables.SequenceValues.Storage.Read(KeyOf(sequence.StateId), value) is var row
+            ? new SequenceState(row[1].Integer, row[2].Boolean) : new SequenceState(sequence.Start, IsCalled: false);
+
+    public byte[] Write() =>
+        SystemTables.SequenceValues.Storage.ValueOf([default, SqlValue.From(Last), SqlValue.From(IsCalled)], transaction: 0);
 }

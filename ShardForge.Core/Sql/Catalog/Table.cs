@@ -177,7 +177,7 @@ internal sealed record Sequence
     /// <summary>It goes with that table; 0: with none.</summary>
     public long OwnerTable { get; init; }
 
-    /// <summary>Id of the column of <see cref="OwnerTable"/> that OWNED BY named; 0: the column that was created with it.</summary>
+    /// <summary>Id of the column of <see cref="OwnerTable"/> that it goes with.</summary>
     public int OwnerColumn { get; init; }
 
     public SqlType Type { get; init; } = SqlTypes.Int8;

@@ -6,7 +6,7 @@ namespace ShardForge.Sql.Catalog;
 
 /// <summary>Keeps out writers that do not know of a new index or rule of a table yet.</summary>
 /// <remarks><code>
-/// CREATE INDEX, one transaction:    read all rows, write their entries, the definition, and the epoch of all 256 parts
+/// the commit of CREATE INDEX:       check that no row is new, write the definition and the epoch of all 256 parts
 /// every writer of the table:        read the epoch of its rows' parts; it must be that of its own definition, and be so until the commit
 /// </code>
 /// So a row that was planned without the index is committed before the index, which has then read it, or not at all. A part is 256 slots:
@@ -39,6 +39,15 @@ internal static class TableEpoch
         for (int i = 0; i < keys.Length; i++)
             keys[i] = KeyOf(tables[i], part);
         return keys;
+    }
+
+    /// <summary>What the epochs of a storage begin with; null: the prefix is that of less than a storage.</summary>
+    public static byte[]? PrefixOfEpochs(ReadOnlySpan<byte> storagePrefix)
+    {
+        ArrayBufferWriter<byte> bytes = new(16);
+        TableKey.AppendPrefix(bytes, TableId, TableIndex.PrimaryId);
+        KeyEncoding.AppendInteger(bytes, KeyEncoding.ReadInteger(ref storagePrefix));
+        return storagePrefix.IsEmpty ? bytes.WrittenSpan.ToArray() : null;
     }
 
     public static bool Matches(byte[]? stored, Guid? epoch) =>

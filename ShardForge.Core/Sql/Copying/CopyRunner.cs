@@ -54,6 +54,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         string[] names = Array.ConvertAll(columns, static column => column.Name);
         CopyLoader loader = new(copy, table, columns, _options, plan);
         RequireWritable("COPY FROM");
+        await store.Writer(session).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
         RowParser parser = _options.IsBinary
             ? new BinaryRowParser(table.Name, columns)
             : new TextRowParser(table.Name, columns, _options, plan.Evaluation)

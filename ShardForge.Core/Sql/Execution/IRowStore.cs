@@ -37,7 +37,8 @@ internal interface IRowStore
     ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken) => new(result: false);
 
     /// <summary>Locks a key at any isolation level and reads its newest value, unless another transaction has it locked.</summary>
-    ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(byte[] key, CancellationToken cancellationToken);
+    ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
+        byte[] key, bool isShared, bool waits, CancellationToken cancellationToken);
 
     /// <summary>Whether what was read may be older than what <see cref="GetToWriteAsync"/> gives.</summary>
     bool LocksRows { get; }

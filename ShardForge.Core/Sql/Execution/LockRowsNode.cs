@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Execution;
 
 /// <summary>A table whose rows a query locks. <paramref name="KeySlot"/>, <paramref name="ValueSlot"/>: of the row in the store.</summary>
-internal sealed record RowsToLock(string Table, int KeySlot, int ValueSlot, LockWait Wait);
+internal sealed record RowsToLock(string Table, int KeySlot, int ValueSlot, LockWait Wait, bool IsShared);
 
 /// <summary>Locks rows that were read, in their order and no more than a LIMIT above wants. One that has changed since makes the statement
 /// begin again.</summary>
@@ -22,7 +22,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tab
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         long left = LimitNode.CountWanted(limit, offset, run, seed);
-        bool waits = tables.All(static table => table.Wait == LockWait.Wait);
+        bool waits = tables.All(static table => table is { Wait: LockWait.Wait, IsShared: false });
         await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
         {
             List<SqlValue[]> locked = waits ? rows[..(int)Math.Min(left, rows.Count)] : [];
@@ -55,17 +55,18 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tab
         {
             if (row[table.KeySlot].IsNull)
                 continue;
-            if (table.Wait == LockWait.Wait)
+            if (table is { Wait: LockWait.Wait, IsShared: false })
             {
                 await LockAsync([row], table.KeySlot, table.ValueSlot, run).ConfigureAwait(false);
                 continue;
             }
 
             (bool isLocked, byte[]? value) =
-                await run.Store.TryLockAsync(row[table.KeySlot].Bytes, run.Cancellation).ConfigureAwait(false);
+                await run.Store
+                .TryLockAsync(row[table.KeySlot].Bytes, table.IsShared, table.Wait == LockWait.Wait, run.Cancellation).ConfigureAwait(false);
             if (!isLocked && table.Wait == LockWait.NoWait)
                 throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on row in relation \"{table.Table}\"");
-            if (!isLocked || value is null)
+            if (!isLocked || (value is null && table.Wait != LockWait.Wait))
                 return false;
             if (!row[table.ValueSlot].Bytes.AsSpan().SequenceEqual(value))
                 throw run.Store.LocksRows ? new StatementOutdatedException() : new TransactionConflictException("A row has changed.");

@@ -1,19 +1,68 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>One row with a number of a sequence. <paramref name="sequence"/>: null: the one that the session used last.</summary>
-internal sealed class SequenceNode(string function, Sequence? sequence, int slot) : PlanNode
+/// <summary>One row with what a function of sequences gives. The first argument, if there is one, is the oid of the sequence.</summary>
+internal sealed class SequenceNode(string function, BoundExpression[] arguments, int slot) : PlanNode
 {
+    /// <summary>In the place of a function: the sequence is read as a table.</summary>
+    public const string State = "Sequence Scan";
+
+    public int IsCalledSlot { get; init; }
+
     public override string Describe() => function;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         SqlValue[] row = Copy(seed);
-        row[slot] = SqlValue.From(function == "nextval"
-            ? await run.Sequences!.NextAsync(sequence!, run.Cancellation).ConfigureAwait(false)
-            : run.Sequences!.GetCurrent(sequence));
+        SqlValue[] values = Array.ConvertAll(arguments, argument => argument.Evaluate(seed, run));
+        row[slot] = Array.Exists(values, static value => value.IsNull) ? SqlValue.Null
+            : await CallAsync(values, row, run).ConfigureAwait(false);
         yield return [row];
+    }
+
+    private async ValueTask<SqlValue> CallAsync(SqlValue[] values, SqlValue[] row, StatementRun run)
+    {
+        SqlSession session = run.Context.Server!.Session;
+        Sequence? sequence = values.Length == 0 ? null : Find((uint)values[0].Integer, run.Context);
+        switch (function)
+        {
+            case "nextval" or "setval" when session.Transaction is { IsReadOnly: true, Status: not TransactionStatus.Idle }:
+                throw new SqlException(RuntimeState.ReadOnlyTransaction, $"cannot execute {function}() in a read-only transaction");
+            case "nextval":
+                return SqlValue.From(await session.Sequences.NextAsync(sequence!, run.Cancellation).ConfigureAwait(false));
+            case "setval":
+                SequenceState set = new(values[1].Integer, IsCalled: values.Length == 2 || values[2].Boolean);
+                await session.Sequences.SetAsync(sequence!, set, run.Cancellation).ConfigureAwait(false);
+                return values[1];
+            case "currval" or "lastval":
+                return SqlValue.From(session.Sequences.GetCurrent(sequence));
+            default:
+                SequenceState state = await session.Engine.Sequences.ReadAsync(sequence!, run.Cancellation).ConfigureAwait(false);
+                if (function == State)
+                    row[IsCalledSlot] = SqlValue.From(state.IsCalled);
+                return function == State || state.IsCalled ? SqlValue.From(state.Last) : SqlValue.Null;
+        }
+    }
+
+    private Sequence Find(uint oid, EvaluationContext context)
+    {
+        if (!context.Server!.Objects.TryGetRelation(oid, out RelationEntry? relation))
+            throw new SqlException(SqlState.UndefinedTable, $"relation with OID {oid} does not exist");
+        Sequence sequence = relation.Sequence ?? throw new SqlException(RuntimeState.WrongObjectType, $"\"{relation.Name}\" is not a sequence");
+        Authorization.Check(context, sequence.Id, function switch
+        {
+            "nextval" => Privileges.Usage | Privileges.Update,
+            "setval" => Privileges.Update,
+            State => Privileges.Select,
+            _ => Privileges.Usage | Privileges.Select,
+        });
+        return sequence;
     }
 }

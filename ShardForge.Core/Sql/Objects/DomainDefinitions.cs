@@ -125,6 +125,9 @@ internal sealed class DomainDefinitions(DefinitionContext context)
 
     private async ValueTask CheckRowsAsync(Table table, Action<SqlValue[]> check)
     {
+        await context.Schema.Closed.CloseAsync([table.Id], context.Cancellation).ConfigureAwait(false);
+        await context.AdvanceAsync(await context.Schema.Service.Client.TakeTimestampAsync(context.Cancellation).ConfigureAwait(false))
+            .ConfigureAwait(false);
         PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.PrefixOf(table.PrimaryKey)), SlotRange.All);
         context.Store.KeepUnchanged(range);
         await foreach ((byte[] key, byte[] value) in context.Store.ScanAsync(range, new ScanOptions(), context.Cancellation)
@@ -132,6 +135,5 @@ internal sealed class DomainDefinitions(DefinitionContext context)
             check(table.Storage.Read(key, value));
         Table changed = table with { Epoch = context.Store.NextRowId() };
         context.Change.Replace(table, changed);
-        context.Store.UseEpoch(changed);
     }
 }

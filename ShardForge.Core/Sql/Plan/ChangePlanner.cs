@@ -56,6 +56,7 @@ internal sealed class ChangePlanner(PlanContext plan)
     {
         TableItem target = new FromBinder(plan).BindTarget(table, needed);
         target.KeepEntries(plan.Layout);
+        plan.Targets.Add(target.Table.Id);
         scope.Tables.Add(target.Names);
         return target;
     }

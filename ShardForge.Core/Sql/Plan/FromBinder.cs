@@ -65,6 +65,8 @@ internal sealed class FromBinder(PlanContext plan)
             return system;
         if (plan.FindView(source.Name) is { } view)
             return ViewExpander.Bind(plan, view, source);
+        if (SequenceCall.TryPlanState(plan, source.Name) is { } state)
+            return CreateDerived(state, source.Alias?.Name ?? source.Name.Name, source.Alias, isLateral: false);
         return BindTarget(source, Privileges.Select);
     }
 

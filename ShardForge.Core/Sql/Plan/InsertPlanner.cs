@@ -23,6 +23,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         Joins.TableItem target = new FromBinder(plan).BindTarget(insert.Table,
             Privileges.Insert | ChangePlanner.ToRead(where: null, insert.Returning) | OfConflict(insert.OnConflict));
         Table table = target.Table;
+        plan.Targets.Add(table.Id);
         int[] ordinals = BindColumns(table, insert);
         BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
         bool[] isGiven = new bool[values.Length];

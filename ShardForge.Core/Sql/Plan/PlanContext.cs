@@ -52,6 +52,9 @@ internal sealed class PlanContext
     /// <summary>Statements in WITH that change rows. They run whether somebody reads their rows or not.</summary>
     public List<PlanNode> Changes { get; } = [];
 
+    /// <summary>Ids of the tables whose rows are written or locked.</summary>
+    public List<long> Targets { get; } = [];
+
     /// <summary>The part of a query, as <c>a subquery</c>, in which a recursive query may not use its own rows; null: it may.</summary>
     public string? NoRecursionIn { get; set; }
 

@@ -44,7 +44,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         if (isDistinct)
             CheckDistinct(select, columns, order, distinctOn, syntax);
 
-        LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan.Layout, isGrouped || isDistinct);
+        LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan, isGrouped || isDistinct);
         bool isPlain = !isGrouped && !isDistinct && early.Length == 0 && shown.Windows.Calls.Count == 0;
         Access access = PlanRows(items, conditions, early, isPlain ? order : []);
         PlanNode node = isGrouped ? Group(access.Node, shown, scope) : access.Node;

@@ -1,9 +1,9 @@
-using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
@@ -11,49 +11,42 @@ namespace ShardForge.Sql.Plan;
 /// in.</summary>
 internal static class SequenceCall
 {
-    public static bool IsSequenceFunction(string name) => name is "nextval" or "currval" or "lastval";
+    private static readonly SqlType[] s_types = [SqlTypes.RegClass, SqlTypes.Int8, SqlTypes.Boolean];
+
+    public static bool IsSequenceFunction(string name) => name is "nextval" or "currval" or "lastval" or "setval" or "pg_sequence_last_value";
 
     public static SlotValue Bind(PlanContext plan, FunctionCall call, BoundExpression[] arguments, Scope scope)
     {
         string function = call.Name.Name;
-        if (arguments.Length != (function == "lastval" ? 0 : 1))
-        {
-            throw new SqlException(SqlState.UndefinedFunction,
-                $"function {function}({string.Join(", ", arguments.Select(static argument => argument.Type))}) does not exist",
-                    call.Position);
-        }
-
-        Sequence? sequence = null;
-        if (function != "lastval")
-        {
-            BoundExpression argument = arguments[0];
-            while (argument is CastValue cast)
-                argument = cast.Operand;
-            if (argument is not ConstantValue { Value: { IsNull: false } name }
-                || (argument.Type != SqlTypes.Unknown && !argument.Type.IsString))
-                throw SqlException.NotSupported($"{function} of a sequence that is not named in the statement", call.Position);
-            sequence = Find(plan, name.Text, call.Position);
-        }
-
+        bool fits = function switch { "lastval" => arguments is [], "setval" => arguments.Length is 2 or 3, _ => arguments is [_] };
+        BoundExpression[] cast = !fits ? throw Unknown() : [.. arguments.Select((argument, i) => plan.Types.Convert(
+            argument, s_types[i], TypeModifier.None, i == 0 ? CastContext.Explicit : CastContext.Implicit, call.Position) ?? throw Unknown())];
         int slot = plan.Layout.Allocate();
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, slot);
-        QueryPlan query = new(new SequenceNode(function, sequence, slot), [new OutputColumn(function, value)], IsCorrelated: true);
+        QueryPlan query = new(new SequenceNode(function, cast, slot), [new OutputColumn(function, value)], IsCorrelated: true);
         int result = plan.Layout.Allocate();
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result));
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
         return new SlotValue(SqlTypes.Int8, TypeModifier.None, result);
+
+        SqlException Unknown() => new(SqlState.UndefinedFunction,
+            $"function {function}({string.Join(", ", arguments.Select(static argument => argument.Type))}) does not exist", call.Position);
     }
 
-    private static Sequence Find(PlanContext plan, string text, int position)
+    /// <summary>A sequence behind FROM: one row that says where it stands.</summary>
+    /// <returns>Null: the name is not that of a sequence.</returns>
+    public static QueryPlan? TryPlanState(PlanContext plan, ObjectName name)
     {
-        if (SqlParser.ParseExpression(text) is not ColumnReference { Parts.Count: <= 2 } parsed)
-            throw new SqlException(SqlState.InvalidName, "invalid name syntax", position);
-        IEnumerable<string> schemas = parsed.Parts.Count == 2 ? [parsed.Parts[0]] : plan.Evaluation.SearchPath;
-        foreach (string schema in schemas)
+        if (plan.FindTable(name) is not null || plan.Evaluation.Server?.Names
+            .FindRelation(name.Schema is null ? [name.Name] : [name.Schema, name.Name], plan.Evaluation) is not { Sequence: not null } entry)
+            return null;
+        SlotValue last = new(SqlTypes.Int8, TypeModifier.None, plan.Layout.Allocate());
+        SlotValue isCalled = new(SqlTypes.Boolean, TypeModifier.None, plan.Layout.Allocate());
+        SequenceNode node = new(SequenceNode.State, [new ConstantValue(SqlTypes.RegClass, SqlValue.From((long)entry.Oid))], last.Slot)
         {
-            if (plan.Catalog.TryGetSequence(schema, parsed.Name, out Sequence? sequence))
-                return sequence;
-        }
-
-        throw new SqlException(SqlState.UndefinedTable, $"relation \"{string.Join('.', parsed.Parts)}\" does not exist", position);
+            IsCalledSlot = isCalled.Slot,
+        };
+        return new QueryPlan(node,
+            [new("last_value", last), new("log_cnt", new ConstantValue(SqlTypes.Int8, SqlValue.From(0L))), new("is_called", isCalled)],
+            IsCorrelated: false);
     }
 }

@@ -29,6 +29,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
     /// <summary>It may be kept for the next execution.</summary>
     public bool IsReusable { get; private init; }
 
+    /// <summary>See <see cref="PlanContext.Targets"/>.</summary>
+    public IReadOnlyList<long> Targets { get; private init; } = [];
+
     /// <summary>Of a statement that reads or changes rows; others are not planned.</summary>
     public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
     {
@@ -55,7 +58,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
         return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
-            IsReusable = !plan.Types.HasReadClock,
+            Targets = plan.Targets, IsReusable = !plan.Types.HasReadClock,
             Writes = statement is not Query reading || !reading.OnlyReads(),
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ChangedTables = plan.ChangedTables,

@@ -35,6 +35,13 @@ internal sealed class DefinitionRights(DefinitionContext context)
                 CheckOwner(ObjectKind.Sequence, alter.Name);
                 CheckOwnedBy(alter.Options);
                 break;
+            case Reindex { Kind: ObjectKind.Database }:
+                foreach (Catalog.Table table in context.Catalog.Tables)
+                    CheckOwner(ObjectKind.Table, new ObjectName(0, table.Schema, table.Name));
+                break;
+            case Reindex reindex:
+                CheckOwner(reindex.Kind, reindex.Name!);
+                break;
             case CreateIndex create:
                 CheckOwner(ObjectKind.Table, create.Table);
                 break;

@@ -72,7 +72,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             {
                 await store.Transaction.GetForUpdateAsync([key], cancellationToken).ConfigureAwait(false);
             }
-            else if (!(await store.Transaction.TryGetForUpdateAsync(key, cancellationToken).ConfigureAwait(false)).IsLocked)
+            else if (!(await store.Transaction.TryGetForUpdateAsync(key, isShared: false, waits: false, cancellationToken)
+                .ConfigureAwait(false)).IsLocked)
             {
                 throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on relation \"{table.Name}\"");
             }

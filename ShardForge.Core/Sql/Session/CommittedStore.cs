@@ -53,6 +53,10 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public SnapshotUse Use => use;
 
+    public override Timestamp ReadAt => _readAt;
+
+    public override bool CanAdvance => use != SnapshotUse.Transaction;
+
     private SortedMap Own => _frozen ?? Transaction.Writes.Current;
 
     public override async ValueTask BeginStatementAsync(CancellationToken cancellationToken)
@@ -137,7 +141,7 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     /// <summary>Keys beyond the bound are read at the statement's snapshot, and the commit fails where one has changed since.</summary>
     private ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int locksMax, CancellationToken cancellationToken)
     {
-        if (!LocksRows)
+        if (!LocksRows || (keys.Count > 0 && IsPrivate(keys[0]) && keys.All(IsPrivate)))
             return GetManyAsync(keys, cancellationToken);
         if (keys.Count <= Math.Min(locksMax, client.Context.Limits.TransactionLocksMax) - Transaction.LockCount)
             return LockTimeout > TimeSpan.Zero ? LockInTimeAsync(keys, cancellationToken) : Transaction.GetForUpdateAsync(keys, cancellationToken);
@@ -164,6 +168,20 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
         return values;
     }
+
+    public override async ValueTask AdvanceAsync(Timestamp later, CancellationToken cancellationToken)
+    {
+        // What is locked is checked from the moment of its lock, wherever the snapshot is.
+        if (LocksRows && !Transaction.HasRead)
+            Transaction.MoveTo(later);
+        else
+            await base.AdvanceAsync(later, cancellationToken).ConfigureAwait(false);
+        _unchangedKeys.RemoveAll(each => IsPrivate(each.Key));
+        _unchangedRanges.RemoveAll(each => IsPrivate(each.Range.Keys.Start));
+        _readAt = later;
+    }
+
+    public override void KeepUnchangedFromNow(PlacedRange range) => KeepUnchanged(range);
 
     public override void KeepUnchanged(byte[] key) => _unchangedKeys.Add((_readAt, key));
 

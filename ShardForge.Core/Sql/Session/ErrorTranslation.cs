@@ -22,6 +22,7 @@ internal static class ErrorTranslation
         TransactionTimeoutException => new SqlException(
             RuntimeState.TransactionTimeout, "terminating transaction due to transaction timeout", innerException: error)
         { Detail = error.Message },
+        HistoryGoneException => new SqlException("72000", "snapshot too old", innerException: error) { Detail = error.Message },
         ShardUnavailableException => new SqlException(RuntimeState.CannotConnectNow, error.Message, innerException: error),
         OverloadedException => new SqlException(RuntimeState.Overloaded, error.Message, innerException: error),
         LimitExceededException => new SqlException(SqlState.LimitExceeded, error.Message, innerException: error),

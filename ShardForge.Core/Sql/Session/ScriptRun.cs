@@ -92,6 +92,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
         bool isAlone = transaction.Status == TransactionStatus.Idle && Text.Statements.Count == 1 && IsFirstOfBatch && IsLastOfBatch;
         if (!isAlone && statement is SetVariable or ResetVariable or SetTransaction or Listen or Unlisten or Notify)
             transaction.Begin(modes: null, isImplicit: true);
+        if (Text.Statements[index].AsOf is { } moment)
+            return await PastRead.RunAsync(session, this, index, moment).ConfigureAwait(false);
         if (SessionStatements.CanRun(statement))
             return await SessionStatements.RunAsync(session, statement, Cancellation).ConfigureAwait(false);
         ScriptRun run = this;

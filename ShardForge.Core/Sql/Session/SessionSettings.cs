@@ -35,6 +35,8 @@ internal sealed class SessionSettings
         ["is_superuser"] = "on",
         ["jit"] = "off",
         ["lock_timeout"] = "0",
+        ["transaction_timeout"] = "5min",
+        ["schema_change_wait"] = "20s",
         ["max_connections"] = "1000",
         ["max_identifier_length"] = "63",
         ["max_index_keys"] = "32",
@@ -231,6 +233,12 @@ internal sealed record SettingsView(
     /// <summary>Likewise while it has a transaction open.</summary>
     public TimeSpan IdleInTransactionTimeout { get; private init; }
 
+    /// <summary>How long a schema change waits for transactions that write to its table.</summary>
+    public TimeSpan SchemaChangeWait { get; private init; }
+
+    /// <summary>Of transactions that may write.</summary>
+    public TransactionOptions Transactions { get; private init; } = null!;
+
     public static SettingsView Create(ImmutableSortedDictionary<string, string> values)
     {
         string dateStyle = values["datestyle"];
@@ -257,6 +265,8 @@ internal sealed record SettingsView(
             DefaultLevel = SettingValues.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),
+            SchemaChangeWait = ParseTime(values, "schema_change_wait"),
+            Transactions = SessionTransaction.OptionsFor(ParseTime(values, "transaction_timeout")),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),
         };

@@ -18,9 +18,6 @@ internal enum TransactionStatus
 /// <summary>The transaction of a session: from BEGIN to its end, or around the statements of one text.</summary>
 internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 {
-    private static readonly TransactionOptions s_options =
-        new() { Isolation = IsolationLevel.Serializable, Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
-
     private readonly List<(string Name, Action Undo)> _savepoints = [];
     private int _openParts;
     private Action? _restoreSession;
@@ -42,6 +39,15 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
     /// <summary>When it was begun, for <c>now()</c>.</summary>
     public DateTimeOffset BegunAt { get; private set; }
+
+    /// <summary><paramref name="timeout"/>: zero: the longest that there is.</summary>
+    public static TransactionOptions OptionsFor(TimeSpan timeout) => new()
+    {
+        Isolation = IsolationLevel.Serializable,
+        Timeout = timeout > TimeSpan.Zero && timeout < TransactionOptions.PatientTimeoutMax ? timeout : TransactionOptions.PatientTimeoutMax,
+        IsPatient = true,
+        MaxAttempts = 1_000,
+    };
 
     public void Begin(TransactionModes? modes, bool isImplicit)
     {
@@ -79,6 +85,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
         if (IsReadOnly && modes.IsReadOnly == false && IsUsed)
             throw new SqlException(RuntimeState.ActiveTransaction, "transaction read-write mode must be set before any query");
+        if (modes.IsReadOnly == false && IsReadOnly && IsUsed)
+            throw new SqlException(RuntimeState.ActiveTransaction, "transaction read-write mode must be set before any query");
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
     }
 
@@ -89,6 +97,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         TransactionStore store = await OpenAsync(cancellationToken).ConfigureAwait(false);
         if (isNew && store is CommittedStore committed)
             committed.IsFresh = true;
+        if (store.Schema is { } schema)
+            await schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         IsUsed = true;
         return store;
     }
@@ -98,7 +108,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         if (Store is null)
         {
-            ClientTransaction transaction = await client.BeginTransactionAsync(s_options, cancellationToken).ConfigureAwait(false);
+            ClientTransaction transaction = await client.BeginTransactionAsync(session.Settings.View.Transactions, cancellationToken)
+                .ConfigureAwait(false);
             OperationId id = client.Context.NextId();
             Store = Level switch
             {
@@ -109,6 +120,14 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         }
 
         return Store;
+    }
+
+    /// <summary>The open transaction, which is unused, becomes one that reads an earlier moment.</summary>
+    public void ReadPast(ClientTransaction past)
+    {
+        Store?.Transaction.Rollback();
+        Store = new CommittedStore(past, client.Context.NextId(), client, SnapshotUse.Transaction) { IsFresh = true };
+        (Level, IsReadOnly, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true);
     }
 
     public void Fail()

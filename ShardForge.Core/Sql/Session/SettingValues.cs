@@ -48,7 +48,8 @@ internal static partial class SettingValues
         "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),
         "default_table_access_method" or "default_tablespace" or "password_encryption" => RequireDefault(key, value),
         "extra_float_digits" => Parse(key, value, [], min: -15, max: 3) > 0 ? value : RequireDefault(key, value),
-        "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout" =>
+        "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout"
+            or "transaction_timeout" or "schema_change_wait" =>
             Show(ToMilliseconds(key, value), s_times),
         "work_mem" or "temp_file_limit" => Show(ToKilobytes(key, value), s_sizes),
         _ => value,

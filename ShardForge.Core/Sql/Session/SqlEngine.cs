@@ -4,6 +4,7 @@ using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Notifications;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Transactions;
 
@@ -14,7 +15,7 @@ namespace ShardForge.Sql.Session;
 /// SqlSession ─► StatementCache (parsed) ─► CatalogReader (definitions) ─► StatementCache (planned) ─► StatementRun ─► TransactionStore
 /// ─► StoreClient
 /// </code></remarks>
-internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers)
+internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers, PeerBroadcast broadcast)
 {
     private int _lastProcessId;
 
@@ -29,7 +30,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public CatalogReader Catalogs { get; } = new();
 
-    public SequenceCache Sequences { get; } = new(client);
+    public SequenceCache Sequences { get; } = new(client, broadcast);
+
+    public SchemaChangeService SchemaChanges { get; } = new(client, broadcast);
 
     public AdvisoryLocks AdvisoryLocks { get; } = new(client);
 

@@ -10,6 +10,7 @@ using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.Notifications;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
@@ -32,8 +33,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private const int UnlockedAttemptsMax = 2;
 
     private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
-
-    private static readonly TransactionOptions s_changing = s_reading with { Isolation = IsolationLevel.Serializable, MaxAttempts = 1_000 };
 
     // In place of a result: the query calls a function that may write, so a snapshot is not enough for it.
     private static readonly StatementResult s_needsTransaction = new() { Tag = "" };
@@ -65,6 +64,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     /// <summary>A LISTEN, UNLISTEN or notification waits for a commit.</summary>
     public bool HasChannelWork => _channels is { HasWork: true };
+
+    /// <summary>The session runs the statement of a node that has died; null: it has a client.</summary>
+    public SchemaJob? ResumedJob { get; init; }
 
     public SessionSettings Settings { get; } = new();
 
@@ -199,29 +201,32 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
         TransactionStore? store = null;
         int attempts = 0;
-        StatementResult result = await Engine.Client.RunInTransactionAsync(
-            async (transaction, cancellationToken) =>
-            {
-                _notices?.Discard();
-                _channels?.RollbackTo(mark: null);
-
-                // A definition that fills an index has to know that no row came while it did.
-                OperationId id = Engine.Client.Context.NextId();
-                SnapshotUse use = statement is Query || ++attempts > UnlockedAttemptsMax ? SnapshotUse.Statement : SnapshotUse.Alone;
-                store = DefinitionRunner.CanRun(statement)
-                    ? new SnapshotStore(transaction, id) : new CommittedStore(transaction, id, Engine.Client, use) { IsFresh = true };
-                StatementResult done = await RunUntilCurrentAsync(script, index, store, cancellationToken).ConfigureAwait(false);
-                await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
-                if (HasChannelWork)
-                    await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
-                await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
-                return done;
-            },
-            s_changing, script.Cancellation).ConfigureAwait(false);
-        DroppedRows.Sweep(Engine.Client, store!.DroppedKeys);
+        StatementResult result = DefinitionRunner.CanRun(statement) && statement is not CreateTableAs
+            ? await LoneDefinition.RunAsync(this, script.Text.Statements[index].Text, AttemptAsync, script.Cancellation).ConfigureAwait(false)
+            : await Engine.Client.RunInTransactionAsync(
+                (transaction, cancellationToken) =>
+                {
+                    SnapshotUse use = statement is Query || ++attempts > UnlockedAttemptsMax ? SnapshotUse.Statement : SnapshotUse.Alone;
+                    CommittedStore attempt = new(transaction, Engine.Client.Context.NextId(), Engine.Client, use) { IsFresh = true };
+                    return AttemptAsync(attempt, cancellationToken);
+                },
+                Settings.View.Transactions, script.Cancellation).ConfigureAwait(false);
         if (HasChannelWork)
-            await Channels.CompleteCommitAsync(store).ConfigureAwait(false);
+            await Channels.CompleteCommitAsync(store!).ConfigureAwait(false);
         return result;
+
+        async Task<StatementResult> AttemptAsync(TransactionStore attempt, CancellationToken cancellationToken)
+        {
+            store = attempt;
+            _notices?.Discard();
+            _channels?.RollbackTo(mark: null);
+            StatementResult done = await RunUntilCurrentAsync(script, index, store, cancellationToken).ConfigureAwait(false);
+            await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
+            if (HasChannelWork)
+                await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
+            await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
+            return done;
+        }
     }
 
     /// <summary>Rows are read while the caller reads them; its snapshot is given back then.</summary>
@@ -321,6 +326,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
                 .ConfigureAwait(false);
 
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
+        if (plan.Targets.Count > 0)
+            await store.Writer(this).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
         if (plan.CallsVolatileRoutine && statement is Query && store is CommittedStore { Use: SnapshotUse.Alone })
             return s_needsTransaction;
         bool onlyReads = !plan.Writes && !plan.CallsVolatileRoutine;
@@ -375,7 +382,10 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         CatalogImage catalog, EvaluationContext evaluation, CancellationToken cancellationToken)
     {
         PlanContext context = new(catalog, evaluation, script.CreateParameters());
-        if (TableFromQuery.Create(new DefinitionContext(store, catalog, evaluation, cancellationToken), create, context) is not { } insert)
+        DefinitionContext definition = new(store, catalog, evaluation, cancellationToken);
+        Insert? insert = TableFromQuery.Create(definition, create, context);
+        await definition.CompleteAsync().ConfigureAwait(false);
+        if (insert is null)
             return SessionStatements.Done("CREATE TABLE AS");
         CatalogImage changed = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         StatementPlan plan = StatementPlan.Create(insert, changed, evaluation, script.CreateParameters());
@@ -429,6 +439,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     private async ValueTask CompleteConstraintsAsync(TransactionStore store, CancellationToken cancellationToken)
     {
+        await store.PrepareCommitAsync(Engine.Client, cancellationToken).ConfigureAwait(false);
         if (store.Deferred.Count == 0)
             return;
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
@@ -497,7 +508,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
                 return false;
             if (store is null)
                 return true;
-            DroppedRows.Sweep(Engine.Client, store.DroppedKeys);
             if (HasChannelWork)
                 await Channels.CompleteCommitAsync(store).ConfigureAwait(false);
             return true;

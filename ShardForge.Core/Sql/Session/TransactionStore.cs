@@ -3,6 +3,7 @@ using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes.References;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -12,14 +13,33 @@ namespace ShardForge.Sql.Session;
 internal abstract class TransactionStore(ClientTransaction transaction, OperationId id) : IRowStore
 {
     private readonly Dictionary<(long Table, int Part), Guid?> _epochs = [];
+    private readonly List<(long Storage, Guid? Old, Guid New)> _replacedEpochs = [];
     private uint _rowCount;
+    private GatedWriter? _writer;
 
     public ClientTransaction Transaction { get; } = transaction;
 
     /// <summary>32 bits for the rows that it writes. The low half of an id is a counter that every node has, so the random half is added.</summary>
     public uint Id => unchecked((uint)(Operation.High + Operation.Low));
 
-    protected OperationId Operation { get; } = id;
+    public OperationId Operation { get; } = id;
+
+    /// <summary>The moment that statements read now.</summary>
+    public virtual Timestamp ReadAt => Transaction.Start;
+
+    /// <summary>Whether its isolation level allows <see cref="AdvanceAsync"/>.</summary>
+    public virtual bool CanAdvance => true;
+
+    /// <summary>Null: it has changed no definition.</summary>
+    public SchemaWork? Schema
+    {
+        get;
+        set
+        {
+            field = value;
+            Transaction.OnEnd += value!.End;
+        }
+    }
 
     /// <summary>What keys begin with that are of no use once it is committed: of a table, or of an index.</summary>
     public List<byte[]> DroppedKeys { get; } = [];
@@ -29,6 +49,35 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
 
     public abstract bool LocksRows { get; }
 
+    public GatedWriter Writer(SqlSession session)
+    {
+        if (_writer is null)
+            Transaction.OnEnd += (_writer = new GatedWriter(session, this)).Leave;
+        return _writer;
+    }
+
+    /// <summary>Statements read a later moment from now on, and so see what was written in bulk.</summary>
+    /// <exception cref="TransactionConflictException">What had to stay as it was has changed.</exception>
+    public virtual ValueTask AdvanceAsync(Timestamp later, CancellationToken cancellationToken) =>
+        Transaction.AdvanceAsync(later, IsPrivate, cancellationToken);
+
+    /// <summary>Comes after the last statement, and before <see cref="CheckEpochsAsync"/>.</summary>
+    public async ValueTask PrepareCommitAsync(StoreClient client, CancellationToken cancellationToken)
+    {
+        if (Schema is not null)
+            await Schema.PublishAsync(cancellationToken).ConfigureAwait(false);
+        if (!Transaction.IsOld || Transaction.Writes.Count == 0)
+            return;
+        Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        await Transaction.AdvanceAsync(now, IsPrivate, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>As <see cref="KeepUnchanged(PlacedRange)"/>, of a range that was not read through this store.</summary>
+    public virtual void KeepUnchangedFromNow(PlacedRange range) => Transaction.KeepUnchanged(range);
+
+    /// <summary>See <see cref="SchemaWork"/>.</summary>
+    protected bool IsPrivate(ReadOnlyMemory<byte> key) => Schema?.IsPrivate(key.Span) == true;
+
     /// <summary>Comes before each statement.</summary>
     public virtual ValueTask BeginStatementAsync(CancellationToken cancellationToken) => default;
 
@@ -37,8 +86,10 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
     public abstract IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
 
-    public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(byte[] key, CancellationToken cancellationToken) =>
-        Transaction.TryGetForUpdateAsync(key, cancellationToken);
+    public async ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
+        byte[] key, bool isShared, bool waits, CancellationToken cancellationToken) => IsPrivate(key)
+        ? (true, (await GetManyAsync([key], cancellationToken).ConfigureAwait(false))[0])
+        : await Transaction.TryGetForUpdateAsync(key, isShared, waits, cancellationToken).ConfigureAwait(false);
 
     /// <summary>The rows as they are now, whatever the transaction writes from now on; null: nobody can see that later.</summary>
     public virtual IRowStore? Freeze() => null;
@@ -54,20 +105,32 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
 
     public abstract void KeepUnchanged(PlacedRange range);
 
-    public void NoteChange(Table table, byte[] rowKey) => _epochs.TryAdd((table.StorageId, TableEpoch.PartOf(rowKey)), table.Epoch);
-
-    /// <summary>What was written before the table got this definition is in line with it, too.</summary>
-    public void UseEpoch(Table table)
+    public void NoteChange(Table table, byte[] rowKey)
     {
-        byte[] epoch = table.Epoch!.Value.ToByteArray();
-        for (int part = 0; part < TableEpoch.PartCount; part++)
-            Put(TableEpoch.KeyOf(table.StorageId, part), epoch);
-        foreach ((long Table, int Part) part in _epochs.Keys.Where(part => part.Table == table.StorageId).ToArray())
-            _epochs[part] = table.Epoch;
+        if (!IsPrivate(rowKey))
+            _epochs.TryAdd((table.StorageId, TableEpoch.PartOf(rowKey)), table.Epoch);
     }
 
-    /// <summary>From the commit on, nobody writes to the table under this id.</summary>
-    public void CloseEpoch(Table table) => UseEpoch(table with { Epoch = NextRowId() });
+    /// <summary>From the commit on, nobody writes to the storage who has planned with this definition.</summary>
+    /// <remarks>The transaction's own writes were brought into line with the new one, unless their plans were older still.</remarks>
+    public void ReplaceEpoch(Table old, Guid epoch)
+    {
+        byte[] bytes = epoch.ToByteArray();
+        for (int part = 0; part < TableEpoch.PartCount; part++)
+            Put(TableEpoch.KeyOf(old.StorageId, part), bytes);
+        _replacedEpochs.Add((old.StorageId, old.Epoch, epoch));
+        RenameEpoch(old.StorageId, old.Epoch, epoch);
+    }
+
+    /// <summary>Writers of the table that are alive may not know what this transaction has defined.</summary>
+    public bool HasReplacedEpoch(Table table) =>
+        _replacedEpochs.Count > 0 && Transaction.Writes.TryGet(TableEpoch.KeyOf(table.StorageId, part: 0), out _);
+
+    private void RenameEpoch(long storage, Guid? from, Guid? to)
+    {
+        foreach ((long Table, int Part) part in _epochs.Keys.Where(part => part.Table == storage && _epochs[part] == from).ToArray())
+            _epochs[part] = to;
+    }
 
     /// <summary>Comes right before the commit, which checks that what is read here stays so (R16).</summary>
     /// <exception cref="TransactionConflictException">A table has an index or rule by now of which a write knows nothing.</exception>
@@ -113,12 +176,18 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
     public virtual Action SetSavepoint()
     {
         TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
-        int deferredCount = Deferred.Count;
+        DeferredReferences.Mark deferred = Deferred.Position;
+        int replacedCount = _replacedEpochs.Count;
+        (int, TableLoad.Mark) schema = Schema?.Mark ?? default;
+        Timestamp snapshot = Transaction.Start;
         int droppedCount = DroppedKeys.Count;
         return () =>
         {
             Transaction.TryRollbackTo(savepoint);
-            Deferred.Truncate(deferredCount);
+            Deferred.Position = deferred;
+            Schema?.RollBackTo(schema, snapshot);
+            for (; _replacedEpochs.Count > replacedCount; _replacedEpochs.RemoveAt(_replacedEpochs.Count - 1))
+                RenameEpoch(_replacedEpochs[^1].Storage, _replacedEpochs[^1].New, _replacedEpochs[^1].Old);
             DroppedKeys.RemoveRange(droppedCount, DroppedKeys.Count - droppedCount);
         };
     }

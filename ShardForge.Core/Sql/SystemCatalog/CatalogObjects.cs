@@ -109,6 +109,7 @@ internal sealed class CatalogObjects
     private readonly Dictionary<uint, RelationEntry> _relationsByOid = [];
     private readonly Dictionary<(string Schema, string Name), RelationEntry> _relationsByName = [];
     private readonly Dictionary<long, RelationEntry> _sequences = [];
+    private readonly Dictionary<(long Table, int Column), RelationEntry> _owned = [];
     private readonly List<ConstraintEntry> _constraints = [];
     private readonly ConcurrentDictionary<SystemRelation, SystemTable> _tables = new();
 
@@ -122,7 +123,7 @@ internal sealed class CatalogObjects
         foreach (RelationEntry relation in s_systemRelations)
             Add(relation);
         foreach (Sequence sequence in image.Sequences)
-            _sequences.Add(sequence.Id, AddSequence(sequence));
+            _owned[(sequence.OwnerTable, sequence.OwnerColumn)] = _sequences[sequence.Id] = AddSequence(sequence);
         Dictionary<long, RelationEntry> tables = image.Tables.ToDictionary(static table => table.Id, AddTable);
         foreach (Table table in image.Tables)
         {
@@ -241,7 +242,7 @@ internal sealed class CatalogObjects
             new ColumnEntry(entry, i + 1, column.Name, column.DeclaredType, column.Modifier, column.IsNotNull, column)
             {
                 Default = DefaultOf(column),
-                Sequence = column.SequenceId is { } sequence ? _sequences.GetValueOrDefault(sequence) : null,
+                Sequence = _owned.GetValueOrDefault((table.Id, column.Id)),
             })];
         Add(entry);
         foreach (ColumnEntry column in entry.Columns.Where(

@@ -1,6 +1,8 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -28,7 +30,39 @@ internal sealed class InsertNode : PlanNode
 
     public override string Describe() => $"Insert on {Table.Name}";
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        OnConflict is null && TableLoad.Find(run.Store, Table) is { } load ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
+
+    /// <summary>Any number of rows, a batch at a time, into a table that only this transaction knows.</summary>
+    private async IAsyncEnumerable<List<SqlValue[]>> LoadAsync(TableLoad load, StatementRun run, SqlValue[] seed)
+    {
+        using StatementMemory.Share memory = run.Memory.Open();
+        IRowStore? frozen = ((TransactionStore)run.Store).Freeze();
+        StatementRun reading = run.With(frozen ?? run.Store);
+        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = reading.ConfigureAwait(false);
+        IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
+            : (await Source.ReadAllAsync(reading, seed, memory).ConfigureAwait(false)).ToBatches();
+        await foreach (List<SqlValue[]> some in source.ConfigureAwait(false))
+        {
+            for (int first = 0; first < some.Count; first += BatchRowsMax)
+            {
+                List<SqlValue[]> shown = some.GetRange(first, Math.Min(BatchRowsMax, some.Count - first));
+                List<SqlValue[]> rows = new(shown.Count);
+                foreach (SqlValue[] row in shown)
+                {
+                    rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
+                    Rules.Show(rows[^1], row);
+                    Rules.Check(rows[^1], row, run);
+                }
+
+                await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
+                await (run.References?.CompleteAsync(run) ?? default).ConfigureAwait(false);
+                yield return shown;
+            }
+        }
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
     {
         TableWriter writer = new(Table, run);
         HashSet<byte[]> touched = new(ByteOrder.Instance);

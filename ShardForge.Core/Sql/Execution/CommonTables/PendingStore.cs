@@ -19,8 +19,9 @@ internal sealed class PendingStore(IRowStore store) : IRowStore
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken) => store.ScanAsync(range, options, cancellationToken);
 
-    public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(byte[] key, CancellationToken cancellationToken) =>
-        store.TryLockAsync(key, cancellationToken);
+    public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
+        byte[] key, bool isShared, bool waits, CancellationToken cancellationToken) =>
+        store.TryLockAsync(key, isShared, waits, cancellationToken);
 
     public async ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
     {

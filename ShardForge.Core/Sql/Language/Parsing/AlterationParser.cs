@@ -37,6 +37,18 @@ internal sealed class AlterationParser(Grammar grammar)
         return new Alter(position, kind, name, ifExists, actions) { IsOnly = target.IsOnly };
     }
 
+    public Reindex ParseReindex()
+    {
+        int position = _tokens.Expect("reindex");
+        if (_tokens.IsAny("(", "system"))
+            throw SqlException.NotSupported("REINDEX with options, or of the system catalogs", position);
+        ObjectKind kind = _tokens.Accept("index") ? ObjectKind.Index : _tokens.Accept("table") ? ObjectKind.Table
+            : _tokens.Accept("schema") ? ObjectKind.Schema : _tokens.Accept("database") ? ObjectKind.Database : throw _tokens.Unexpected();
+        bool isConcurrent = _tokens.Accept("concurrently");
+        bool hasName = kind != ObjectKind.Database || TokenReader.IsName(_tokens.Current);
+        return new Reindex(position, kind, hasName ? _tokens.ObjectName() : null, isConcurrent);
+    }
+
     private SqlException Unsupported() => _tokens.Current.Kind == TokenKind.Keyword
         ? SqlException.NotSupported($"ALTER … {_tokens.Current.Text.ToUpperInvariant()}", _tokens.Position)
         : _tokens.Unexpected();
@@ -112,7 +124,7 @@ internal sealed class AlterationParser(Grammar grammar)
     }
 
     private SetOptions ParseOptions(int position) => _tokens.Take().Text == "set"
-        ? new SetOptions(position, _grammar.Options.ParseAssigned())
+        ? new SetOptions(position, _grammar.Options.ParseAssigned().ConvertAll(static item => item with { Value = item.Value ?? "true" }))
         : new SetOptions(position, _tokens.ListInBrackets(() => new OptionItem(_tokens.Position, _tokens.Label(), null)));
 
     private AlterAction ParseAdd(int position)

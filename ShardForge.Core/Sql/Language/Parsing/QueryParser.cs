@@ -134,6 +134,7 @@ internal sealed class QueryParser(Grammar grammar)
         List<SelectItem> items = isDistinct || !IsEndOfItems() ? ParseItems() : [];
         IntoTable? into = _tokens.Accept("into") ? ParseInto() : null;
         List<TableSource> from = _tokens.Accept("from") ? _tokens.List(_grammar.Sources.Parse) : [];
+        _grammar.Statements.AcceptAsOf();
         Expression? where = _tokens.Accept("where") ? _grammar.Expressions.Parse() : null;
         bool isGroupingDistinct = false;
         List<GroupingItem> groupBy = [];

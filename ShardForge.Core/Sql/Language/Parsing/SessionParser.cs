@@ -51,6 +51,8 @@ internal sealed class SessionParser(Grammar grammar)
                 modes = modes with { IsDeferrable = true };
             else if (_tokens.AcceptPhrase("not", "deferrable"))
                 modes = modes with { IsDeferrable = false };
+            else if (_grammar.Statements.AcceptAsOf())
+                modes = modes with { IsReadOnly = true };
             else
                 return modes;
             if (_tokens.Accept(",") && !_tokens.IsAny("isolation", "read", "deferrable", "not"))

@@ -8,6 +8,10 @@ internal sealed class StatementParser(Grammar grammar)
     private readonly Grammar _grammar = grammar;
     private readonly TokenReader _tokens = grammar.Tokens;
 
+    private string? _asOf;
+
+    public bool IsAtAsOf => _tokens.Is("as", "of") && _tokens.Peek(2).Is("system");
+
     /// <summary>All of them, up to the end of the text. Empty ones between semicolons count for nothing.</summary>
     public List<ParsedStatement> ParseAll()
     {
@@ -21,11 +25,27 @@ internal sealed class StatementParser(Grammar grammar)
             if (_tokens.Current.Kind == TokenKind.End)
                 return statements;
             int start = _tokens.Current.Start;
+            _asOf = null;
             Statement statement = Parse();
-            statements.Add(new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious]));
+            if (_asOf is not null && statement is not (Query or BeginTransaction or SetTransaction { OfSession: false }))
+                throw SqlException.NotSupported("AS OF SYSTEM TIME outside of SELECT, BEGIN and SET TRANSACTION", statement.Position);
+            statements.Add(new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious]) { AsOf = _asOf });
             if (_tokens.Current.Kind != TokenKind.End && !_tokens.Is(";"))
                 throw _tokens.Unexpected();
         }
+    }
+
+    /// <summary>Wherever the clause stands, it is for the whole statement.</summary>
+    public bool AcceptAsOf()
+    {
+        if (!IsAtAsOf)
+            return false;
+        int position = _tokens.Position;
+        _tokens.Expect("as", "of");
+        _tokens.Expect("system", "time");
+        string moment = _tokens.String();
+        _asOf = (_asOf ?? moment) == moment ? moment : throw SqlException.NotSupported("Two moments in one statement", position);
+        return true;
     }
 
     private Statement Parse()
@@ -39,6 +59,7 @@ internal sealed class StatementParser(Grammar grammar)
             "truncate" => _grammar.Changes.ParseTruncate(),
             "copy" => _grammar.Changes.ParseCopy(),
             "create" => _grammar.Definitions.ParseCreate(),
+            "reindex" => _grammar.Alterations.ParseReindex(),
             "alter" => _grammar.Alterations.Parse(),
             "drop" or "reassign" when _tokens.Peek().Is("owned") => _grammar.Grants.ParseOwned(),
             "call" => _grammar.Routines.ParseCall(),
@@ -68,7 +89,7 @@ internal sealed class StatementParser(Grammar grammar)
             "explain" => ParseExplain(),
             "analyze" or "analyse" or "vacuum" => ParseAnalyze(),
             "do" => ParseDo(),
-            "checkpoint" or "cluster" or "import" or "load" or "reindex" or "security" =>
+            "checkpoint" or "cluster" or "import" or "load" or "security" =>
                 throw SqlException.NotSupported(first.Text.ToUpperInvariant(), first.Position),
             _ => throw _tokens.Unexpected(),
         };

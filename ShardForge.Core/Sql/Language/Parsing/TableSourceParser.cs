@@ -128,7 +128,7 @@ internal sealed class TableSourceParser(Grammar grammar)
 
     public TableAlias? ParseAlias()
     {
-        bool isMarked = _tokens.Accept("as");
+        bool isMarked = !_grammar.Statements.IsAtAsOf && _tokens.Accept("as");
         if (!isMarked && !TokenReader.IsName(_tokens.Current))
             return null;
         int position = _tokens.Position;
@@ -197,7 +197,7 @@ internal sealed class TableSourceParser(Grammar grammar)
     /// <summary>With types, the names in its brackets say what a function that returns <c>record</c> gives.</summary>
     private TableAlias? ParseFunctionAlias(List<TableFunction> functions)
     {
-        bool isMarked = _tokens.Accept("as");
+        bool isMarked = !_grammar.Statements.IsAtAsOf && _tokens.Accept("as");
         if (isMarked && _tokens.Is("("))
         {
             functions[0] = functions[0] with { Columns = _tokens.ListInBrackets(ParseTypedColumn) };

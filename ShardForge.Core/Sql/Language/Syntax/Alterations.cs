@@ -8,6 +8,9 @@ internal sealed record Alter(int Position, ObjectKind Kind, ObjectName Name, boo
     public bool IsOnly { get; init; }
 }
 
+/// <summary><paramref name="Name"/>: null: of the database.</summary>
+internal sealed record Reindex(int Position, ObjectKind Kind, ObjectName? Name, bool IsConcurrent) : Statement(Position);
+
 internal abstract record AlterAction(int Position) : SyntaxNode(Position);
 
 internal sealed record AddColumn(int Position, ColumnDefinition Column, bool IfNotExists) : AlterAction(Position);

@@ -4,7 +4,9 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Session.Definitions;
 
@@ -20,6 +22,15 @@ internal sealed class AlterRunner(DefinitionContext context)
         Table? table = context.CreatePlan().FindTable(alter.Name);
         if (table is null)
         {
+            // For reasons of history, ALTER TABLE renames indexes and sequences too.
+            NameRunner names = new(context);
+            bool isIndex = names.FindIndexOwner(alter.Name) is not null;
+            if (isIndex || names.FindSequence(alter.Name, ifExists: true) is not null)
+            {
+                names.Run(alter with { Kind = isIndex ? ObjectKind.Index : ObjectKind.Sequence });
+                return;
+            }
+
             if (alter.IfExists)
                 return;
             throw PlanContext.MissingRelation(alter.Name);
@@ -37,7 +48,7 @@ internal sealed class AlterRunner(DefinitionContext context)
             case AddColumn add:
                 return await AddAsync(table, add).ConfigureAwait(false);
             case DropColumn drop:
-                return Drop(table, drop);
+                return await DropAsync(table, drop).ConfigureAwait(false);
             case RenameColumn rename:
                 return Rename(table, rename);
             case RenameTo rename:
@@ -54,6 +65,14 @@ internal sealed class AlterRunner(DefinitionContext context)
                 return DropGenerated(table, drop);
             case SetPersistence or SetColumnOption:
                 return table;
+            case SetOptions set:
+                return Replace(table, table with { Options = StorageOptions.Change(table.Options, set) });
+            case AddIdentity add:
+                return await AlterIdentityAsync(table, add.Column, add).ConfigureAwait(false);
+            case SetIdentity set:
+                return await AlterIdentityAsync(table, set.Column, set).ConfigureAwait(false);
+            case DropIdentity drop:
+                return await AlterIdentityAsync(table, drop.Column, drop).ConfigureAwait(false);
             case SetColumnDefault set:
                 return SetDefault(table, set);
             case SetColumnNullable set:
@@ -73,11 +92,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         }
     }
 
-    private Table Replace(Table old, Table table)
-    {
-        _change.Replace(old, table);
-        return table;
-    }
+    private Table Replace(Table old, Table table) => _change.Replace(old, table);
 
     /// <summary>With its indexes and sequences.</summary>
     private Table Move(Table table, SetSchema set)
@@ -106,9 +121,9 @@ internal sealed class AlterRunner(DefinitionContext context)
         return Replace(table, With(table, ordinal, table.Columns[ordinal] with { Generated = null }));
     }
 
-    private ValueTask<Table> RebuildAsync(Table old, Table table) => _change.RebuildAsync(old, table, convert: null);
+    private ValueTask<Table> RebuildAsync(Table old, Table table) => _change.RebuildAsync(old, table);
 
-    private static int Find(Table table, string column, int position)
+    public static int Find(Table table, string column, int position)
     {
         int ordinal = table.FindColumn(column);
         return ordinal >= 0
@@ -133,12 +148,12 @@ internal sealed class AlterRunner(DefinitionContext context)
                 add.Position);
         }
 
-        TableBuilder builder = new(context, table.Schema, table.Name);
+        TableBuilder builder = new(context, table.Schema, table.Name, table.Id);
         Column column = builder.BuildColumn(add.Column, table.NextPartId);
-        if (builder.Sequences.Count > 0)
-            throw SqlException.NotSupported("A new column with a sequence", add.Position);
-        if (column.Generated is null)
-            column = column with { Missing = ComputeMissing(column, add.Position) };
+        await SchemaFence.RenewSequencesAsync(context).ConfigureAwait(false);
+        Func<ValueTask<SqlValue>> next = BindDefault(column, out bool differs);
+        if (!differs && await next().ConfigureAwait(false) is { IsNull: false } missing)
+            column = column with { Missing = column.Type.Format.Format(missing, EvaluationContext.Default) };
         int hidden = table.Columns.Count(static each => each.IsHidden);
         Table changed = table with
         {
@@ -147,9 +162,11 @@ internal sealed class AlterRunner(DefinitionContext context)
         };
         TableBuilder.RequirePlainSources(changed);
         int place = table.Columns.Count - hidden;
-        changed = column.Generated is not null
-            ? await _change.RebuildAsync(table, changed, (row, _) => [.. row[..place], Types.SqlValue.Null, .. row[place..]])
-                .ConfigureAwait(false)
+        RowRewrite rewrite = new(async (row, _) => [.. row[..place], await next().ConfigureAwait(false), .. row[place..]])
+        {
+            IsRepeatable = !differs,
+        };
+        changed = column.Generated is not null || differs ? await _change.RebuildAsync(table, changed, rewrite).ConfigureAwait(false)
             : column is { IsNotNull: true, Missing: null }
             ? await RebuildAsync(table, changed).ConfigureAwait(false) : Replace(table, changed);
         foreach (Constraint constraint in add.Column.Constraints)
@@ -161,25 +178,32 @@ internal sealed class AlterRunner(DefinitionContext context)
         return changed;
     }
 
-    private string? ComputeMissing(Column column, int position)
+    /// <summary><paramref name="differs"/>: each row gets another value.</summary>
+    private Func<ValueTask<SqlValue>> BindDefault(Column column, out bool differs)
     {
         PlanContext plan = context.CreatePlan();
-        BoundExpression value = new ChangePlanner(plan).BindDefault(column)!;
-        if (VolatilityCheck.IsVolatile(value))
-            throw SqlException.NotSupported("A new column with a default that differs from row to row", position);
-        StatementRun run = new() { Parameters = [], Context = context.Evaluation, Store = context.Store, Width = plan.Layout.Count };
-        SqlValue computed = value.Evaluate(new SqlValue[run.Width], run);
-        return computed.IsNull ? null : column.Type.Format.Format(computed, EvaluationContext.Default);
+        BoundExpression? value = new ChangePlanner(plan).BindDefault(column);
+        StatementRun run = context.CreateRun(plan);
+        differs = value is null || VolatilityCheck.IsVolatile(value);
+        if (value is not null)
+            return () => new ValueTask<SqlValue>(value.Evaluate(new SqlValue[run.Width], run));
+        Sequence sequence = context.Change.GetSequence(column.SequenceId!.Value);
+        return async () => Casts.ToInteger(await run.Sequences!.NextAsync(sequence, run.Cancellation).ConfigureAwait(false), column.Type);
     }
 
-    private Table Drop(Table table, DropColumn drop)
+    private async ValueTask<Table> AlterIdentityAsync(Table table, string name, AlterAction action)
+    {
+        int ordinal = Find(table, name, action.Position);
+        Column column = await new SequenceRunner(context).AlterIdentityAsync(table, table.Columns[ordinal], action).ConfigureAwait(false);
+        return Replace(table, With(table, ordinal, column));
+    }
+
+    private async ValueTask<Table> DropAsync(Table table, DropColumn drop)
     {
         if (drop.IfExists && table.FindColumn(drop.Column) < 0)
             return table;
         int ordinal = Find(table, drop.Column, drop.Position);
         int id = table.Columns[ordinal].Id;
-        if (table.PrimaryKey.DependsOn(table.Columns[ordinal]))
-            throw SqlException.NotSupported("DROP COLUMN of a primary key", drop.Position);
 
         View[] views = [.. new ViewBuilder(context).FindUsers(table.Id, drop.Column)];
         if (views.Length > 0)
@@ -196,6 +220,10 @@ internal sealed class AlterRunner(DefinitionContext context)
         TableIndex[] gone = [.. table.Indexes.Where(index => index.DependsOn(table.Columns[ordinal]))];
         table = Constraints.DropReferences(table, gone, drop.IsCascade, $"column {drop.Column} of table {table.Name}",
             $"column {drop.Column} of table {table.Name}");
+        if (gone.Contains(table.PrimaryKey))
+            table = await Constraints.DropPrimaryAsync(table).ConfigureAwait(false);
+        foreach (Sequence owned in context.Change.AllSequences.Where(each => (each.OwnerTable, each.OwnerColumn) == (table.Id, id)).ToArray())
+            context.Change.Delete(owned);
         Table changed = Constraints.WithoutReferences(table, key => key.Columns.Contains(id));
         foreach (TableIndex index in changed.Indexes.Where(gone.Contains))
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
@@ -216,8 +244,6 @@ internal sealed class AlterRunner(DefinitionContext context)
                 rename.Position);
         }
 
-        if (new ViewBuilder(context).FindUsers(table.Id, rename.Column).Any())
-            throw SqlException.NotSupported("RENAME of a column that a view reads", rename.Position);
         Table renamed = With(table, ordinal, table.Columns[ordinal] with { Name = rename.NewName });
         return Replace(table, renamed with
         {
@@ -237,9 +263,13 @@ internal sealed class AlterRunner(DefinitionContext context)
     private Table SetDefault(Table table, SetColumnDefault set)
     {
         int ordinal = Find(table, set.Column, set.Position);
-        if (table.Columns[ordinal].SequenceId is not null)
-            throw SqlException.NotSupported("A new default for a column with a sequence", set.Position);
-        Column column = table.Columns[ordinal] with { Default = set.Value is null ? null : ExpressionText.Write(set.Value) };
+        if (table.Columns[ordinal] is not { Identity: IdentityKind.None, Generated: null })
+        {
+            string kind = table.Columns[ordinal].Generated is null ? "an identity" : "a generated";
+            throw new SqlException(SqlState.SyntaxError, $"column \"{set.Column}\" of relation \"{table.Name}\" is {kind} column");
+        }
+
+        Column column = new SequenceRunner(context).WithDefault(table.Columns[ordinal], set.Value);
         new ChangePlanner(context.CreatePlan()).BindDefault(column);
         return Replace(table, With(table, ordinal, column));
     }
@@ -248,9 +278,11 @@ internal sealed class AlterRunner(DefinitionContext context)
     {
         int ordinal = Find(table, set.Column, set.Position);
         Column column = table.Columns[ordinal];
+        if (set.IsNullable && column.Identity != IdentityKind.None)
+            throw new SqlException(SqlState.SyntaxError, $"column \"{column.Name}\" of relation \"{table.Name}\" is an identity column");
         if (set.IsNullable && table.PrimaryKey.Columns.Any(key => key.ColumnId == column.Id))
             throw new SqlException(RuntimeState.InvalidTableDefinition, $"column \"{column.Name}\" is in a primary key");
         Table changed = With(table, ordinal, column with { IsNotNull = !set.IsNullable });
-        return set.IsNullable ? Replace(table, changed) : await RebuildAsync(table, changed).ConfigureAwait(false);
+        return set.IsNullable || column.IsNotNull ? Replace(table, changed) : await RebuildAsync(table, changed).ConfigureAwait(false);
     }
 }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -24,9 +25,6 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
             };
         }
 
-        if (column.Generated is not null || table.ForeignKeys.Any(key => key.Columns.Contains(column.Id))
-            || context.Change.GetReferences(table.Id).Any(reference => reference.Key.ReferencedColumns.Contains(column.Id)))
-            throw SqlException.NotSupported("Another type for a generated column or one with a foreign key", set.Position);
         SqlType type = context.CreatePlan().Types.Resolve(set.Type);
         Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
         PlanContext plan = context.CreatePlan();
@@ -40,7 +38,7 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
             throw CannotCast(column, type, changed.Modifier, set);
         Table after = table with
         {
-            Columns = [.. table.Columns.Select((each, i) => i == ordinal ? changed with { Missing = null } : each)],
+            Columns = [.. table.Columns.Select((each, i) => i == ordinal ? changed : each)],
         };
         if (column.Default is not null && !CastTable.CanCast(column.Type, type, CastContext.Assignment))
         {
@@ -50,18 +48,31 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
 
         if (column.Default is not null)
             new ChangePlanner(context.CreatePlan()).BindDefault(changed);
+        TableBuilder.Verify(context, after);
+        AlterSequence(changed);
+        Reference[] references = FindReferences(after, column.Id);
         bool isInExpression = table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
-        if (set.Using is null && column.Missing is null && !isInExpression && IsWider(column, changed))
+        BoundExpression source = value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
+        bool isSameValue = source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot;
+        if (isSameValue && !isInExpression && IsWider(column, changed))
             return change.Replace(table, after);
-        StatementRun run = new()
+
+        after = after with { Columns = [.. after.Columns.Select(static each => each with { Missing = null })] };
+        StatementRun run = context.CreateRun(plan);
+        await change.RebuildAsync(table, after, new RowRewrite(Convert) { IsRepeatable = !VolatilityCheck.IsVolatile(converted) })
+            .ConfigureAwait(false);
+
+        // Values may have changed, so the foreign keys of the column are checked as new ones are.
+        foreach (Reference reference in references.Where(static reference => reference.Key.IsValidated))
         {
-            Parameters = [],
-            Context = context.Evaluation,
-            Store = context.Store,
-            Width = plan.Layout.Count,
-            Cancellation = context.Cancellation,
-        };
-        return await change.RebuildAsync(table, after, (row, _) =>
+            Table owner = context.Change.GetCurrent(reference.Table.Id);
+            await change.RebuildAsync(owner with { ForeignKeys = [.. owner.ForeignKeys.Where(key => key.Id != reference.Key.Id)] }, owner)
+                .ConfigureAwait(false);
+        }
+
+        return context.Change.GetCurrent(table.Id);
+
+        ValueTask<SqlValue[]> Convert(SqlValue[] row, StatementRun _)
         {
             SqlValue[] shown = new SqlValue[run.Width];
             for (int i = 0; i < row.Length; i++)
@@ -70,10 +81,38 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
                     shown[slot] = row[i];
             }
 
-            SqlValue[] copy = [.. row];
-            copy[ordinal] = converted.Evaluate(shown, run);
-            return copy;
-        }).ConfigureAwait(false);
+            row[ordinal] = converted.Evaluate(shown, run);
+            return new(row);
+        }
+    }
+
+    private void AlterSequence(Column column)
+    {
+        if (column.SequenceId is not { } id)
+            return;
+        if (column.Identity != IdentityKind.None)
+            context.Change.Put(SequenceBuilder.WithType(context.Change.GetSequence(id), column.Type));
+        else if (WidthOf(column.Type) == 0)
+            throw SqlException.NotSupported("A type other than an integer for a column whose default is a sequence");
+    }
+
+    /// <summary>The foreign keys that lead from or to a column. They must fit its new type.</summary>
+    private Reference[] FindReferences(Table table, int column)
+    {
+        Reference[] references =
+        [
+            .. table.ForeignKeys.Where(key => key.Columns.Contains(column)).Select(key => new Reference(table, key)),
+            .. context.Change.GetReferences(table.Id).Where(reference => reference.Key.ReferencedColumns.Contains(column)),
+        ];
+        foreach ((Table owner, ForeignKey key) in references)
+        {
+            foreach ((int from, int to) in key.Columns.Zip(key.ReferencedColumns))
+                ForeignKeyBuilder.RequireCompatible(key.Name, Find(owner.Id, from), Find(key.ReferencedTable, to));
+        }
+
+        return references;
+
+        Column Find(long owner, int id) => (owner == table.Id ? table : context.Change.GetCurrent(owner)).Columns.First(each => each.Id == id);
     }
 
     private static SqlException CannotCast(Column column, SqlType type, int modifier, SetColumnType set) => set.Using is null
@@ -90,6 +129,8 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
     /// <summary>Every value of the old type is stored in the same way in the new one.</summary>
     private static bool IsWider(Column column, Column changed)
     {
+        if (column.Type == changed.Type && column.Modifier == changed.Modifier)
+            return true;
         int width = WidthOf(column.Type);
         if (width > 0)
             return WidthOf(changed.Type) >= width;

@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session.SchemaChanges;
 
 namespace ShardForge.Sql.Session.Definitions;
 
@@ -14,20 +15,18 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
     /// <summary><paramref name="columnName"/>: of the new column that it came with; null: it came alone.</summary>
     public async ValueTask<Table> AddAsync(Table table, Constraint constraint, string? columnName = null)
     {
-        if (constraint.IsDeferrable && constraint is not ForeignKeyConstraint)
-            throw SqlException.NotSupported("A deferrable constraint that is no foreign key", constraint.Position);
         switch (constraint)
         {
             case CheckConstraint check:
                 return await AddCheckAsync(table, check, columnName).ConfigureAwait(false);
             case KeyConstraint { UsingIndex: { } index } key:
-                return UseIndex(table, key, index);
+                return await UseIndexAsync(table, key, index).ConfigureAwait(false);
             case KeyConstraint key:
                 return await AddKeyAsync(table, key.Columns.Count > 0 ? key : key with { Columns = [columnName!] }).ConfigureAwait(false);
             case ForeignKeyConstraint key:
                 Table changed = _references.Add(table, key, columnName);
                 ForeignKey added = changed.ForeignKeys[^1];
-                changed = await change.RebuildAsync(table, changed, convert: null).ConfigureAwait(false);
+                changed = await change.RebuildAsync(table, changed).ConfigureAwait(false);
                 if (added.ReferencedTable != table.Id)
                     _references.AnnounceTo(added.ReferencedTable);
                 return changed;
@@ -38,8 +37,6 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
 
     private async ValueTask<Table> AddCheckAsync(Table table, CheckConstraint check, string? columnName)
     {
-        if (check.IsNotValid)
-            throw SqlException.NotSupported("A check constraint that is not valid", check.Position);
         string condition = ExpressionText.Write(check.Condition);
 
         // As PostgreSQL names it: by its column, if there is one alone.
@@ -48,10 +45,10 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         string name = check.Name ?? context.ChooseName(table.Schema,
             mentioned.Length == 1 ? [table.Name, mentioned[0], "check"] : [table.Name, "check"], ForeignKeyBuilder.NamesOf(table));
         RequireFree(table, name);
-        CheckRule rule = new(table.NextPartId, name, condition);
-        return await change
-            .RebuildAsync(table, table with { Checks = [.. table.Checks, rule], NextPartId = table.NextPartId + 1 }, convert: null)
-                .ConfigureAwait(false);
+        CheckRule rule = new(table.NextPartId, name, condition) { IsValidated = !check.IsNotValid };
+        Table changed = table with { Checks = [.. table.Checks, rule], NextPartId = table.NextPartId + 1 };
+        TableBuilder.Verify(context, changed);
+        return rule.IsValidated ? await change.RebuildAsync(table, changed).ConfigureAwait(false) : change.Announce(table, changed);
     }
 
     private static void RequireFree(Table table, string name)
@@ -68,13 +65,12 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         int[] ordinals = [.. key.Columns.Select(table.FindColumn)];
         if (key.IsPrimary && !table.PrimaryKey.IsHidden)
             throw MultiplePrimaryKeys(table, key.Position);
-        if (context.Catalog.IsTaken(table.Schema, index.Name) || table.Indexes.Any(other => other.Name == index.Name))
-            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{index.Name}\" already exists");
+        RequireFreeIndex(table, index.Name);
         if (!key.IsPrimary)
         {
             index = StorageOptions.Place(table, index);
             return await change.RebuildAsync(
-                table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 }, convert: null)
+                table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 })
                     .ConfigureAwait(false);
         }
 
@@ -86,14 +82,22 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             Indexes = [index, .. table.Indexes.Skip(1)],
         };
         changed = StorageOptions.Place(changed, context.Change.GetCurrent);
-        return await change.RebuildAsync(table, changed, static (row, _) => row[..^1]).ConfigureAwait(false);
+        return await change.RebuildAsync(table, changed, new RowRewrite(static (row, _) => new(row[..^1]))).ConfigureAwait(false);
+    }
+
+    /// <summary>The statement may have dropped an index of that name.</summary>
+    private void RequireFreeIndex(Table table, string name)
+    {
+        bool wasOwn = context.Catalog.TryGetIndexOwner(table.Schema, name, out Table? owner) && owner.Id == table.Id;
+        if (table.Indexes.Any(index => index.Name == name) || (!wasOwn && context.Catalog.IsTaken(table.Schema, name)))
+            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{name}\" already exists");
     }
 
     private static SqlException MultiplePrimaryKeys(Table table, int position) => new(RuntimeState.InvalidTableDefinition,
         $"multiple primary keys for table \"{table.Name}\" are not allowed", position);
 
     /// <summary>An index that is there becomes the constraint's own, under its name.</summary>
-    private Table UseIndex(Table table, KeyConstraint key, string indexName)
+    private async ValueTask<Table> UseIndexAsync(Table table, KeyConstraint key, string indexName)
     {
         TableIndex index = table.Indexes.FirstOrDefault(index => index.Name == indexName)
             ?? throw new SqlException(SqlState.UndefinedObject, $"index \"{indexName}\" does not exist", key.Position);
@@ -115,8 +119,24 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             };
         }
 
-        if (key.IsPrimary)
-            throw SqlException.NotSupported("PRIMARY KEY USING INDEX", key.Position);
+        if (key.IsPrimary || key.IsDeferrable)
+        {
+            // These are stored in another way, so the index gives way to a new one.
+            if (key.IsDeferrable)
+                DropReferences(table, [index], isCascade: false, $"index {indexName}", $"index {indexName}");
+            context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
+            Table without = change.Replace(table, table with { Indexes = [.. table.Indexes.Where(each => each != index)] });
+            return await AddKeyAsync(without, key with
+            {
+                Name = key.Name ?? indexName,
+                Columns = [.. index.Columns.Select(column => table.Columns[table.IndexOfColumn(column.ColumnId)].Name)],
+                Include = [.. index.Included.Select(id => table.Columns[table.IndexOfColumn(id)].Name)],
+                IsNullsNotDistinct = index.IsNullsNotDistinct,
+            }).ConfigureAwait(false);
+        }
+
+        if (key.Name is { } name && name != indexName)
+            RequireFreeIndex(table, name);
         TableIndex used = index with { Name = key.Name ?? indexName, IsConstraint = true };
         return change.Replace(table, table with { Indexes = [.. table.Indexes.Select(each => each == index ? used : each)] });
     }
@@ -143,7 +163,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
     }
 
     /// <summary>Rows have a hidden key from now on.</summary>
-    private ValueTask<Table> DropPrimaryAsync(Table table)
+    public ValueTask<Table> DropPrimaryAsync(Table table)
     {
         (Column column, TableIndex index) = TableBuilder.CreateHiddenKey(table.NextPartId);
         Table changed = table with
@@ -152,7 +172,8 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             Indexes = [index, .. table.Indexes.Skip(1)],
             NextPartId = table.NextPartId + 1,
         };
-        return change.RebuildAsync(table, changed, static (row, run) => [.. row, Types.SqlValue.From(run.Store.NextRowId())]);
+        return change.RebuildAsync(table, changed,
+            new RowRewrite(static (row, run) => new([.. row, Types.SqlValue.From(run.Store.NextRowId())])) { IsRepeatable = false });
     }
 
     /// <summary>Foreign keys that lead to indexes which go: they go too, or are in the way.</summary>
@@ -218,9 +239,13 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
     /// <summary>Looks at the rows that are older than the constraint.</summary>
     public async ValueTask<Table> ValidateAsync(Table table, ValidateConstraint validate)
     {
-        if (ReplaceReference(table, validate.Constraint, static key => key with { IsValidated = true }) is not { } changed)
+        Table changed = ReplaceReference(table, validate.Constraint, static key => key with { IsValidated = true }) ?? table with
+        {
+            Checks = [.. table.Checks.Select(check => check.Name == validate.Constraint ? check with { IsValidated = true } : check)],
+        };
+        if (changed.Checks.SequenceEqual(table.Checks) && changed.ForeignKeys.SequenceEqual(table.ForeignKeys))
             return table;
-        return await change.RebuildAsync(table, changed, convert: null).ConfigureAwait(false);
+        return await change.RebuildAsync(table, changed).ConfigureAwait(false);
     }
 
     /// <returns>Null: there is a constraint of the name, but it is no foreign key.</returns>

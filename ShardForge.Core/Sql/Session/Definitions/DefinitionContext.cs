@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
@@ -14,6 +15,8 @@ namespace ShardForge.Sql.Session.Definitions;
 internal sealed class DefinitionContext(TransactionStore store, CatalogImage catalog, EvaluationContext evaluation,
     CancellationToken cancellationToken)
 {
+    private bool _isComplete;
+
     public TransactionStore Store { get; } = store;
 
     public CatalogImage Catalog { get; } = catalog;
@@ -36,6 +39,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
     /// <summary>The context for another change, which sees those that were finished so far.</summary>
     public async ValueTask<DefinitionContext> ReloadAsync(bool checksNothing = false)
     {
+        await CompleteAsync().ConfigureAwait(false);
         SqlSession session = Evaluation.Server!.Session;
         CatalogImage current = await session.Engine.Catalogs.ReadAsync(Store, Cancellation).ConfigureAwait(false);
         ServerView server = new(current, session) { User = Evaluation.Server.User };
@@ -55,6 +59,45 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
     /// <summary>Throws the error, or makes a notice of it under IF EXISTS and IF NOT EXISTS.</summary>
     public void Skip(SqlException error, bool isAllowed) => Notice(isAllowed ? $"{error.Message}, skipping" : throw error,
         error.Message.EndsWith("exists", StringComparison.Ordinal) ? error.SqlState : SessionNotices.Success);
+
+    public SchemaWork Schema => Store.Schema ??= new SchemaWork(Evaluation.Server!.Session, Store);
+
+    /// <summary>As messages and the view of progress call the statement.</summary>
+    public string Command { get; set; } = "ALTER TABLE";
+
+    /// <summary>Comes after a finished change, before anybody reads the catalog that it has made.</summary>
+    public ValueTask CompleteAsync()
+    {
+        if (_isComplete || !Change.IsFinished)
+            return default;
+        _isComplete = true;
+        return SchemaFence.CompleteAsync(this);
+    }
+
+    /// <summary>Moves the statement to a later snapshot, where the isolation level allows it.</summary>
+    /// <exception cref="StatementOutdatedException">Definitions have changed since it began.</exception>
+    public async ValueTask AdvanceAsync(Timestamp later)
+    {
+        if (!Store.CanAdvance)
+            return;
+        byte[]? before = (await Store.GetManyAsync([CatalogRows.VersionKey], Cancellation).ConfigureAwait(false))[0];
+        await Store.AdvanceAsync(later, Cancellation).ConfigureAwait(false);
+        byte[]? after = (await Store.GetManyAsync([CatalogRows.VersionKey], Cancellation).ConfigureAwait(false))[0];
+        if (!before.AsSpan().SequenceEqual(after))
+            throw new StatementOutdatedException();
+    }
+
+    /// <summary>For expressions that were bound with the plan.</summary>
+    public StatementRun CreateRun(PlanContext plan) => new()
+    {
+        Parameters = [],
+        Context = Evaluation,
+        Store = Store,
+        Sequences = Schema.Session.Sequences,
+        Width = plan.Layout.Count,
+        TransactionId = Store.Id,
+        Cancellation = Cancellation,
+    };
 
     public PlanContext CreatePlan() => new(Catalog, Evaluation, new ParameterTable([], names: null));
 

@@ -12,11 +12,33 @@ internal sealed class DefinitionRunner(DefinitionContext context)
 {
     public static bool CanRun(Statement statement) =>
         statement is CreateTable or CreateTableAs or CreateSchema or CreateSequence or CreateIndex or CreateView
-        or AlterSequence or Alter or Drop or Truncate
+        or AlterSequence or Alter or Drop or Truncate or Reindex
         || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
 
     /// <returns>The tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)
+    {
+        context.Command = statement switch
+        {
+            CreateIndex { IsConcurrent: true } => "CREATE INDEX CONCURRENTLY",
+            CreateIndex => "CREATE INDEX",
+            Drop { IsConcurrent: true } => "DROP INDEX CONCURRENTLY",
+            Reindex { IsConcurrent: true } => "REINDEX CONCURRENTLY",
+            Reindex => "REINDEX",
+            Truncate => "TRUNCATE",
+            _ => "ALTER TABLE",
+        };
+        if (context.Command.EndsWith("CONCURRENTLY", StringComparison.Ordinal)
+            && context.Schema.Session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
+            throw new SqlException(RuntimeState.ActiveTransaction, $"{context.Command} cannot run inside a transaction block");
+        string tag = await ChangeAsync(statement).ConfigureAwait(false);
+        new SequenceRunner(context).ReleaseDropped(statement is Drop { IsCascade: true }
+            or Alter { Actions: [DropColumn { IsCascade: true }] });
+        await context.CompleteAsync().ConfigureAwait(false);
+        return tag;
+    }
+
+    private async ValueTask<string> ChangeAsync(Statement statement)
     {
         if (ObjectRunner.CanRun(statement) || (statement is Drop needed && ObjectDrops.IsNeeded(needed, context)))
             return await new ObjectRunner(context).RunAsync(statement).ConfigureAwait(false);
@@ -38,11 +60,14 @@ internal sealed class DefinitionRunner(DefinitionContext context)
             case CreateIndex create:
                 await new IndexBuilder(context).CreateAsync(create).ConfigureAwait(false);
                 return "CREATE INDEX";
+            case Reindex reindex:
+                await new ReindexRunner(context).RunAsync(reindex).ConfigureAwait(false);
+                return "REINDEX";
             case CreateView create:
                 new ViewBuilder(context).Create(create);
                 return "CREATE VIEW";
             case AlterSequence alter:
-                new NameRunner(context).Alter(alter);
+                await new SequenceRunner(context).AlterAsync(alter).ConfigureAwait(false);
                 return "ALTER SEQUENCE";
             case Alter { Kind: not ObjectKind.Table } alter:
                 new NameRunner(context).Run(alter);
@@ -72,7 +97,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
             throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
         }
 
-        TableBuilder builder = new(context, schema, create.Name.Name);
+        TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId());
         Table table = builder.Build(create);
         foreach (TableIndex index in table.Indexes)
         {
@@ -84,8 +109,6 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         ForeignKeyBuilder references = new(context);
         foreach (long target in table.ForeignKeys.Select(static key => key.ReferencedTable).Where(target => target != table.Id).Distinct())
             references.AnnounceTo(target);
-        foreach (Sequence sequence in builder.Sequences)
-            context.Change.Put(sequence);
         context.Change.Finish();
     }
 
@@ -122,8 +145,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
             throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
         }
 
-        context.Change.Put(SequenceBuilder.Apply(new Sequence { Id = context.Change.TakeId(), Schema = schema, Name = create.Name.Name },
-            create.Options));
+        new SequenceRunner(context).Create(schema, create);
         context.Change.Finish();
     }
 }

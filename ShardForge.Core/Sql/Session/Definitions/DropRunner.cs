@@ -183,13 +183,6 @@ internal sealed class DropRunner(DefinitionContext context)
         Sequence? sequence = Find(name, schema => context.Catalog.TryGetSequence(schema, name.Name, out Sequence? found) ? found : null);
         if (sequence is null)
             return drop.IfExists ? false : throw new SqlException(SqlState.UndefinedTable, $"sequence \"{name}\" does not exist");
-        if (sequence.OwnerTable != 0)
-        {
-            throw new SqlException(RuntimeState.StillNeeded, $"cannot drop sequence {name} because other objects depend on it")
-            {
-                Hint = "Use DROP ... CASCADE to drop the dependent objects too.",
-            };
-        }
 
         context.Change.Delete(sequence);
         return true;

@@ -68,9 +68,7 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
     public void AnnounceTo(long tableId)
     {
         Table table = context.Change.GetCurrent(tableId);
-        Table renewed = table with { Epoch = context.Store.NextRowId() };
-        context.Change.Replace(table, renewed);
-        context.Store.UseEpoch(renewed);
+        new TableChange(context).Announce(table, table);
     }
 
     private static int Find(Table table, string column, int position)
@@ -116,7 +114,7 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
                 $"there is no unique constraint matching given keys for referenced table \"{target.Name}\"");
     }
 
-    private static void RequireCompatible(string name, Column column, Column target)
+    public static void RequireCompatible(string name, Column column, Column target)
     {
         if (ReferenceLink.AreCompatible(column.Type, target.Type))
             return;

@@ -51,7 +51,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
         }
 
         await new TableChange(context)
-            .RebuildAsync(table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 }, convert: null)
+            .RebuildAsync(table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 })
                 .ConfigureAwait(false);
         context.Change.Finish();
     }

@@ -39,20 +39,29 @@ internal sealed class NameRunner(DefinitionContext context)
 
     private bool RunIndex(Alter alter, AlterAction action)
     {
-        if (action is not RenameTo rename)
+        if (action is not (RenameTo or SetOptions))
             return false;
-        Table? table = SchemasOf(alter.Name)
-            .Select(schema => context.Catalog.TryGetIndexOwner(schema, alter.Name.Name, out Table? found) ? found : null)
-            .FirstOrDefault(static found => found is not null);
-        if (table is null)
+        if (FindIndexOwner(alter.Name) is not { } table)
             return alter.IfExists ? true : throw PlanError(alter);
-        RequireFree(table.Schema, rename.NewName);
+        table = context.Change.GetCurrent(table.Id);
         context.Change.Replace(table, table with
         {
-            Indexes = [.. table.Indexes.Select(index => index.Name == alter.Name.Name ? index with { Name = rename.NewName } : index)],
+            Indexes = [.. table.Indexes.Select(index => index.Name == alter.Name.Name ? Change(index) : index)],
         });
         return true;
+
+        TableIndex Change(TableIndex index)
+        {
+            if (action is not RenameTo rename)
+                return index with { Options = StorageOptions.Change(index.Options, (SetOptions)action) };
+            RequireFree(table.Schema, rename.NewName);
+            return index with { Name = rename.NewName };
+        }
     }
+
+    public Table? FindIndexOwner(ObjectName name) => SchemasOf(name)
+        .Select(schema => context.Catalog.TryGetIndexOwner(schema, name.Name, out Table? found) ? found : null)
+        .FirstOrDefault(static found => found is not null);
 
     private static SqlException PlanError(Alter alter) => Plan.PlanContext.MissingRelation(alter.Name);
 
@@ -78,7 +87,7 @@ internal sealed class NameRunner(DefinitionContext context)
 
     // ---- sequences
 
-    private Sequence? FindSequence(ObjectName name, bool ifExists)
+    public Sequence? FindSequence(ObjectName name, bool ifExists)
     {
         foreach (string schema in SchemasOf(name))
         {
@@ -101,32 +110,12 @@ internal sealed class NameRunner(DefinitionContext context)
         };
         if (changed is null)
             return false;
+        if (!context.Catalog.HasSchema(changed.Schema))
+            throw new SqlException(RuntimeState.UndefinedSchema, $"schema \"{changed.Schema}\" does not exist");
+        if (changed.Schema != sequence.Schema && sequence.OwnerTable != 0)
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot move an owned sequence into another schema");
         RequireFree(changed.Schema, changed.Name);
         context.Change.Put(changed);
         return true;
-    }
-
-    /// <summary>RESTART alone is there so far: other options would count for numbers that nodes have taken already.</summary>
-    public void Alter(AlterSequence alter)
-    {
-        if (FindSequence(alter.Name, alter.IfExists) is not { } sequence)
-            return;
-        if (alter.Options.FirstOrDefault(static option => option.Kind != SequenceOptionKind.Restart) is { } other)
-            throw SqlException.NotSupported($"ALTER SEQUENCE with {other.Kind}", other.Position);
-        long? first = alter.Options[^1].Value;
-        if (first < sequence.Min)
-        {
-            throw new SqlException(SqlState.InvalidParameterValue,
-                $"RESTART value ({first}) cannot be less than MINVALUE ({sequence.Min})");
-        }
-
-        if (first > sequence.Max)
-        {
-            throw new SqlException(SqlState.InvalidParameterValue,
-                $"RESTART value ({first}) cannot be greater than MAXVALUE ({sequence.Max})");
-        }
-
-        context.Change.Restart(sequence, first);
-        context.Change.Finish();
     }
 }

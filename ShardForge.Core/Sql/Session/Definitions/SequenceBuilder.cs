@@ -1,73 +1,71 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
+/// <summary>Applies the options that say which numbers a sequence gives.</summary>
 internal static class SequenceBuilder
 {
-    /// <summary>Options in the order in which they matter: the bounds follow from type and direction, the start from the bounds.</summary>
-    public static Sequence Apply(Sequence sequence, IReadOnlyList<SequenceOption> options)
+    /// <summary>Bounds follow from type and direction, the start from the bounds. A sequence that is there keeps what is not named.</summary>
+    public static Sequence Apply(Sequence old, IReadOnlyList<SequenceOption> options, bool isNew)
     {
-        long? start = null;
-        long? min = null;
-        long? max = null;
-        long typeMax = sequence.Max;
+        Dictionary<SequenceOptionKind, SequenceOption> given = [];
         foreach (SequenceOption option in options)
         {
-            switch (option.Kind)
-            {
-                case SequenceOptionKind.As:
-                    SqlType type = SqlTypes.TryGet(option.Type!.Name.Name, out SqlType? named) ? named : SqlTypes.Unknown;
-                    typeMax = type == SqlTypes.Int2 ? short.MaxValue : type == SqlTypes.Int4 ? int.MaxValue : type == SqlTypes.Int8
-                        ? long.MaxValue
-                        : throw new SqlException(SqlState.InvalidParameterValue, "sequence type must be smallint, integer, or bigint",
-                            option.Position);
-                    break;
-                case SequenceOptionKind.Start:
-                    start = option.Value;
-                    break;
-                case SequenceOptionKind.Increment:
-                    sequence = sequence with { Increment = option.Value!.Value };
-                    break;
-                case SequenceOptionKind.MinValue:
-                    min = option.Value;
-                    break;
-                case SequenceOptionKind.MaxValue:
-                    max = option.Value;
-                    break;
-                case SequenceOptionKind.Cycle or SequenceOptionKind.NoCycle:
-                    sequence = sequence with { IsCycle = option.Kind == SequenceOptionKind.Cycle };
-                    break;
-                case SequenceOptionKind.Cache:
-                    break;
-                default:
-                    throw SqlException.NotSupported($"{option.Kind} of a new sequence", option.Position);
-            }
+            if (!given.TryAdd(option.Kind == SequenceOptionKind.NoCycle ? SequenceOptionKind.Cycle : option.Kind, option))
+                throw new SqlException(SqlState.SyntaxError, "conflicting or redundant options", option.Position);
         }
 
-        if (sequence.Increment == 0)
-            throw new SqlException(SqlState.InvalidParameterValue, "INCREMENT must not be zero");
+        SqlType type = !given.TryGetValue(SequenceOptionKind.As, out SequenceOption? named) ? old.Type
+            : SqlTypes.TryGet(named.Type!.Name.Name, out SqlType? found) ? found : SqlTypes.Unknown;
+        Sequence sequence = WithType(old, type) with
+        {
+            Increment = ValueOf(SequenceOptionKind.Increment) ?? old.Increment,
+            Cache = ValueOf(SequenceOptionKind.Cache) ?? old.Cache,
+            IsCycle = given.TryGetValue(SequenceOptionKind.Cycle, out SequenceOption? cycle) ? cycle.Kind == SequenceOptionKind.Cycle
+                : old.IsCycle,
+        };
         bool isUp = sequence.Increment > 0;
-        sequence = sequence with { Min = min ?? (isUp ? 1 : -typeMax - 1), Max = max ?? (isUp ? typeMax : -1) };
-        if (sequence.Min >= sequence.Max)
-        {
-            throw new SqlException(SqlState.InvalidParameterValue,
-                $"MINVALUE ({sequence.Min}) must be less than MAXVALUE ({sequence.Max})");
-        }
+        if (isNew || given.ContainsKey(SequenceOptionKind.MinValue))
+            sequence = sequence with { Min = ValueOf(SequenceOptionKind.MinValue) ?? (isUp ? 1 : ~MaxOf(type)) };
+        if (isNew || given.ContainsKey(SequenceOptionKind.MaxValue))
+            sequence = sequence with { Max = ValueOf(SequenceOptionKind.MaxValue) ?? (isUp ? MaxOf(type) : -1) };
+        sequence = sequence with { Start = ValueOf(SequenceOptionKind.Start) ?? (!isNew ? old.Start : isUp ? sequence.Min : sequence.Max) };
 
-        sequence = sequence with { Start = start ?? (isUp ? sequence.Min : sequence.Max) };
-        if (sequence.Start < sequence.Min)
-        {
-            throw new SqlException(SqlState.InvalidParameterValue,
-                $"START value ({sequence.Start}) cannot be less than MINVALUE ({sequence.Min})");
-        }
+        Require(sequence.Increment != 0, "INCREMENT must not be zero");
+        Require(sequence.Cache > 0, $"CACHE ({sequence.Cache}) must be greater than zero");
+        Require(sequence.Max <= MaxOf(type), $"MAXVALUE ({sequence.Max}) is out of range for sequence data type {type}");
+        Require(sequence.Min >= ~MaxOf(type), $"MINVALUE ({sequence.Min}) is out of range for sequence data type {type}");
+        Require(sequence.Min < sequence.Max, $"MINVALUE ({sequence.Min}) must be less than MAXVALUE ({sequence.Max})");
+        RequireWithin(sequence, "START", sequence.Start);
+        return sequence;
 
-        return sequence.Start <= sequence.Max
-            ? sequence
-            : throw new SqlException(SqlState.InvalidParameterValue,
-                $"START value ({sequence.Start}) cannot be greater than MAXVALUE ({sequence.Max})");
+        long? ValueOf(SequenceOptionKind kind) => given.GetValueOrDefault(kind)?.Value;
+    }
+
+    /// <summary>Bounds that were those of the old type become those of the new one.</summary>
+    public static Sequence WithType(Sequence sequence, SqlType type) => sequence with
+    {
+        Type = type,
+        Min = sequence.Min == ~MaxOf(sequence.Type) ? ~MaxOf(type) : sequence.Min,
+        Max = sequence.Max == MaxOf(sequence.Type) ? MaxOf(type) : sequence.Max,
+    };
+
+    public static void RequireWithin(Sequence sequence, string what, long number)
+    {
+        Require(number >= sequence.Min, $"{what} value ({number}) cannot be less than MINVALUE ({sequence.Min})");
+        Require(number <= sequence.Max, $"{what} value ({number}) cannot be greater than MAXVALUE ({sequence.Max})");
+    }
+
+    private static long MaxOf(SqlType type) => type == SqlTypes.Int2 ? short.MaxValue : type == SqlTypes.Int4 ? int.MaxValue
+        : type == SqlTypes.Int8 ? long.MaxValue
+        : throw new SqlException(SqlState.InvalidParameterValue, "sequence type must be smallint, integer, or bigint");
+
+    private static void Require(bool holds, string message)
+    {
+        if (!holds)
+            throw new SqlException(SqlState.InvalidParameterValue, message);
     }
 }

@@ -17,20 +17,19 @@ internal sealed class TableBuilder
     private readonly List<Column> _columns = [];
     private readonly List<TableIndex> _indexes = [];
     private readonly List<CheckRule> _checks = [];
-    private readonly List<Sequence> _sequences = [];
     private readonly long _id;
     private int _nextPartId = TableIndex.PrimaryId + 1;
 
-    public TableBuilder(DefinitionContext context, string schema, string table)
+    public TableBuilder(DefinitionContext context, string schema, string table, long id)
     {
         _context = context;
         _schema = schema;
         _table = table;
-        _id = context.Change.TakeId();
+        _id = id;
     }
 
-    /// <summary>Of identity and serial columns.</summary>
-    public IReadOnlyList<Sequence> Sequences => _sequences;
+    /// <summary>The table as far as it is known.</summary>
+    private Table SoFar => new() { Id = _id, Schema = _schema, Name = _table, Columns = _columns, Indexes = _indexes };
 
     public Table Build(CreateTable create)
     {
@@ -66,7 +65,7 @@ internal sealed class TableBuilder
             Catalog = _context.Catalog,
         };
         table = StorageOptions.Place(AddForeignKeys(table, create), _context.Change.GetCurrent);
-        Verify(table);
+        Verify(_context, table);
         return table;
     }
 
@@ -85,9 +84,9 @@ internal sealed class TableBuilder
     }
 
     /// <summary>Defaults and conditions must make sense now, not when the first row comes.</summary>
-    private void Verify(Table table)
+    public static void Verify(DefinitionContext context, Table table)
     {
-        PlanContext plan = _context.CreatePlan();
+        PlanContext plan = context.CreatePlan();
         ChangePlanner changes = new(plan);
         foreach (Column column in table.Columns)
             changes.BindDefault(column);
@@ -133,8 +132,6 @@ internal sealed class TableBuilder
             if (_columns.Exists(other => other.Name == column.Name))
                 throw new SqlException(SqlState.DuplicateColumn, $"column \"{column.Name}\" specified more than once", like.Position);
             bool isIdentity = column.Identity != IdentityKind.None && like.Including.Contains("identity");
-            if (column is { SequenceId: not null, Identity: IdentityKind.None } && like.Including.Contains("defaults"))
-                throw SqlException.NotSupported("LIKE with the default of a serial column", like.Position);
             ids[column.Id] = _nextPartId;
             _columns.Add(new Column
             {
@@ -146,7 +143,8 @@ internal sealed class TableBuilder
                 Default = like.Including.Contains("defaults") ? column.Default : null,
                 Generated = like.Including.Contains("generated") ? column.Generated : null,
                 Identity = isIdentity ? column.Identity : IdentityKind.None,
-                SequenceId = isIdentity ? AddSequence(column.Name, column.Type, []) : null,
+                SequenceId = isIdentity ? AddSequence(ids[column.Id], column.Name, column.Type, [])
+                    : column.Identity == IdentityKind.None && like.Including.Contains("defaults") ? column.SequenceId : null,
             });
         }
 
@@ -189,7 +187,7 @@ internal sealed class TableBuilder
             Type = type,
             Modifier = serial is null ? TypeModifier.Encode(type, definition.Type) : TypeModifier.None,
             IsNotNull = serial is not null,
-            SequenceId = serial is null ? null : AddSequence(definition.Name, type, []),
+            SequenceId = serial is null ? null : AddSequence(id, definition.Name, type, []),
         };
         foreach (Constraint constraint in definition.Constraints)
         {
@@ -199,7 +197,7 @@ internal sealed class TableBuilder
                     column = column with { IsNotNull = !@null.IsNullable || column.IsNotNull };
                     break;
                 case DefaultConstraint @default when column is { SequenceId: null, Generated: null }:
-                    column = column with { Default = ExpressionText.Write(@default.Value) };
+                    column = new SequenceRunner(_context).WithDefault(column, @default.Value);
                     break;
                 case DefaultConstraint when column.Generated is null:
                     throw new SqlException(
@@ -210,7 +208,7 @@ internal sealed class TableBuilder
                     {
                         IsNotNull = true,
                         Identity = identity.IsAlways ? IdentityKind.Always : IdentityKind.ByDefault,
-                        SequenceId = AddSequence(column.Name, type, identity.Options),
+                        SequenceId = AddSequence(id, column.Name, type, identity.Options),
                     };
                     break;
                 case GeneratedConstraint when column.Default is not null:
@@ -235,15 +233,8 @@ internal sealed class TableBuilder
         _ => null,
     } : null;
 
-    private long AddSequence(string column, SqlType type, IReadOnlyList<SequenceOption> options)
-    {
-        string name = _context.ChooseName(_schema, [_table, column, "seq"], _sequences.Select(static sequence => sequence.Name));
-        long max = type == SqlTypes.Int2 ? short.MaxValue : type == SqlTypes.Int4 ? int.MaxValue : long.MaxValue;
-        Sequence sequence = SequenceBuilder.Apply(
-            new Sequence { Id = _context.Change.TakeId(), Schema = _schema, Name = name, Max = max, OwnerTable = _id }, options);
-        _sequences.Add(sequence);
-        return sequence.Id;
-    }
+    private long AddSequence(int id, string name, SqlType type, IReadOnlyList<SequenceOption> options) =>
+        new SequenceRunner(_context).CreateFor(SoFar, new Column { Id = id, Name = name, Type = type }, options);
 
     /// <summary>So that every row has a key: ascending numbers that nobody sees.</summary>
     private void AddHiddenKey()
@@ -268,8 +259,6 @@ internal sealed class TableBuilder
     /// <summary><paramref name="columnName"/>: null: it stands behind the columns.</summary>
     private void AddConstraint(Constraint constraint, string? columnName)
     {
-        if (constraint.IsDeferrable && constraint is KeyConstraint)
-            throw SqlException.NotSupported("A deferrable constraint", constraint.Position);
         switch (constraint)
         {
             case KeyConstraint key:
@@ -298,9 +287,8 @@ internal sealed class TableBuilder
                 key.Position);
         }
 
-        Table soFar = new() { Id = _id, Schema = _schema, Name = _table, Columns = _columns, Indexes = _indexes };
-        _indexes.Add(new IndexBuilder(_context).Build(soFar, key with { Columns = names }, key.IsPrimary ? 0 : _nextPartId++));
-        foreach (int ordinal in key.IsPrimary ? names.Select(soFar.FindColumn) : [])
+        _indexes.Add(new IndexBuilder(_context).Build(SoFar, key with { Columns = names }, key.IsPrimary ? 0 : _nextPartId++));
+        foreach (int ordinal in key.IsPrimary ? names.Select(SoFar.FindColumn) : [])
             _columns[ordinal] = _columns[ordinal] with { IsNotNull = true };
     }
 }

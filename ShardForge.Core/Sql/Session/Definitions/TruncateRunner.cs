@@ -53,7 +53,6 @@ internal sealed class TruncateRunner(DefinitionContext context)
                 context.Change.Restart(sequence);
         }
 
-        context.Store.CloseEpoch(old);
         context.Store.DroppedKeys.Add(old.Storage.TablePrefix);
     }
 }

@@ -34,7 +34,7 @@ internal static class DefinitionViews
             IsKept = true,
             ["schemaname"] = static entry => Text(entry.Schema.Name),
             ["sequencename"] = static entry => Text(entry.Name),
-            ["data_type"] = static entry => Number(ObjectRelations.TypeOf(entry.Sequence!).Oid),
+            ["data_type"] = static entry => Number(entry.Sequence!.Type.Oid),
             ["start_value"] = static entry => Number(entry.Sequence!.Start),
             ["min_value"] = static entry => Number(entry.Sequence!.Min),
             ["max_value"] = static entry => Number(entry.Sequence!.Max),

@@ -142,12 +142,12 @@ internal static class ObjectRelations
         {
             IsKept = true,
             ["seqrelid"] = static entry => Number(entry.Oid),
-            ["seqtypid"] = static entry => Number(TypeOf(entry.Sequence!).Oid),
+            ["seqtypid"] = static entry => Number(entry.Sequence!.Type.Oid),
             ["seqstart"] = static entry => Number(entry.Sequence!.Start),
             ["seqincrement"] = static entry => Number(entry.Sequence!.Increment),
             ["seqmax"] = static entry => Number(entry.Sequence!.Max),
             ["seqmin"] = static entry => Number(entry.Sequence!.Min),
-            ["seqcache"] = static _ => Number(1),
+            ["seqcache"] = static entry => Number(entry.Sequence!.Cache),
             ["seqcycle"] = static entry => Flag(entry.Sequence!.IsCycle),
         },
         ["pg_depend"] = new SystemRows<ColumnEntry>(
@@ -179,12 +179,4 @@ internal static class ObjectRelations
 
     /// <summary>Of <c>pg_class</c> itself.</summary>
     public const uint ClassOid = 1_259;
-
-    /// <summary>Known by the largest number of the sequence, from wherever it counts.</summary>
-    public static SqlType TypeOf(Sequence sequence) => (sequence.Increment > 0 ? sequence.Max : -sequence.Min - 1) switch
-    {
-        short.MaxValue => SqlTypes.Int2,
-        int.MaxValue => SqlTypes.Int4,
-        _ => SqlTypes.Int8,
-    };
 }

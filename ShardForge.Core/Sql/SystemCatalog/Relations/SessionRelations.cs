@@ -3,6 +3,7 @@ using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.SystemCatalog.Cell;
 
@@ -13,6 +14,19 @@ internal static class SessionRelations
 {
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
+        ["pg_stat_progress_create_index"] = new SystemRows<RebuildProgress>(
+            static server => server.Session.Engine.SchemaChanges.Progress.Values)
+        {
+            ["pid"] = static change => Number(change.ProcessId),
+            ["datid"] = static _ => Number(Security.GrantTargets.DatabaseOid),
+            ["datname"] = static change => Text(change.DatabaseName),
+            ["relid"] = static change => Number(CatalogObjects.OidOf(change.Table.Oid)),
+            ["index_relid"] = static _ => Number(0),
+            ["command"] = static change => Text(change.Command),
+            ["phase"] = static change => Text(change.PhaseName),
+            ["tuples_total"] = static change => Number(change.RowsTotal),
+            ["tuples_done"] = static change => Number(change.RowsDone),
+        },
         ["pg_stat_activity"] = new SystemRows<ClientReport>(
             static server => server.Clients!.Select(client => ClientRights.Restrict(server, client)))
         {

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
@@ -5,22 +6,45 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes.References;
 
-/// <summary>What foreign keys of a transaction wait with until its commit, and which of them do.</summary>
+/// <summary>What foreign keys and unique constraints of a transaction wait with until its commit, and which of them do.</summary>
 internal sealed class DeferredReferences
 {
     private readonly Dictionary<(long Table, int Key), bool> _chosen = [];
-    private readonly List<ReferenceEvent> _events = [];
+    private ImmutableList<ReferenceEvent> _events = [];
+    private ImmutableList<KeyEvent> _keys = [];
     private bool? _allChosen;
 
-    public int Count => _events.Count;
+    internal readonly record struct Mark(ImmutableList<ReferenceEvent> Events, ImmutableList<KeyEvent> Keys);
 
-    public void Add(IEnumerable<ReferenceEvent> events) => _events.AddRange(events);
+    public int Count => _events.Count + _keys.Count;
 
-    /// <summary>Back to a savepoint at which there were so many.</summary>
-    public void Truncate(int count) => _events.RemoveRange(count, _events.Count - count);
+    /// <summary>For savepoints. What was checked since one waits again when the transaction goes back to it.</summary>
+    public Mark Position
+    {
+        get => new(_events, _keys);
+        set => (_events, _keys) = value;
+    }
 
-    public bool IsDeferred(ForeignKey key, long table) => key.Timing != ConstraintTiming.Immediate
-        && (_chosen.TryGetValue((table, key.Id), out bool chosen) ? chosen : _allChosen ?? key.Timing == ConstraintTiming.Deferred);
+    public void Add(IEnumerable<ReferenceEvent> events) => _events = _events.AddRange(events);
+
+    public ValueTask CheckOrDeferAsync(KeyEvent each, StatementRun run)
+    {
+        if (!IsDeferred(each))
+            return DeferredKeys.CheckAsync(each, run);
+        _keys = _keys.Add(each);
+        return default;
+    }
+
+    /// <summary>Whether something waits that will read the table.</summary>
+    public bool Concerns(long table) =>
+        _events.Exists(each => each.Link.Table.Id == table || each.Link.Target.Id == table) || _keys.Exists(each => each.Table.Id == table);
+
+    public bool IsDeferred(ForeignKey key, long table) => IsDeferred(table, key.Id, key.Timing);
+
+    private bool IsDeferred(KeyEvent each) => IsDeferred(each.Table.Id, each.Index.Id, each.Index.Timing);
+
+    private bool IsDeferred(long table, int id, ConstraintTiming timing) => timing != ConstraintTiming.Immediate
+        && (_chosen.TryGetValue((table, id), out bool chosen) ? chosen : _allChosen ?? timing == ConstraintTiming.Deferred);
 
     /// <summary>SET CONSTRAINTS. Those that are no longer deferred are looked at now.</summary>
     public ValueTask SetAsync(SetConstraints set, CatalogImage catalog, StatementRun run)
@@ -33,30 +57,38 @@ internal sealed class DeferredReferences
 
         foreach (ObjectName name in set.Names)
         {
-            Reference[] found = [.. Find(name, catalog, run.Context)];
+            (long, int, ConstraintTiming)[] found = [.. Find(name, catalog, run.Context)];
             if (found.Length == 0)
                 throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name.Name}\" does not exist");
-            foreach (Reference reference in found)
+            foreach ((long table, int id, ConstraintTiming timing) in found)
             {
-                if (reference.Key.Timing == ConstraintTiming.Immediate)
+                if (timing == ConstraintTiming.Immediate && set.AreDeferred)
                     throw new SqlException(RuntimeState.WrongObjectType, $"constraint \"{name.Name}\" is not deferrable");
-                _chosen[(reference.Table.Id, reference.Key.Id)] = set.AreDeferred;
+                _chosen[(table, id)] = set.AreDeferred;
             }
         }
 
         return set.AreDeferred ? default : CompleteAsync(catalog, run, isCommit: false);
     }
 
-    private static IEnumerable<Reference> Find(ObjectName name, CatalogImage catalog, EvaluationContext context) =>
+    private static IEnumerable<(long, int, ConstraintTiming)> Find(ObjectName name, CatalogImage catalog, EvaluationContext context) =>
         catalog.Tables.Where(table => name.Schema is { } schema ? table.Schema == schema : context.SearchPath.Contains(table.Schema))
-            .SelectMany(static table => table.ForeignKeys, static (table, key) => new Reference(table, key))
-            .Where(reference => reference.Key.Name == name.Name);
+            .SelectMany(table => table.ForeignKeys.Where(key => key.Name == name.Name).Select(key => (table.Id, key.Id, key.Timing))
+                .Concat(table.Indexes.Where(index => index.IsConstraint && index.Name == name.Name)
+                    .Select(index => (table.Id, index.Id, index.Timing))));
 
     /// <summary>Looks at what has waited. A row that has changed again since, or is gone, has had a later event.</summary>
     public async ValueTask CompleteAsync(CatalogImage catalog, StatementRun run, bool isCommit)
     {
         ReferenceEvent[] due = [.. _events.Where(each => isCommit || !IsDeferred(each.Link.Key, each.Link.Table.Id))];
-        _events.RemoveAll(due.Contains);
+        _events = isCommit ? [] : _events.FindAll(each => IsDeferred(each.Link.Key, each.Link.Table.Id));
+        foreach (KeyEvent each in _keys.Where(each => isCommit || !IsDeferred(each)))
+        {
+            if (catalog.Tables.Any(table => table.Id == each.Table.Id && table.Indexes.Any(index => index.Id == each.Index.Id)))
+                await DeferredKeys.CheckAsync(each, run).ConfigureAwait(false);
+        }
+
+        _keys = isCommit ? [] : _keys.FindAll(IsDeferred);
         foreach (ReferenceEvent each in due)
         {
             // The constraint, or its table, may have been dropped in the same transaction.

@@ -18,7 +18,6 @@ internal sealed class ReferenceLink
     private readonly int[] _ordinals;
     private readonly int[] _targetOrdinals;
     private readonly SqlCast?[] _casts;
-    private readonly TableIndex? _finder;
     private readonly ConcurrentDictionary<string, StatementPlan> _plans = new();
 
     /// <param name="catalog">For the statements that do what the foreign key says.</param>
@@ -35,7 +34,7 @@ internal sealed class ReferenceLink
         _targetOrdinals = [.. Key.ReferencedColumns.Select(Target.IndexOfColumn)];
         _casts = [.. _ordinals.Select((ordinal, i) => FindCast(Table.Columns[ordinal].Type, Target.Columns[_targetOrdinals[i]].Type))];
         bool haveSameKeys = Array.TrueForAll(_casts, static cast => cast is null);
-        _finder = haveSameKeys ? FindIndex(Table, Key.Columns) : null;
+        Finder = haveSameKeys ? FindIndex(Table, Key.Columns) : null;
     }
 
     public CatalogImage Catalog { get; }
@@ -44,6 +43,9 @@ internal sealed class ReferenceLink
     public Table Table { get; }
 
     public ForeignKey Key { get; }
+
+    /// <summary>Finds the rows that refer to another one; null: all rows have to be read.</summary>
+    public TableIndex? Finder { get; }
 
     /// <summary>Whose rows are referred to.</summary>
     public Table Target { get; }
@@ -124,14 +126,14 @@ internal sealed class ReferenceLink
     /// <summary>Where a new row would be found that refers to the one with these values.</summary>
     public PlacedRange RangeOf(SqlValue[] values)
     {
-        if (_finder is null)
+        if (Finder is null)
             return new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, Table.Storage.PrefixOf(Table.PrimaryKey)), SlotRange.All);
         ArrayBufferWriter<byte> prefix = new(32);
-        prefix.Write(Table.Storage.PrefixOf(_finder));
-        KeyColumn[] columns = Table.Storage.KeyColumnsOf(_finder);
+        prefix.Write(Table.Storage.PrefixOf(Finder));
+        KeyColumn[] columns = Table.Storage.KeyColumnsOf(Finder);
         for (int i = 0; i < values.Length; i++)
-            KeyEncoding.Append(prefix, columns[i], values[IndexOf(_finder.Columns[i].ColumnId)]);
-        IndexLayout layout = Table.Storage.LayoutOf(_finder);
+            KeyEncoding.Append(prefix, columns[i], values[IndexOf(Finder.Columns[i].ColumnId)]);
+        IndexLayout layout = Table.Storage.LayoutOf(Finder);
         return new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan),
             layout.SlotsOf(prefix.WrittenSpan[layout.Prefix.Length..], values.Length));
     }

@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes.References;
@@ -22,12 +23,15 @@ internal readonly record struct ReferenceEvent(ReferenceLink Link, bool IsOfTarg
 internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences deferred)
 {
     private List<ReferenceEvent> _events = [];
+    private List<KeyEvent>? _keys;
 
     /// <summary>For a statement that begins and ends within this one.</summary>
     public ReferenceQueue CreateInner() => new(catalog, deferred);
 
     public void NoteInsert(Table table, SqlValue[] row)
     {
+        foreach (TableIndex index in catalog.GetReferences(table).Deferrable)
+            (_keys ??= []).Add(new KeyEvent(table, index, row));
         foreach (ReferenceLink link in catalog.GetReferences(table).Outgoing)
             _events.Add(new ReferenceEvent(link, IsOfTarget: false, row, null));
     }
@@ -44,6 +48,12 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
     public void NoteUpdate(Table table, SqlValue[] old, SqlValue[] row, IRowStore store)
     {
         TableReferences references = catalog.GetReferences(table);
+        foreach (TableIndex index in references.Deferrable)
+        {
+            if (!table.Storage.GuardKeyOf(index, old).AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)))
+                (_keys ??= []).Add(new KeyEvent(table, index, row));
+        }
+
         foreach (TableIndex index in references.Guarded)
         {
             byte[] guard = table.Storage.GuardKeyOf(index, old);
@@ -75,6 +85,12 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
             foreach (IGrouping<(ReferenceLink, bool), ReferenceEvent> group in events.GroupBy(static each => (each.Link, each.IsOfTarget)))
                 await LookAtAsync(group.Key.Item1, [.. group], run).ConfigureAwait(false);
         }
+
+        if (_keys is not { } keys)
+            return;
+        _keys = null;
+        foreach (KeyEvent each in keys)
+            await deferred.CheckOrDeferAsync(each, run).ConfigureAwait(false);
     }
 
     private ValueTask LookAtAsync(ReferenceLink link, IReadOnlyList<ReferenceEvent> events, StatementRun run)
@@ -107,6 +123,10 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
                 continue;
             asked.Add(key);
             run.Store.KeepUnchanged(link.GuardKeyOf(target));
+
+            // Who does not know of the foreign key yet deletes the row without its guard.
+            if (run.Store is TransactionStore store && store.HasReplacedEpoch(link.Target))
+                store.KeepUnchanged(key);
         }
 
         if (asked.Count == 0)
@@ -163,6 +183,8 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
     private static async ValueTask<int> RunAsync(StatementPlan plan, SqlValue[] parameters, StatementRun run)
     {
+        if (plan.Targets.Count > 0 && run.Store is TransactionStore store)
+            await store.Writer(run.Context.Server!.Session).EnterAsync(plan.Targets, run.Cancellation).ConfigureAwait(false);
         StatementRun inner = run.ForAnother(plan, parameters);
         await using ConfiguredAsyncDisposable ending = inner.ConfigureAwait(false);
         int count = 0;

@@ -10,6 +10,7 @@ internal sealed class TableReferences
         Outgoing = [.. table.ForeignKeys.Select(key => new ReferenceLink(catalog, new Reference(table, key), catalog.GetTable(key.ReferencedTable)))];
         Incoming = [.. catalog.ReferencesTo(table.Id).Select(reference => new ReferenceLink(catalog, reference, table))];
         Guarded = [.. Incoming.Select(link => link.Key.FindTarget(table)).Distinct()];
+        Deferrable = [.. table.Indexes.Where(static index => index.IsDeferrable)];
     }
 
     public ReferenceLink[] Outgoing { get; }
@@ -18,4 +19,7 @@ internal sealed class TableReferences
 
     /// <summary>Unique indexes whose values others refer to.</summary>
     public TableIndex[] Guarded { get; }
+
+    /// <summary>Unique constraints that are checked when foreign keys are.</summary>
+    public TableIndex[] Deferrable { get; }
 }

@@ -1,0 +1,76 @@
+using ShardForge.Sql;
+using ShardForge.Tests.Cluster.Chaos;
+
+namespace ShardForge.Tests.Sql.SchemaChanges;
+
+/// <summary>Tables that are many times what a transaction may write, and transactions that last.</summary>
+public sealed class LargeChangeTests
+{
+    private const string Rows = "select i, i % 7, repeat('x', 60) || i from generate_series";
+
+    private static readonly ShardForgeConfig s_small = new()
+    {
+        ShardCount = 2,
+        Limits = Limits.Default with { TransactionBytesMax = 64 * 1024, ValueBytesMax = 16 * 1024 },
+    };
+
+    [Test]
+    public async Task A_table_is_loaded_keyed_indexed_and_rewritten([Values("", "read committed", "serializable")] string level)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
+        await using ShardForgeConnection session = await node.OpenAsync(level.Length == 0 ? "select" : $"begin isolation level {level}");
+        foreach (string statement in (string[])[
+            $"create table t (id, a, b) as {Rows}(1, 3000) i", "alter table t add primary key (id)", "delete from t where id = 2",
+            "create unique index on t (b)", "alter table t alter a type text, add c serial", "update t set b = 'y' where id = 1", "commit"])
+            await session.RunAsync(statement);
+
+        Assert.That(await node.RunAsync("select count(*), count(distinct c), max(a), max(b) from t"), Is.EqualTo("2999|2999|6|y"));
+        await node.AssertIndexesAgreeAsync();
+        await node.UntilSweptAsync();
+    }
+
+    [Test]
+    public async Task Loaded_rows_are_private_and_go_with_a_rollback([Values("read committed", "serializable")] string level)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
+        await node.RunAsync("create table t (id int primary key, a int, b text unique); insert into t values (0)");
+        await node.RunAsync($"begin; truncate t; insert into t {Rows}(1, 1000) i; select count(*) from t; rollback");
+        await using ShardForgeConnection session = await node.OpenAsync($"""
+            begin isolation level {level}; truncate t; insert into t values (-1);
+            savepoint s; insert into t {Rows}(1, 1500) i; update t set a = 9 where id = 5; rollback to s;
+            insert into t {Rows}(1, 1000) i; savepoint s
+            """);
+        Assert.That(await session.RunAsync($"insert into t {Rows}(3000, 1000, -1) i").StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await node.RunAsync("select id from t"), Is.EqualTo("0"));
+        await session.RunAsync("rollback to s; commit");
+
+        await node.UntilSweptAsync();
+        Assert.That(await node.RunAsync("select count(*), min(id), max(id), max(a) from t"), Is.EqualTo("1001|-1|1000|6"));
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task A_duplicate_is_found_although_its_twin_was_sorted_and_written_before()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            s_small with { Limits = s_small.Limits with { StatementBytesMax = 1024 * 1024 } });
+        await node.RunAsync("create table t as select repeat('x', 1100) || i % 1500 as b from generate_series(0, 1500) i");
+        Assert.That(await node.RunAsync("alter table t add primary key (b)").StateAsync(), Is.EqualTo("23505"));
+    }
+
+    [TestCase("default", "select", "25P04")]
+    [TestCase("'1h'", "select", "done")]
+    [TestCase("'1h'", "set schema_change_wait = 0; create index on t (a)", "40001")]
+    public async Task A_transaction_lasts_as_long_as_its_setting_says(string timeout, string meanwhile, string state)
+    {
+        JumpingTime clock = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small with { TimeProvider = clock });
+        await node.RunAsync("create table t (id int primary key, a int)");
+        await using ShardForgeConnection session = await node.OpenAsync($"set transaction_timeout = {timeout}");
+        await session.RunAsync("begin; insert into t select generate_series(1, 9)");
+        clock.JumpMonotonic(TimeSpan.FromMinutes(20));
+        clock.JumpWall(TimeSpan.FromMinutes(20));
+        await node.RunAsync(meanwhile);
+        Assert.That(await session.RunAsync("commit").StateAsync(), Is.EqualTo(state));
+    }
+}

@@ -1,0 +1,243 @@
+using ShardForge.Sql;
+using ShardForge.Sql.Session.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.SchemaChanges;
+
+/// <summary>The rules of docs/internals/protocol.md for SQL, each with the history that breaks without it.</summary>
+public sealed class RuleTests
+{
+    private const string Count = "select count(*) from t";
+
+    private ShardForgeCluster _node = null!;
+
+    [SetUp]
+    public async Task OpenAsync()
+    {
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node.Changes().SmallTableRowsMax = 2;
+        await _node.RunAsync("""
+            create table p (id int primary key, n int); insert into p select generate_series(1, 9), 0;
+            create table t (id int primary key, a int); insert into t select i, i from generate_series(1, 5) i
+            """);
+    }
+
+    [TearDown]
+    public async Task CloseAsync()
+    {
+        await using ShardForgeCluster node = _node;
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task R43_Of_two_definitions_that_overlap_one_fails_although_a_lock_has_moved_its_snapshot()
+    {
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; create table x (a int)");
+        await _node.RunAsync("create table y (b int); update t set a = 0 where id = 1");
+        await first.RunAsync("select from t where id = 1 for update");
+        Assert.That(await first.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await _node.RunAsync("select count(b) from y"), Is.EqualTo("0"));
+    }
+
+    [Test]
+    public async Task R44_A_statement_has_the_catalog_of_its_snapshot()
+    {
+        await using ShardForgeConnection old = await _node.OpenAsync("begin isolation level repeatable read; select * from t where id = 1");
+        await _node.RunAsync("alter table t alter a type text using 'x' || a");
+        await _node.UntilSweptAsync();
+        Assert.That(await _node.RunAsync("select * from t where id = 1"), Is.EqualTo("1|x1"));
+        Assert.That(await old.RunAsync("select * from t where id = 1"), Is.EqualTo("1|1"));
+    }
+
+    [Test]
+    public async Task R44_A_read_of_the_past_has_the_rows_and_columns_of_then()
+    {
+        Timestamp then = await _node.Node.Client.TakeTimestampAsync(default);
+        await SqlCalls.UntilAsync(async () => (await _node.Node.Client.TakeTimestampAsync(default)).Time > then.Time, "a later time");
+        await _node.RunAsync("alter table t drop a; truncate t; create role guest");
+        string asOf = $"as of system time '{then.Time:O}'";
+        Assert.That(await _node.RunAsync($"select * from t {asOf} where id = 2"), Is.EqualTo("2|2"));
+        Assert.That(await _node.RunAsync($"begin; set transaction {asOf}; {Count}; commit; {Count}"), Is.EqualTo("5 0"));
+        Assert.That(await _node.RunAsync($"begin {asOf}; select from t for update").StateAsync(), Is.EqualTo("25006"));
+        Assert.That(await _node.RunAsync($"{Count} as of system time '-5 min'").StateAsync(), Is.EqualTo("42P01"));
+        Assert.That(await _node.RunAsync($"{Count} as of system time 'infinity'").StateAsync(), Is.EqualTo("22023"));
+        await using ShardForgeConnection guest = await _node.OpenAsync("set role guest");
+        Assert.That(await guest.RunAsync($"{Count} {asOf}").StateAsync(), Is.EqualTo("42501"));
+    }
+
+    [Test]
+    public async Task R45_A_statement_that_waited_for_a_row_runs_again_with_the_newer_catalog()
+    {
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; alter table t add b int; update t set b = 7 where id = 1");
+        await using ShardForgeConnection second = await _node.OpenAsync("begin");
+        Task waiting = second.RunAsync("update t set a = 2 where id = 1; commit");
+        await first.RunAsync("commit");
+        await waiting;
+        Assert.That(await _node.RunAsync("select * from t where id = 1"), Is.EqualTo("1|2|7"));
+    }
+
+    [Test]
+    public async Task R46_The_check_of_a_row_covers_its_entries()
+    {
+        await _node.RunAsync("create index on t (a)");
+        await using ShardForgeConnection first = await _node.OpenAsync("begin isolation level serializable; insert into t values (6, 1)");
+        await _node.RunAsync("insert into t values (6, 2)");
+        Assert.That(await first.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R47_A_change_waits_for_a_writer_while_others_go_on_and_shows_its_progress()
+    {
+        await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
+        Task change = _node.RunAsync("create index concurrently on t (a)");
+        await SqlCalls.UntilAsync(
+            async () => await _node.RunAsync("select relid::regclass::text, phase, tuples_done from pg_stat_progress_create_index")
+                == "t|waiting for writers before validation|5", "the wait");
+        await _node.RunAsync("begin; insert into t values (7, 7); commit");
+        await slow.RunAsync("insert into t values (8, 8); commit");
+        await change;
+        Assert.That(await _node.RunAsync("select id from t where a > 5 order by a"), Is.EqualTo("6 7 8"));
+    }
+
+    [Test]
+    public async Task R47_A_writer_that_outlasts_the_wait_is_refused(
+        [Values("create index on t (a)", "alter table t add check (a < 6) not valid", "alter table t alter a type text", "truncate t")]
+        string change)
+    {
+        await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
+        await _node.RunAsync($"set schema_change_wait = 0; {change}");
+        await slow.RunAsync("create index on t (id, a)");
+        Assert.That(await slow.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R47_A_change_gives_up_after_the_lock_timeout_and_leaves_nothing()
+    {
+        await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
+        Assert.That(await _node.RunAsync("set lock_timeout = 1; create index on t (a)").StateAsync(), Is.EqualTo("55P03"));
+        await slow.RunAsync("commit");
+        await _node.UntilSweptAsync();
+    }
+
+    [Test]
+    public async Task R48_A_row_that_comes_after_the_last_snapshot_makes_the_change_catch_up_again()
+    {
+        await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
+        await using ShardForgeConnection change = await _node.OpenAsync("set schema_change_wait = 0");
+        List<RebuildPhase> phases = Once(RebuildPhase.Committing, () => slow.RunAsync("commit"));
+        await change.RunAsync("create index on t (a)");
+        Assert.That(await _node.RunAsync("select id from t where a = 6"), Is.EqualTo("6"));
+        Assert.That(phases, Has.One.EqualTo(RebuildPhase.Scanning).And.Exactly(2).EqualTo(RebuildPhase.Committing));
+    }
+
+    [TestCase("create unique index on t (a)", "update t set a = 6 - a", "done")]
+    [TestCase("create unique index on t (a)", "insert into t values (6, 1)", "23505")]
+    [TestCase("create unique index on t (a)", "create table other ()", "done")]
+    [TestCase("alter table t add unique (a) deferrable", "insert into t values (6, 1)", "23505")]
+    [TestCase("alter table t alter a set not null", "insert into t values (6, null)", "23502")]
+    [TestCase("alter table t alter id type int2 using a", "update t set a = 1 where id = 2", "23505")]
+    [TestCase("alter table t add foreign key (a) references p", "insert into t values (6, 10)", "23503")]
+    [TestCase("alter table t add foreign key (a) references p", "delete from p where id = 3", "23503")]
+    [TestCase("alter table t add foreign key (a) references p", "delete from p where id = 3; delete from t where a = 3", "done")]
+    public async Task R48_What_is_written_during_the_copy_counts(string change, string meanwhile, string state)
+    {
+        Once(RebuildPhase.Loading, () => _node.RunAsync(meanwhile));
+        Assert.That(await _node.RunAsync(change).StateAsync(), Is.EqualTo(state));
+        await _node.UntilSweptAsync();
+    }
+
+    [Test]
+    public async Task R49_A_row_that_is_inserted_during_a_truncate_waits_and_stays()
+    {
+        await using ShardForgeConnection truncating = await _node.OpenAsync("begin; truncate t");
+        Task insert = _node.RunAsync("begin; insert into t values (6, 6); commit");
+        Assert.That(await _node.RunAsync(Count), Is.EqualTo("5"));
+        await truncating.RunAsync("commit");
+        await insert;
+        Assert.That(await _node.RunAsync(Count), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task R49_The_second_sweep_takes_late_rows_and_the_epochs()
+    {
+        await _node.RunAsync("create index on t (a)");
+        await using ShardForgeConnection late = await _node.OpenAsync($"begin isolation level repeatable read; {Count}");
+        await _node.RunAsync("drop table t");
+        await _node.UntilSweptAsync();
+        await late.RunAsync("insert into t values (6, 6); commit");
+        long nextWeek = DateTimeOffset.UtcNow.AddDays(7).ToUnixTimeMilliseconds();
+        await _node.Changes().Dropped.SweepAsync(nextWeek, default);
+        await _node.Changes().Dropped.SweepAsync(2 * nextWeek, default);
+        await _node.UntilSweptAsync();
+        Assert.That(await _node.Node.Client.ScanAsync(RowSnapshot.RangeOf([0x81, 21]), new ScanOptions(), default).CountAsync(), Is.Zero);
+    }
+
+    [TestCase("delete from p where id = 9", "40001")]
+    [TestCase("update p set n = 1 where id = 9", "done")]
+    public async Task R50_A_child_needs_the_key_of_its_parent_until_its_commit(string meanwhile, string state)
+    {
+        await _node.RunAsync("alter table t add foreign key (a) references p");
+        await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into t values (6, 9)");
+        await _node.RunAsync(meanwhile);
+        Assert.That(await child.RunAsync("commit").StateAsync(), Is.EqualTo(state));
+    }
+
+    [Test]
+    public async Task R51_The_delete_of_a_parent_fails_where_a_child_came_after_it_looked([Values("select", "reindex table t")] string change)
+    {
+        await _node.RunAsync("alter table t add foreign key (a) references p");
+        await using ShardForgeConnection parent = await _node.OpenAsync("begin; delete from p where id = 9");
+        await _node.RunAsync($"set schema_change_wait = 0; {change}");
+        await _node.RunAsync("insert into t values (6, 9)");
+        Assert.That(await parent.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R52_A_unique_value_that_is_being_given_up_is_waited_for()
+    {
+        await _node.RunAsync("create unique index on t (a)");
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; delete from t where id = 1");
+        Task second = _node.RunAsync("begin; insert into t values (6, 1); commit");
+        await first.RunAsync("commit");
+        await second;
+        Assert.That(await _node.RunAsync("select id from t where a = 1"), Is.EqualTo("6"));
+    }
+
+    [Test]
+    public async Task R52_Shared_locks_keep_out_writers_and_not_each_other()
+    {
+        const string Row = "select a from t where id = 1";
+        await using ShardForgeConnection first = await _node.OpenAsync($"begin; {Row} for share");
+        await using ShardForgeConnection second = await _node.OpenAsync($"begin; {Row} for key share nowait");
+        Assert.That(await _node.RunAsync($"{Row} for update nowait").StateAsync(), Is.EqualTo("55P03"));
+        Assert.That(await second.RunAsync($"{Row} for update skip locked"), Is.Empty);
+        Task update = first.RunAsync("update t set a = 2 where id = 1; commit");
+        Assert.That(await second.RunAsync($"{Row}; commit"), Is.EqualTo("1"));
+        await update;
+        Assert.That(await _node.RunAsync($"{Row} for share"), Is.EqualTo("2"));
+    }
+
+    [Test]
+    public async Task R53_A_savepoint_takes_back_an_index_with_its_epoch([Values("read committed", "serializable")] string level)
+    {
+        await _node.RunAsync($"""
+            begin isolation level {level}; insert into t values (6, 6);
+            savepoint s; create unique index on t (a); insert into t values (7, 7); rollback to s;
+            insert into t values (8, 6); commit
+            """);
+        Assert.That(await _node.RunAsync("select id from t where a > 5 order by id"), Is.EqualTo("6 8"));
+        await _node.UntilSweptAsync();
+    }
+
+    /// <returns>All phases that changes enter from now on.</returns>
+    private List<RebuildPhase> Once(RebuildPhase at, Func<Task> action)
+    {
+        List<RebuildPhase> phases = [];
+        _node.Changes().OnPhase = phase =>
+        {
+            bool isFirst = phase == at && !phases.Contains(at);
+            phases.Add(phase);
+            return isFirst ? action() : Task.CompletedTask;
+        };
+        return phases;
+    }
+}

@@ -1,0 +1,73 @@
+using ShardForge.Sql;
+
+namespace ShardForge.Tests.Sql.SchemaChanges;
+
+/// <summary>Short ways to run a statement. Results are text: columns apart by bars, rows by blanks.</summary>
+internal static class SqlCalls
+{
+    /// <summary>Nothing may hang; this is far above what a busy machine needs.</summary>
+    public static readonly TimeSpan Limit = TimeSpan.FromSeconds(90);
+
+    public static async Task<string> RunAsync(this ShardForgeConnection connection, string text)
+    {
+        await using ShardForgeCommand command = new(text, connection) { CommandTimeout = (int)Limit.TotalSeconds };
+        await using ShardForgeDataReader reader = await command.ExecuteReaderAsync();
+        List<string> rows = [];
+        do
+        {
+            while (await reader.ReadAsync())
+                rows.Add(string.Join('|', Enumerable.Range(0, reader.FieldCount).Select(i => reader.IsDBNull(i) ? "" : reader.GetString(i))));
+        }
+        while (await reader.NextResultAsync());
+        return string.Join(' ', rows);
+    }
+
+    public static async Task<string> RunAsync(this ShardForgeCluster node, string text)
+    {
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        return await connection.RunAsync(text);
+    }
+
+    /// <summary>A session that has run the text.</summary>
+    public static async Task<ShardForgeConnection> OpenAsync(this ShardForgeCluster node, string text)
+    {
+        ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await connection.RunAsync(text);
+        return connection;
+    }
+
+    /// <returns>The SQLSTATE, or "done".</returns>
+    public static async Task<string> StateAsync(this Task statement)
+    {
+        try
+        {
+            await statement;
+            return "done";
+        }
+        catch (ShardForgeSqlException error)
+        {
+            return error.SqlState!;
+        }
+    }
+
+    /// <summary>Polls, through elections too.</summary>
+    public static async Task UntilAsync(Func<Task<bool>> holds, string what)
+    {
+        using CancellationTokenSource limit = new(Limit);
+        using PeriodicTimer timer = new(TimeSpan.FromMilliseconds(40));
+        do
+        {
+            try
+            {
+                if (await holds())
+                    return;
+            }
+            catch (Exception error) when (error is ShardUnavailableException or ShardForgeSqlException { SqlState: "57P03" })
+            {
+                // No leader yet.
+            }
+        }
+        while (!limit.IsCancellationRequested && await timer.WaitForNextTickAsync());
+        Assert.Fail($"Waited in vain for {what}.");
+    }
+}

@@ -1,0 +1,73 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Tests.Sql.SchemaChanges;
+
+/// <summary>Looks at the keys of tables, below SQL.</summary>
+internal static class StoredTables
+{
+    public static SchemaChangeService Changes(this ShardForgeCluster node) => node.Node.Sql.SchemaChanges;
+
+    /// <summary>Tables of a few rows are changed as large ones are, and silent jobs are found soon.</summary>
+    public static void Hurry(this ShardForgeCluster node) =>
+        (node.Changes().SmallTableRowsMax, node.Changes().Round) = (2, TimeSpan.FromMilliseconds(200));
+
+    /// <summary>Every index has the entries of the rows and no others, with their values and slots.</summary>
+    public static async Task AssertIndexesAgreeAsync(this ShardForgeCluster node)
+    {
+        (CatalogImage catalog, List<KeyValuePair<byte[], byte[]>> stored) = await ReadAsync(node);
+        foreach (Table table in catalog.Tables)
+        {
+            foreach (TableIndex index in table.Indexes.Skip(1))
+            {
+                IEnumerable<string> wanted = Of(table.PrimaryKey)
+                    .Select(row => table.Storage.EntryOf(index, table.Storage.Read(row.Key, row.Value)))
+                    .OfType<StoredEntry>().Select(static entry => Show(entry.Key, entry.Value!)).Order(StringComparer.Ordinal);
+                Assert.That(Of(index).Select(static entry => Show(entry.Key, entry.Value)).ToArray(), Is.EqualTo(wanted.ToArray()),
+                    $"index {index.Name} of {table.Name}");
+            }
+
+            IEnumerable<KeyValuePair<byte[], byte[]>> Of(TableIndex index) =>
+                stored.Where(entry => NamespaceKey.BytesOf(entry.Key).StartsWith(table.Storage.PrefixOf(index)));
+        }
+
+        static string Show(byte[] key, byte[] value) => $"{Convert.ToHexString(key)} {Convert.ToHexString(value)}";
+    }
+
+    /// <summary>Until no job is left, and no row or entry that the catalog does not name.</summary>
+    public static Task UntilSweptAsync(this ShardForgeCluster node) => SqlCalls.UntilAsync(
+        async () =>
+        {
+            if (await JobRows.ReadAllAsync(node.Node.Client, default).AnyAsync())
+                return false;
+            (CatalogImage catalog, List<KeyValuePair<byte[], byte[]>> stored) = await ReadAsync(node);
+            byte[][] prefixes = [.. catalog.Tables.SelectMany(static table => table.Indexes.Select(table.Storage.PrefixOf))];
+            return stored.TrueForAll(entry =>
+                !IsRowOrEntry(entry.Key) || Array.Exists(prefixes, prefix => NamespaceKey.BytesOf(entry.Key).StartsWith(prefix)));
+        },
+        "the sweep");
+
+    private static bool IsRowOrEntry(byte[] key)
+    {
+        ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(key);
+        return KeyEncoding.ReadInteger(ref rest) is < 0 or >= SystemTables.FirstUserId && KeyEncoding.ReadInteger(ref rest) > 0;
+    }
+
+    private static async Task<(CatalogImage, List<KeyValuePair<byte[], byte[]>>)> ReadAsync(ShardForgeCluster node)
+    {
+        ClientTransaction transaction = await node.Node.Client.BeginTransactionAsync(new() { Timeout = SqlCalls.Limit }, default);
+        try
+        {
+            SnapshotStore store = new(transaction, default);
+            return (await node.Node.Sql.Catalogs.ReadAsync(store, default),
+                await store.ScanAsync(RowSnapshot.RangeOf([]), new ScanOptions(), default).ToListAsync());
+        }
+        finally
+        {
+            transaction.Rollback();
+        }
+    }
+}

@@ -1,0 +1,155 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session.Definitions;
+
+/// <summary>Creates and alters sequences, and ties them to columns: as an identity, as a default, or as their property.</summary>
+internal sealed class SequenceRunner(DefinitionContext context)
+{
+    public void Create(string schema, CreateSequence create) => Store(SequenceBuilder.Apply(
+        new Sequence { Id = context.Change.TakeId(), Schema = schema, Name = create.Name.Name }, create.Options, isNew: true), create.Options);
+
+    /// <summary>That of an identity or serial column. Of <paramref name="table"/> only id and names are used.</summary>
+    public long CreateFor(Table table, Column column, IReadOnlyList<SequenceOption> options)
+    {
+        string[] taken = [.. context.Change.AllSequences.Where(each => each.Schema == table.Schema).Select(static each => each.Name)];
+        string name = options.FirstOrDefault(static option => option.Kind == SequenceOptionKind.SequenceName)?.Object!.Name
+            ?? context.ChooseName(table.Schema, [table.Name, column.Name, "seq"], taken);
+        if (context.Catalog.IsTaken(table.Schema, name) || taken.Contains(name) || name == table.Name)
+            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{name}\" already exists");
+        Sequence sequence = new()
+        {
+            Id = context.Change.TakeId(),
+            Schema = table.Schema,
+            Name = name,
+            Type = column.Type,
+            OwnerTable = table.Id,
+            OwnerColumn = column.Id,
+        };
+        Store(SequenceBuilder.Apply(sequence, options, isNew: true), options);
+        return sequence.Id;
+    }
+
+    public async ValueTask AlterAsync(AlterSequence alter)
+    {
+        if (new NameRunner(context).FindSequence(alter.Name, alter.IfExists) is not { } sequence)
+            return;
+        await AlterAsync(sequence, alter.Options).ConfigureAwait(false);
+        context.Change.Finish();
+    }
+
+    /// <summary>A default that is just the next number is kept as a tie to the sequence, which holds when that is renamed.</summary>
+    public Column WithDefault(Column column, Expression? value)
+    {
+        bool isInteger = column.Type == SqlTypes.Int2 || column.Type == SqlTypes.Int4 || column.Type == SqlTypes.Int8;
+        if (isInteger && value is FunctionCall { Name: { Name: "nextval", Schema: null or "pg_catalog" }, Arguments: [var argument] }
+            && (argument.Value is CastExpression cast ? cast.Operand : argument.Value) is StringLiteral text
+            && SqlParser.ParseExpression(text.Value) is ColumnReference parsed)
+        {
+            ObjectName name = new(text.Position, parsed.Parts.Count > 1 ? parsed.Parts[^2] : null, parsed.Name);
+            return column with { Default = null, SequenceId = new NameRunner(context).FindSequence(name, ifExists: false)!.Id };
+        }
+
+        return column with { Default = value is null ? null : ExpressionText.Write(value), SequenceId = null };
+    }
+
+    /// <summary>ADD, SET or DROP of a column's identity.</summary>
+    public async ValueTask<Column> AlterIdentityAsync(Table table, Column column, AlterAction action)
+    {
+        bool isIdentity = column.Identity != IdentityKind.None;
+        string? obstacle = action switch
+        {
+            AddIdentity when !column.IsNotNull => "must be declared NOT NULL before identity can be added",
+            AddIdentity when isIdentity => "is already an identity column",
+            AddIdentity when column is not { Default: null, SequenceId: null, Generated: null } => "already has a default value",
+            SetIdentity or DropIdentity { IfExists: false } when !isIdentity => "is not an identity column",
+            _ => null,
+        };
+        if (obstacle is not null)
+            throw new SqlException(RuntimeState.NotInRequiredState, $"column \"{column.Name}\" of relation \"{table.Name}\" {obstacle}");
+        switch (action)
+        {
+            case AddIdentity add:
+                return column with { Identity = KindOf(add.Identity.IsAlways), SequenceId = CreateFor(table, column, add.Identity.Options) };
+            case SetIdentity set:
+                await AlterAsync(context.Change.GetSequence(column.SequenceId!.Value), set.Options).ConfigureAwait(false);
+                return set.IsAlways is { } isAlways ? column with { Identity = KindOf(isAlways) } : column;
+            case DropIdentity when isIdentity:
+                context.Change.Delete(context.Change.GetSequence(column.SequenceId!.Value));
+                return column with { Identity = IdentityKind.None, SequenceId = null };
+            default:
+                return column;
+        }
+    }
+
+    /// <summary>Comes at the end of a statement: columns whose sequences it has dropped lose their defaults, or are in the way.</summary>
+    public void ReleaseDropped(bool isCascade)
+    {
+        if (context.Change.OldStates.Count == 0)
+            return;
+        HashSet<long> left = [.. context.Change.AllSequences.Select(static sequence => sequence.Id)];
+        foreach (Table table in context.Change.AllTables.Where(table => table.Columns.Any(IsOrphan)).ToArray())
+        {
+            if (table.Columns.FirstOrDefault(each => IsOrphan(each) && (!isCascade || each.Identity != IdentityKind.None)) is { } column)
+            {
+                (string sequence, string user) = (context.Catalog.GetSequence(column.SequenceId!.Value).Name,
+                    $"column {column.Name} of table {table.Name}");
+                throw column.Identity == IdentityKind.None
+                    ? Dependents.StillNeeded($"sequence {sequence}", [$"default value for {user} depends on sequence {sequence}"])
+                    : new SqlException(RuntimeState.StillNeeded, $"cannot drop sequence {sequence} because {user} requires it");
+            }
+
+            context.Change.Replace(table, table with
+            {
+                Columns = [.. table.Columns.Select(each => IsOrphan(each) ? each with { SequenceId = null } : each)],
+            });
+        }
+
+        bool IsOrphan(Column column) => column.SequenceId is { } id && !left.Contains(id);
+    }
+
+    private static IdentityKind KindOf(bool isAlways) => isAlways ? IdentityKind.Always : IdentityKind.ByDefault;
+
+    private async ValueTask AlterAsync(Sequence old, IReadOnlyList<SequenceOption> options)
+    {
+        Sequence sequence = SequenceBuilder.Apply(old, options, isNew: false);
+        if ((sequence.Min > old.Min || sequence.Max < old.Max) && options.All(static option => option.Kind != SequenceOptionKind.Restart))
+        {
+            SequenceState state = await context.Schema.Session.Engine.Sequences.ReadAsync(old, context.Cancellation).ConfigureAwait(false);
+            SequenceBuilder.RequireWithin(sequence, "RESTART", state.Last);
+        }
+
+        Store(sequence, options);
+    }
+
+    private void Store(Sequence sequence, IReadOnlyList<SequenceOption> options)
+    {
+        if (options.FirstOrDefault(static option => option.Kind == SequenceOptionKind.OwnedBy) is { } owned)
+            sequence = WithOwner(sequence, owned.Object);
+        context.Change.Put(sequence);
+        if (options.FirstOrDefault(static option => option.Kind == SequenceOptionKind.Restart) is not { } restart)
+            return;
+        SequenceBuilder.RequireWithin(sequence, "RESTART", restart.Value ?? sequence.Start);
+        context.Change.Restart(sequence, restart.Value);
+    }
+
+    /// <summary><paramref name="column"/>: schema, table and column, in the places of database, schema and name.</summary>
+    private Sequence WithOwner(Sequence sequence, ObjectName? column)
+    {
+        if (context.Catalog.Tables.SelectMany(static table => table.Columns)
+            .Any(each => each.SequenceId == sequence.Id && each.Identity != IdentityKind.None))
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot change ownership of identity sequence");
+        if (column is null)
+            return sequence with { OwnerTable = 0, OwnerColumn = 0 };
+        ObjectName name = new(0, column.Catalog, column.Schema ?? throw new SqlException(SqlState.SyntaxError, "invalid OWNED BY option"));
+        Authorization.Check(context.Evaluation, new Alter(0, ObjectKind.Table, name, IfExists: false, []));
+        Table table = context.CreatePlan().GetTable(name);
+        return table.Schema == sequence.Schema
+            ? sequence with { OwnerTable = table.Id, OwnerColumn = table.Columns[AlterRunner.Find(table, column.Name, position: 0)].Id }
+            : throw new SqlException(RuntimeState.NotInRequiredState, "sequence must be in same schema as table it is linked to");
+    }
+}

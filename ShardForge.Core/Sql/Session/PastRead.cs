@@ -1,0 +1,61 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>AS OF SYSTEM TIME: a query or a transaction reads rows and definitions as they were at an earlier moment.</summary>
+/// <remarks>Rights are definitions too, and one that was revoked must not come back this way. So it is for superusers.</remarks>
+internal static class PastRead
+{
+    public static async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, int index, string moment)
+    {
+        Statement statement = script.Text.Statements[index].Statement;
+        SessionTransaction transaction = session.Transaction;
+        if (statement is SetTransaction && transaction.Status == TransactionStatus.Idle)
+            throw new SqlException(RuntimeState.NoActiveTransaction, "SET TRANSACTION can only be used in transaction blocks");
+        bool isAlone = (transaction.Status == TransactionStatus.Idle || transaction.IsImplicit) && script.Text.Statements.Count == 1;
+        if (transaction.IsUsed || (statement is Query && !isAlone))
+        {
+            throw new SqlException(RuntimeState.ActiveTransaction,
+                "AS OF SYSTEM TIME must be in a query that runs alone, or be set before the first query of a transaction");
+        }
+
+        ClientTransaction past = await BeginAsync(session, moment, script.Cancellation).ConfigureAwait(false);
+        if (statement is not SetTransaction)
+            transaction.Begin(modes: null, isImplicit: statement is Query);
+        transaction.ReadPast(past);
+        return statement is Query ? await session.RunInTransactionAsync(script, index).ConfigureAwait(false)
+            : SessionStatements.Done(statement is SetTransaction ? "SET" : "BEGIN");
+    }
+
+    /// <summary><paramref name="moment"/>: a timestamp, or a negative interval from now.</summary>
+    private static async ValueTask<ClientTransaction> BeginAsync(SqlSession session, string moment, CancellationToken cancellationToken)
+    {
+        StoreClient client = session.Engine.Client;
+        (CatalogImage catalog, DateTimeOffset now) = await client.RunInTransactionAsync(
+            async (present, cancellation) =>
+                (await session.Engine.Catalogs.ReadAsync(new SnapshotStore(present, default), cancellation).ConfigureAwait(false),
+                    present.Start.Time),
+            options: null, cancellationToken).ConfigureAwait(false);
+        EvaluationContext context = session.CreateContext(catalog);
+        if (context.Server!.User is not { IsSuperuser: true })
+            throw new SqlException(RuntimeState.InsufficientPrivilege, "must be superuser to read AS OF SYSTEM TIME");
+        double microseconds = moment.StartsWith('-')
+            ? (double)Types.Times.IntervalMath.ToMicroseconds(SqlTypes.Interval.Format.Parse(moment, context).Interval)
+            : (double)SqlTypes.TimestampTz.Format.Parse(moment, context).Integer - SqlSession.ToMicroseconds(now);
+        try
+        {
+            TransactionOptions options = session.Settings.View.Transactions with { At = now.AddMicroseconds(microseconds) };
+            return await client.BeginTransactionAsync(options, cancellationToken).ConfigureAwait(false);
+        }
+        catch (ArgumentOutOfRangeException error)
+        {
+            throw new SqlException(SqlState.InvalidParameterValue, $"AS OF SYSTEM TIME '{moment}' is in the future or before 1970",
+                innerException: error);
+        }
+    }
+}

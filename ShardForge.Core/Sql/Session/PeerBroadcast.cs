@@ -1,0 +1,32 @@
+using ShardForge.Metadata;
+using ShardForge.Network;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>Tells something to all other nodes that can be reached, for what need not reach them all.</summary>
+internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<ClusterState> state, CancellationToken stopping)
+{
+    private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(2);
+
+    public ClusterState State => state();
+
+    public void Register(PeerService service, IPeerRequestHandler handler) => network.Register(service, handler);
+
+    /// <returns>The answers; null in the place of one that did not come.</returns>
+    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(
+        State.NodesBut(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
+
+    private async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
+    {
+        try
+        {
+            using PeerBuffer answer =
+                await network.SendAsync(node, service, request, PeerPriority.Request, s_answerLimit, stopping).ConfigureAwait(false);
+            return answer.Span.ToArray();
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            return null;
+        }
+    }
+}

@@ -1,0 +1,43 @@
+using ShardForge.Common;
+using ShardForge.Sql.Catalog;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.SchemaChanges;
+
+/// <summary>Tells which rows of a table were written since a snapshot, from the change feed.</summary>
+internal sealed class ChangedRows(StoreClient client, Table table, Timestamp from) : IAsyncDisposable
+{
+    private const int KeysAtOnce = 16_384;
+
+    // A mark after every round, so that it never waits for news.
+    private readonly IAsyncEnumerator<ChangeSet> _feed = client
+        .WatchAsync(RowSnapshot.RowsOf(table), new FeedPosition(from), new WatchOptions { ProgressInterval = TimeSpan.Zero },
+            client.Context.Stopping)
+        .GetAsyncEnumerator(CancellationToken.None);
+
+    private ChangeSet? _ahead;
+
+    /// <summary>Everything up to here was told.</summary>
+    public Timestamp Position { get; private set; } = from;
+
+    /// <summary>Moves <see cref="Position"/> towards a moment that has passed, by whole commits.</summary>
+    /// <returns>The keys of the rows that were written on the way.</returns>
+    public async ValueTask<byte[][]> NextAsync(Timestamp upTo, CancellationToken cancellationToken)
+    {
+        HashSet<byte[]> keys = new(ByteOrder.Instance);
+        while (Position < upTo && keys.Count < KeysAtOnce)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            _ahead ??= await _feed.MoveNextAsync().ConfigureAwait(false) ? _feed.Current : throw new InvalidOperationException("The feed ended.");
+            Position = Timestamp.Earlier(_ahead.Position.Timestamp, upTo);
+            if (_ahead.Position.Timestamp > upTo)
+                break;
+            keys.UnionWith(_ahead.Changes.Select(static change => change.Key));
+            _ahead = null;
+        }
+
+        return [.. keys];
+    }
+
+    public ValueTask DisposeAsync() => _feed.DisposeAsync();
+}

@@ -1,0 +1,100 @@
+using System.Buffers;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.SchemaChanges;
+
+/// <summary>Deletes, in the background, the key ranges that no definition names any more.</summary>
+/// <remarks><code>
+/// note    22 | 1 | due, in milliseconds | length 1 | prefix of the range
+/// </code>
+/// The transaction that gives a range up leaves a note that is due at once. The sweep replaces it by one that is due when no transaction
+/// from before can be alive; that second sweep takes late writes, and the epochs of a table. The numbers in a prefix are never used again,
+/// so several nodes may sweep one range.</remarks>
+internal sealed class DroppedRows(SchemaChangeService service)
+{
+    private const int TableId = 22;
+    private const int NotesAtOnce = 256;
+
+    private static readonly TimeSpan s_secondSweepAfter = TransactionOptions.PatientTimeoutMax + TimeSpan.FromHours(1);
+
+    private readonly StoreClient _client = service.Client;
+    private volatile TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    /// <summary>The key of the first note. Its value is the prefix.</summary>
+    public static byte[] NoteOf(byte[] prefix) => NoteOf(prefix, dueMilliseconds: 0);
+
+    /// <summary>There is a new note.</summary>
+    public void Wake() => _woken.TrySetResult();
+
+    public async Task RunAsync()
+    {
+        CancellationToken stopping = _client.Context.Stopping;
+        while (!stopping.IsCancellationRequested)
+        {
+            await _woken.Task.WaitAsync(4 * service.Round, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            try
+            {
+                if (!_woken.Task.IsCompleted && !service.IsOnDuty)
+                    continue;
+                _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+                await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping)
+                    .ConfigureAwait(false);
+            }
+            catch (Exception error) when (SchemaChangeService.IsOfOutage(error))
+            {
+                // The notes stay for the next round, on whichever node.
+            }
+        }
+    }
+
+    /// <summary>Sweeps what is due at a time of the cluster's clock.</summary>
+    public async Task SweepAsync(long nowMilliseconds, CancellationToken cancellationToken)
+    {
+        PlacedRange due = SystemTables.RangeOf(TableId, TableId) with
+        {
+            Keys = NamespaceKey.Between(KeyNamespace.Tables, HeadOf(0), HeadOf(nowMilliseconds)),
+        };
+        List<KeyValuePair<byte[], byte[]>> notes = await _client.ScanAsync(due, new ScanOptions { Limit = NotesAtOnce }, cancellationToken)
+            .ToListAsync(cancellationToken).ConfigureAwait(false);
+        if (notes.Count == 0)
+            return;
+
+        // A transaction that still maintains a dropped index would meet the deletes as conflicts.
+        await service.Gates.WatchAsync(_client.Context.NextId(), [], ClusterGates.DefaultPatience, cancellationToken).ConfigureAwait(false);
+        foreach ((byte[] note, byte[] prefix) in notes)
+        {
+            bool isFirst = note.AsSpan().SequenceEqual(NoteOf(prefix));
+            await DeleteAsync(prefix, cancellationToken).ConfigureAwait(false);
+            if (!isFirst && TableEpoch.PrefixOfEpochs(prefix) is { } epochs)
+                await DeleteAsync(epochs, cancellationToken).ConfigureAwait(false);
+            await _client.RunInTransactionAsync(
+                (transaction, _) =>
+                {
+                    transaction.Put(note, null);
+                    if (isFirst)
+                        transaction.Put(NoteOf(prefix, nowMilliseconds + (long)s_secondSweepAfter.TotalMilliseconds), prefix);
+                    return Task.FromResult(true);
+                },
+                JobRows.Options, cancellationToken).ConfigureAwait(false);
+        }
+
+        Wake();
+    }
+
+    private ValueTask<long> DeleteAsync(byte[] prefix, CancellationToken cancellationToken) => new RangeDelete(_client.Context).RunAsync(
+        _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken).Select(static entry => entry.Key),
+        cancellationToken);
+
+    private static byte[] NoteOf(byte[] prefix, long dueMilliseconds) =>
+        NamespaceKey.Create(KeyNamespace.Tables, [.. HeadOf(dueMilliseconds), (byte)prefix.Length, .. prefix], SystemTables.Slot);
+
+    private static byte[] HeadOf(long dueMilliseconds)
+    {
+        ArrayBufferWriter<byte> head = new(32);
+        TableKey.AppendPrefix(head, TableId, TableIndex.PrimaryId);
+        KeyEncoding.AppendInteger(head, dueMilliseconds);
+        return head.WrittenSpan.ToArray();
+    }
+}

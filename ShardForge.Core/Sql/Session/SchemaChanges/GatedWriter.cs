@@ -1,0 +1,48 @@
+using System.Diagnostics;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+
+namespace ShardForge.Sql.Session.SchemaChanges;
+
+/// <summary>A transaction's side of <see cref="TableGates"/>: it passes the gate of a table before it first locks or writes there.</summary>
+internal sealed class GatedWriter(SqlSession session, TransactionStore store)
+{
+    private static readonly TimeSpan s_look = TimeSpan.FromMilliseconds(100);
+
+    private readonly TableGates _gates = session.Engine.SchemaChanges.Gates.Local;
+    private readonly TableGates.Writer _writer = new(store.Operation);
+
+    /// <exception cref="StatementOutdatedException">A table may have another definition than the statement was planned with.</exception>
+    public async ValueTask EnterAsync(IReadOnlyList<long> tables, CancellationToken cancellationToken)
+    {
+        if (session.Transaction is { IsReadOnly: true, Status: not TransactionStatus.Idle })
+            throw new SqlException(RuntimeState.ReadOnlyTransaction, "cannot lock or change rows in a read-only transaction");
+        for (int i = 0; i < tables.Count; i++)
+        {
+            if (!_writer.Tables.Contains(tables[i]))
+                await WaitAsync(tables[i], stays: true, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Waits while another transaction has the table closed. <paramref name="stays"/>: as a writer of it.</summary>
+    public async ValueTask WaitAsync(long table, bool stays, CancellationToken cancellationToken)
+    {
+        long? begun = null;
+        Timestamp changedAt;
+        while (_gates.TryEnter(_writer, table, stays, out changedAt) is { } opened)
+        {
+            begun ??= Stopwatch.GetTimestamp();
+            if (session.Settings.View.LockTimeout is { Ticks: > 0 } limit && Stopwatch.GetElapsedTime(begun.Value) > limit)
+                throw new SqlException(RuntimeState.LockNotAvailable, "canceling statement due to lock timeout");
+            await opened.WaitAsync(s_look, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            cancellationToken.ThrowIfCancellationRequested();
+            store.Transaction.CheckInTime();
+        }
+
+        // The other levels keep their snapshots, and learn of a change at the commit.
+        if (store is CommittedStore { Use: SnapshotUse.Statement } && (begun is not null || changedAt > store.ReadAt))
+            throw new StatementOutdatedException();
+    }
+
+    public void Leave() => _gates.Leave(_writer);
+}

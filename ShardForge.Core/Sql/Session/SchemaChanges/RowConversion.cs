@@ -1,0 +1,145 @@
+using ShardForge.Replication.Reads;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Changes;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session.SchemaChanges;
+
+/// <summary>How a row of the new definition follows from one of the old.</summary>
+internal sealed record RowRewrite(Func<SqlValue[], StatementRun, ValueTask<SqlValue[]>> Convert)
+{
+    /// <summary>False: it draws random or new numbers, so the entries of an earlier version of a row cannot be computed again.</summary>
+    public bool IsRepeatable { get; init; } = true;
+}
+
+/// <summary>What a new definition asks of each row that is there: rules to pass, and entries to write.</summary>
+internal sealed class RowConversion : IScanProgram
+{
+    private readonly Table _old;
+    private readonly RowRewrite? _rewrite;
+    private readonly RowRules? _rules;
+    private readonly StatementRun _run;
+    private readonly RowDecoder _all;
+    private readonly RowDecoder _indexed;
+
+    /// <summary><paramref name="rewrite"/>: null: rows stay as they are stored.</summary>
+    public RowConversion(DefinitionContext context, Table old, Table table, RowRewrite? rewrite)
+    {
+        (_old, Table, _rewrite) = (rewrite is null ? table : old, table, rewrite);
+        Indexes = [.. table.Indexes.Where(index => rewrite is not null || IsNew(old, index))];
+        CheckRule[] checks = [.. table.Checks.Where(check => check.IsValidated
+            && (rewrite is not null || !old.Checks.Any(other => other.Id == check.Id && other.IsValidated)))];
+        PlanContext plan = context.CreatePlan();
+        if (rewrite is not null || checks.Length > 0
+            || table.Columns.Any(column => column.IsNotNull && !old.Columns.Any(other => other.Id == column.Id && other.IsNotNull)))
+        {
+            _rules = new ChangePlanner(plan).BindRules(table with { Checks = checks }, new ScopeTable(table.Name,
+                [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        }
+
+        _run = context.CreateRun(plan);
+        _all = _old.Storage.CreateDecoder([.. Enumerable.Range(0, _old.Columns.Count)]);
+        _indexed = table.Storage.CreateDecoder([.. table.Columns.Select(
+            (column, i) => Indexes.Append(table.PrimaryKey).Any(index => index.DependsOn(column)) ? i : -1)]);
+    }
+
+    public Table Table { get; }
+
+    /// <summary>Those that have to be filled.</summary>
+    public TableIndex[] Indexes { get; }
+
+    /// <summary>Nothing of the session is needed, so it can run as a program where the rows are, on many threads.</summary>
+    public bool OnlyIndexes => _rules is null;
+
+    public static bool IsNew(Table old, TableIndex index) => !old.Indexes.Any(other => other.StorageId == index.StorageId);
+
+    /// <summary>That of the primary key is the row itself.</summary>
+    public static StoredEntry? EntryOf(TableStorage storage, TableIndex index, SqlValue[] row, uint transaction) =>
+        index.IsPrimary ? new StoredEntry(storage.KeyOf(row), storage.ValueOf(row, transaction)) : storage.EntryOf(index, row);
+
+    /// <exception cref="SqlException">The row does not fit the new definition.</exception>
+    public async ValueTask<SqlValue[]> ConvertAsync(KeyValuePair<byte[], byte[]> stored)
+    {
+        SqlValue[] row = new SqlValue[_old.Columns.Count];
+        _all.Read(stored.Key, stored.Value, row);
+        if (_rules is null)
+            return row;
+        SqlValue[] shown = _run.Width == 0 ? [] : new SqlValue[_run.Width];
+        if (_rewrite is not null)
+        {
+            row = await _rewrite.Convert(row, _run).ConfigureAwait(false);
+            _rules.Generate(row, shown, _run);
+        }
+
+        _rules.Show(row, shown);
+        try
+        {
+            _rules.Check(row, shown, _run);
+            return row;
+        }
+        catch (SqlException error) when (error is { SqlState: RuntimeState.NotNullViolation or RuntimeState.CheckViolation, TableName: { } })
+        {
+            throw new SqlException(error.SqlState, error.ConstraintName is { } name
+                ? $"check constraint \"{name}\" of relation \"{Table.Name}\" is violated by some row"
+                : $"column \"{error.ColumnName}\" of relation \"{Table.Name}\" contains null values")
+            {
+                SchemaName = Table.Schema,
+                TableName = Table.Name,
+                ColumnName = error.ColumnName,
+                ConstraintName = error.ConstraintName,
+            };
+        }
+    }
+
+    public void AddEntries(SqlValue[] row, EntryBuffer target)
+    {
+        foreach (TableIndex index in Indexes)
+        {
+            if (EntryOf(Table.Storage, index, row, _run.TransactionId) is { } entry)
+                target.Add(entry.Key, entry.Value);
+        }
+    }
+
+    public TableIndex IndexOf(ReadOnlySpan<byte> key)
+    {
+        int at = 0;
+        while (!NamespaceKey.BytesOf(key).StartsWith(Table.Storage.PrefixOf(Indexes[at])))
+            at++;
+        return Indexes[at];
+    }
+
+    public IScanResult Begin() => new Page(this);
+
+    internal sealed class Page(RowConversion conversion) : IScanResult
+    {
+        private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
+
+        public EntryBuffer Entries { get; } = new();
+
+        public int RowCount { get; private set; }
+
+        /// <summary>Of an expression. It is for the statement, not for the shard that runs the program.</summary>
+        public SqlException? Error { get; private set; }
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            if (Error is not null)
+                return;
+            RowCount++;
+            try
+            {
+                conversion._indexed.Read(key, value, _row);
+                conversion.AddEntries(_row, Entries);
+            }
+            catch (SqlException error)
+            {
+                Error = error;
+            }
+        }
+    }
+}

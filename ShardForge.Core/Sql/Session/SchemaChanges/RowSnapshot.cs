@@ -1,0 +1,39 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Storage;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.SchemaChanges;
+
+/// <summary>The store at a moment of the caller's choice, with a transaction's own writes. What is read is not checked at a commit.</summary>
+internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap Own)
+{
+    public static PlacedRange RangeOf(byte[] prefix) => new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), SlotRange.All);
+
+    public static PlacedRange RowsOf(Table table) => RangeOf(table.Storage.PrefixOf(table.PrimaryKey));
+
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(PlacedRange range, CancellationToken cancellationToken) =>
+        Reads.ScanAsync(range, At, Own, new ScanOptions(), cancellationToken);
+
+    public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        byte[]?[] values = new byte[]?[keys.Count];
+        List<int> elsewhere = [];
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (!Own.TryGet(keys[i].Span, out values[i]) && !Reads.TryGet(keys[i].Span, At, out values[i]))
+                elsewhere.Add(i);
+        }
+
+        return elsewhere.Count == 0 ? new(values) : Reads.FillAsync(keys, elsewhere, values, At, cancellationToken);
+    }
+
+    /// <summary>The keys that have values, with them.</summary>
+    public async ValueTask<List<KeyValuePair<byte[], byte[]>>> FindAsync(byte[][] keys, CancellationToken cancellationToken)
+    {
+        byte[]?[] values = await GetManyAsync(Array.ConvertAll(keys, static key => (ReadOnlyMemory<byte>)key), cancellationToken)
+            .ConfigureAwait(false);
+        return [.. keys.Zip(values).Where(static pair => pair.Second is not null)
+            .Select(static pair => KeyValuePair.Create(pair.First, pair.Second!))];
+    }
+}

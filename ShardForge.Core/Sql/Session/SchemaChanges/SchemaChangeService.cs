@@ -1,0 +1,61 @@
+using System.Collections.Concurrent;
+using Microsoft.Extensions.Logging;
+using ShardForge.Metadata;
+using ShardForge.Network;
+using ShardForge.Sql.Catalog;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.SchemaChanges;
+
+/// <summary>What the schema changes of one node share. How they work: docs/internals/schema-changes.md.</summary>
+/// <remarks><code>
+/// a change     TableRebuild ─► RowConversion ─► EntryBuffer ─► BulkEntries;  ChangedRows;  ClosedTables ─► ClusterGates ─► TableGates
+/// its state    SchemaWork (of a transaction), SchemaJob ─► JobRows (durable), StorageIds
+/// a load       TableLoad ─► BulkEntries
+/// a writer     GatedWriter ─► TableGates
+/// afterwards   JobRecovery, DroppedRows
+/// </code></remarks>
+internal sealed class SchemaChangeService
+{
+    private readonly PeerBroadcast _peers;
+
+    public SchemaChangeService(StoreClient client, PeerBroadcast peers)
+    {
+        (Client, _peers) = (client, peers);
+        Gates = new ClusterGates(client.Context, peers);
+        peers.Register(PeerService.TableGates, Gates);
+        Ids = new StorageIds(client);
+        Dropped = new DroppedRows(this);
+    }
+
+    public StoreClient Client { get; }
+
+    public ClusterGates Gates { get; }
+
+    public StorageIds Ids { get; }
+
+    public DroppedRows Dropped { get; }
+
+    /// <summary>The changes that run on this node, by the process ids of their sessions.</summary>
+    public ConcurrentDictionary<int, RebuildProgress> Progress { get; } = new();
+
+    /// <summary>Between two heartbeats of a job, and between two looks for silent ones.</summary>
+    public TimeSpan Round { get; set; } = TimeSpan.FromSeconds(2);
+
+    /// <summary>A table with more rows is copied in bulk, while its writers go on.</summary>
+    public int SmallTableRowsMax { get; set; } = 1_000;
+
+    /// <summary>Awaited as a change enters each phase: where tests stop a node.</summary>
+    public Func<RebuildPhase, Task>? OnPhase { get; set; }
+
+    public Guid ClusterId => _peers.State.ClusterId;
+
+    /// <summary>This node cleans up after others: it leads the shard of the catalog, in a cluster that may have tables.</summary>
+    public bool IsOnDuty => _peers.State.FeatureLevel >= FeatureLevels.Namespaces && Client.Context.IsLocal(CatalogRows.VersionKey);
+
+    /// <summary>The store does not answer, or the node stops.</summary>
+    public static bool IsOfOutage(Exception error) => error is ShardForgeException or OperationCanceledException or ObjectDisposedException;
+
+    /// <summary>Ends with the node.</summary>
+    public Task RunAsync(SqlEngine engine, ILogger logger) => Task.WhenAll(Dropped.RunAsync(), new JobRecovery(engine, logger).RunAsync());
+}

@@ -1,0 +1,46 @@
+using System.Collections.Concurrent;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.SchemaChanges;
+
+/// <summary>Numbers for key ranges that are written outside of a transaction. One for a node; safe for concurrent use.</summary>
+/// <remarks>The ids of the catalog will not do: two transactions draw the same one, and a rollback gives it back. These are drawn by a
+/// transaction of their own, and are never given twice (R43). They are apart from those of the catalog: negative for tables, and above
+/// every id that CREATE TABLE gives for indexes.</remarks>
+internal sealed class StorageIds(StoreClient client)
+{
+    private const int BlockIds = 16;
+    private const long FirstIndexId = 1 << 15;
+
+    private static readonly TableStorage s_counter =
+        SystemTables.Define(23, "storage_ids", 1, ("only", SqlTypes.Int4), ("next", SqlTypes.Int8)).Storage;
+
+    private readonly ConcurrentQueue<long> _taken = new();
+
+    public async ValueTask<long> TakeForTableAsync(CancellationToken cancellationToken) =>
+        -await TakeAsync(cancellationToken).ConfigureAwait(false);
+
+    public async ValueTask<long> TakeForIndexAsync(CancellationToken cancellationToken) =>
+        FirstIndexId + await TakeAsync(cancellationToken).ConfigureAwait(false);
+
+    private async ValueTask<long> TakeAsync(CancellationToken cancellationToken)
+    {
+        if (_taken.TryDequeue(out long id))
+            return id;
+        id = await client.RunInTransactionAsync(
+            static async (transaction, cancellation) =>
+            {
+                byte[] key = s_counter.KeyOf([SqlValue.From(0L), default]);
+                byte[]? stored = (await transaction.GetForUpdateAsync([key], cancellation).ConfigureAwait(false))[0];
+                long first = stored is null ? 1 : s_counter.Read(key, stored)[1].Integer;
+                transaction.Put(key, s_counter.ValueOf([default, SqlValue.From(first + BlockIds)], transaction: 0));
+                return first;
+            },
+            JobRows.Options, cancellationToken).ConfigureAwait(false);
+        for (int i = 1; i < BlockIds; i++)
+            _taken.Enqueue(id + i);
+        return id;
+    }
+}
