@@ -128,7 +128,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         {
             if (met is not null)
                 context.Background.Track(EndWaitAsync(met.Lock!.Transaction, key));
-            
+
             // A release would take the shared lock along. A position that nobody asks for again ends by itself.
             if (!isHeld && !_held.ContainsKey(key))
                 context.Background.Track(ReleaseAsync([key]));

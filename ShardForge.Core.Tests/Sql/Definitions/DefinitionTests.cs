@@ -21,7 +21,7 @@ public sealed class DefinitionTests
         }
 
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        
+
         // As large tables are changed; the other files of statements take the way of small ones.
         node.Node.Sql.SchemaChanges.SmallTableRowsMax = 0;
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

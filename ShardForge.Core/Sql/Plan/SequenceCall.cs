@@ -25,7 +25,7 @@ internal static class SequenceCall
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, slot);
         QueryPlan query = new(new SequenceNode(function, cast, slot), [new OutputColumn(function, value)], IsCorrelated: true);
         int result = plan.Layout.Allocate();
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result));
         return new SlotValue(SqlTypes.Int8, TypeModifier.None, result);
 
         SqlException Unknown() => new(SqlState.UndefinedFunction,

@@ -146,7 +146,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
         if (column is null)
             return sequence with { OwnerTable = 0, OwnerColumn = 0 };
         ObjectName name = new(0, column.Catalog, column.Schema ?? throw new SqlException(SqlState.SyntaxError, "invalid OWNED BY option"));
-        Authorization.Check(context.Evaluation, new Alter(0, ObjectKind.Table, name, IfExists: false, []));
+        new DefinitionRights(context).Check(new Alter(0, ObjectKind.Table, name, IfExists: false, []));
         Table table = context.CreatePlan().GetTable(name);
         return table.Schema == sequence.Schema
             ? sequence with { OwnerTable = table.Id, OwnerColumn = table.Columns[AlterRunner.Find(table, column.Name, position: 0)].Id }

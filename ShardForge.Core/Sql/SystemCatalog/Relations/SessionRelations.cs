@@ -18,7 +18,7 @@ internal static class SessionRelations
             static server => server.Session.Engine.SchemaChanges.Progress.Values)
         {
             ["pid"] = static change => Number(change.ProcessId),
-            ["datid"] = static _ => Number(Security.GrantTargets.DatabaseOid),
+            ["datid"] = static _ => Number(Objects.ObjectFinder.DatabaseOid),
             ["datname"] = static change => Text(change.DatabaseName),
             ["relid"] = static change => Number(CatalogObjects.OidOf(change.Table.Oid)),
             ["index_relid"] = static _ => Number(0),
