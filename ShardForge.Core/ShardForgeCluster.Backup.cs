@@ -3,7 +3,6 @@ using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Backup;
 using ShardForge.Backup.Archive;
 using ShardForge.Backup.Produce;
-using ShardForge.Backup.Restore;
 
 namespace ShardForge;
 
@@ -52,22 +51,20 @@ public sealed partial class ShardForgeCluster
 
     /// <summary>Brings back what was at a moment, into a range that is empty: of any number of nodes and shards, and any engine.</summary>
     /// <param name="store">Where the backups are.</param>
-    /// <param name="options">The chain, the moment, the range.</param>
+    /// <param name="options">The chain, the moment, the range or the tables.</param>
     /// <param name="cancellationToken">Ends it. The same call goes on where it stopped.</param>
-    /// <exception cref="InvalidOperationException">The range is not empty. Nothing was changed.</exception>
+    /// <exception cref="InvalidOperationException">The range is not empty, or a table is in the way. Nothing was changed.</exception>
     /// <exception cref="HistoryGoneException">The moment cannot be restored; the message names the nearest ones that can. Nothing was
     /// changed.</exception>
     /// <exception cref="CorruptionException">An object of the backup is damaged or missing. What was restored before it stays; the same
     /// call goes on.</exception>
-    /// <exception cref="ConfigurationException"><c>Encryption</c>: the passphrase is missing or another one. Nothing was
-    /// changed.</exception>
+    /// <exception cref="ConfigurationException"><c>Encryption</c>: the passphrase is missing or another one. <c>Tables</c>: the
+    /// backup has no such table. Nothing was changed.</exception>
     public Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(store);
         ArgumentNullException.ThrowIfNull(options);
-        if (options is { At: not null, AtTimestamp: not null })
-            throw new ArgumentException("RestoreOptions.At and AtTimestamp are both given. Nothing was restored.", nameof(options));
         _node.ThrowIfDisposed();
-        return new RestoreJob(_client, store, options).RunAsync(cancellationToken);
+        return _node.Admin.RestoreAsync(store, options, cancellationToken);
     }
 }

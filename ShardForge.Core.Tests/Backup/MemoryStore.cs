@@ -15,6 +15,9 @@ internal sealed class MemoryStore : IObjectStore
     /// <summary>Called after an object was written: may throw, as if the answer got lost.</summary>
     public Action<string>? Written { get; set; }
 
+    /// <summary>Called before an object is read: may throw or wait.</summary>
+    public Func<string, Task>? Reading { get; set; }
+
     /// <summary>Names in the order in which they were written.</summary>
     public ConcurrentQueue<string> Puts { get; } = new();
 
@@ -34,12 +37,14 @@ internal sealed class MemoryStore : IObjectStore
         Written?.Invoke(name);
     }
 
-    public Task<Stream> OpenReadAsync(string name, long offset = 0, long? length = null, CancellationToken cancellationToken = default)
+    public async Task<Stream> OpenReadAsync(
+        string name, long offset = 0, long? length = null, CancellationToken cancellationToken = default)
     {
+        await (Reading?.Invoke(name) ?? Task.CompletedTask);
         if (!_objects.TryGetValue(name, out byte[]? bytes))
             throw new FileNotFoundException(name);
         int start = (int)Math.Min(offset, bytes.Length), count = (int)Math.Min(length ?? long.MaxValue, bytes.Length - start);
-        return Task.FromResult<Stream>(new MemoryStream(bytes, start, count, writable: false));
+        return new MemoryStream(bytes, start, count, writable: false);
     }
 
     public async IAsyncEnumerable<StoredObject> ListAsync(

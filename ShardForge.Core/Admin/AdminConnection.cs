@@ -256,12 +256,13 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Chain = options.Chain,
             At = options.At,
             AtTimestamp = options.AtTimestamp?.Value,
+            Tables = options.Tables,
             Start = options.Range.Start.ToArray(),
             End = options.Range.HasEnd ? options.Range.End.ToArray() : null,
             Passphrase = options.Encryption?.PassphraseToSend,
             TellsProgress = options.Progress is not null,
         }, AdminJson.Default.AdminBackup, options.Progress, cancellationToken).ConfigureAwait(false);
-        return new RestoreInfo(new Timestamp(done.Timestamp), done.Keys, done.Bytes);
+        return new RestoreInfo(new Timestamp(done.Timestamp), done.Keys, done.Bytes) { Warnings = done.Warnings ?? [] };
     }
 
     /// <inheritdoc/>

@@ -54,6 +54,8 @@ internal sealed record AdminRequest
 
     public string? Chain { get; init; }
 
+    public IReadOnlyList<string>? Tables { get; init; }
+
     public bool Full { get; init; }
 
     /// <summary>Of a backup or restore: parts before the answer say how far it is.</summary>
@@ -105,7 +107,8 @@ internal enum AdminCommand
 }
 
 /// <summary>What a backup is, and what was restored.</summary>
-internal sealed record AdminBackup(string Chain, string Name, bool IsFull, ulong Timestamp, long Keys, long Bytes);
+internal sealed record AdminBackup(
+    string Chain, string Name, bool IsFull, ulong Timestamp, long Keys, long Bytes, IReadOnlyList<string>? Warnings = null);
 
 /// <summary>A put, or with a value of null a delete.</summary>
 internal sealed record AdminWrite(byte[] Key, byte[]? Value, long LifeMilliseconds = 0);

@@ -205,6 +205,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             At = request.At,
             AtTimestamp = request.AtTimestamp is { } timestamp ? new Timestamp(timestamp) : null,
             Range = RangeOf(request),
+            Tables = request.Tables ?? [],
             Progress = request.TellsProgress ? progress : null,
             Encryption = EncryptionOf(request),
         };
@@ -212,7 +213,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         Task<RestoreInfo> work = lent is null ? admin.RestoreAsync(Needed(request.Folder, "folder"), options, cancellationToken)
             : admin.RestoreAsync(lent, options, cancellationToken);
         RestoreInfo done = await progress.RunAsync(work, WriteAsync, cancellationToken).ConfigureAwait(false);
-        return new AdminBackup(options.Chain, "", IsFull: false, done.Timestamp.Value, done.Keys, done.Bytes);
+        return new AdminBackup(options.Chain, "", IsFull: false, done.Timestamp.Value, done.Keys, done.Bytes, done.Warnings);
     }
 
     /// <summary>Null: the request names a folder.</summary>

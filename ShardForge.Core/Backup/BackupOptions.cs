@@ -45,11 +45,26 @@ public sealed record RestoreOptions
     /// <summary>Keys to restore; all, by default, and then tables too.</summary>
     public KeyRange Range { get; init; }
 
+    /// <summary>
+    /// Only these SQL tables, named as in a statement (<c>orders</c>, <c>shop."Order Lines"</c>), with their indexes and with the schemas,
+    /// sequences, types and functions that they need. The cluster may be in use, and must not have them. Empty, by default: everything.
+    /// Not together with <see cref="Range"/>.
+    /// </summary>
+    public IReadOnlyList<string> Tables { get; init => field = value ?? []; } = [];
+
     /// <summary>For what is encrypted.</summary>
     public BackupEncryption? Encryption { get; init; }
 
     /// <summary>Told about twice a second how far it is.</summary>
     public IProgress<BackupProgress>? Progress { get; init; }
+
+    internal static void Check(RestoreOptions options)
+    {
+        if (options is { At: not null, AtTimestamp: not null })
+            throw new ArgumentException("RestoreOptions.At and AtTimestamp are both given. Nothing was restored.", nameof(options));
+        if (options.Tables.Count > 0 && options.Range != KeyRange.All)
+            throw new ArgumentException("RestoreOptions.Tables and Range are both given. Nothing was restored.", nameof(options));
+    }
 }
 
 /// <summary>How far a backup or a restore is.</summary>
@@ -95,6 +110,12 @@ public sealed record RestoreInfo
 
     /// <summary>The moment of the source that is there now.</summary>
     public Timestamp Timestamp { get; }
+
+    /// <summary>
+    /// With <see cref="RestoreOptions.Tables"/>: what could not be brought back as it was, such as a foreign key to a table that is not
+    /// there. One sentence each.
+    /// </summary>
+    public IReadOnlyList<string> Warnings { get; internal init; } = [];
 
     /// <summary>Keys that were written.</summary>
     public long Keys { get; }

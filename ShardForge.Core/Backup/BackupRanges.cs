@@ -17,19 +17,10 @@ internal static class BackupRanges
             ? order
             : left.SequenceCompareTo(right);
 
-    /// <summary>Whether a key of a backup is asked for.</summary>
-    public static bool Contains(KeyRange asked, ReadOnlySpan<byte> key) =>
-        asked == KeyRange.All || (NamespaceKey.NamespaceOf(key) == KeyNamespace.User && asked.Contains(key));
-
-    /// <summary>Whether a table may have a key that is asked for.</summary>
-    /// <param name="asked">The range.</param>
+    /// <summary>Whether a table may have a key of a range.</summary>
+    /// <param name="range">Of the user's keys, or within one name space.</param>
     /// <param name="first">The table's first key.</param>
-    /// <param name="last">Its last one. A table has the user's keys first, and those of name spaces behind them.</param>
-    public static bool MayHave(KeyRange asked, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
-    {
-        if (asked == KeyRange.All)
-            return true;
-        bool beginsBefore = !NamespaceKey.IsReserved(first) && (!asked.HasEnd || first.SequenceCompareTo(asked.End.Span) < 0);
-        return beginsBefore && (NamespaceKey.IsReserved(last) || last.SequenceCompareTo(asked.Start.Span) >= 0);
-    }
+    /// <param name="last">Its last one.</param>
+    public static bool MayHave(KeyRange range, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
+        Compare(last, range.Start.Span) >= 0 && (range.HasEnd ? Compare(first, range.End.Span) < 0 : !NamespaceKey.IsReserved(first));
 }

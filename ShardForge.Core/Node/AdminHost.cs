@@ -3,6 +3,7 @@ using System.Reflection;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
+using ShardForge.Admin.Restoring;
 using ShardForge.Backup;
 using ShardForge.Backup.Archive;
 using ShardForge.Backup.Produce;
@@ -202,14 +203,16 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         new BackupJob(node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus())).RunAsync(cancellationToken);
 
     public Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken) =>
-        new RestoreJob(node.Client, store, options).RunAsync(cancellationToken);
+        new RestoreJob(node.Client, new RestoredCatalog(node.Sql), store, options).RunAsync(cancellationToken);
 
     public NodeArchives Archives { get; } = new((store, options, token) => ArchiveSender.StartAsync(
         node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus()).Cluster,
         (node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Backup"), token));
 
     public Task DropHoldAsync(string name, CancellationToken cancellationToken) =>
-        new HistoryHolds(node.Client).DropAsync(name, cancellationToken).AsTask();
+        name.StartsWith(RestoreRecord.NamePrefix, StringComparison.Ordinal)
+            ? RestoreRecord.WithLeaseAsync(node.Client, new RestoreRecord(node.Client, name).RemoveAsync, cancellationToken)
+            : new HistoryHolds(node.Client).DropAsync(name, cancellationToken).AsTask();
 
     public Task<IReadOnlyList<SettingValue>> GetSettingsAsync(CancellationToken cancellationToken) =>
         node.Settings.ListAsync(cancellationToken);

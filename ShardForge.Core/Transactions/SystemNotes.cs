@@ -29,8 +29,8 @@ internal sealed class SystemNotes(StoreClient client)
         },
         options: null, cancellationToken);
 
-    // The zero behind the name: no name is the beginning of another's key.
-    private static byte[] KeyOf(string name)
+    /// <summary>Where a note lies. A zero follows the name, so that no name is the beginning of another's key.</summary>
+    public static byte[] KeyOf(string name)
     {
         byte[] bytes = Encoding.UTF8.GetBytes(name + "\0");
         return NamespaceKey.Create(KeyNamespace.System, bytes, new Slot((ushort)(XxHash3.HashToUInt64(bytes) >> 48)));

@@ -285,6 +285,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 After = after.Value,
                 UpTo = upTo.Value,
                 Objects = [.. run.Tables.Select(static table => table.Object)],
+                HasOnlyKeys = !NamespaceKey.IsReserved(run.Last),
                 Key = key is null ? null : new ManifestKey(key.KeyName, key.Wrapped),
             };
             await _catalog.AddSegmentAsync(_options.Chain, segment, _stop.Token).ConfigureAwait(false);

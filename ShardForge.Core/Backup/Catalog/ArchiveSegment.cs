@@ -18,6 +18,9 @@ internal sealed record ArchiveSegment
     /// <summary>Tables with all versions of each key; none: nothing was changed.</summary>
     public required IReadOnlyList<ManifestObject> Objects { get; init; }
 
+    /// <summary>Nothing of SQL is in it, so a restore need not look here for definitions.</summary>
+    public bool HasOnlyKeys { get; init; }
+
     /// <summary>Null: it is not encrypted.</summary>
     public ManifestKey? Key { get; init; }
 }

@@ -29,8 +29,8 @@ internal sealed class PlanReader(BackupCatalog catalog, string chain, RestorePla
             BackupDetails details = await BackupDetails.OpenAsync(backup, key, cancellationToken).ConfigureAwait(false);
             foreach ((ManifestObject part, TableDetails table) in backup.Objects.Zip(details.Tables))
             {
-                if (BackupRanges.MayHave(range, table.First, table.Last))
-                    tables.Add(new PlanTable($"{chain}/{backup.Name}", part, key) { Backup = backup });
+                if (range == KeyRange.All || BackupRanges.MayHave(range, table.First, table.Last))
+                    tables.Add(new PlanTable($"{chain}/{backup.Name}", part, key) { Backup = backup, Details = table });
             }
 
             Check(tables, backup.Name, content);
@@ -43,7 +43,8 @@ internal sealed class PlanReader(BackupCatalog catalog, string chain, RestorePla
             foreach ((ArchiveSpan span, ArchiveSegment segment) in some.Zip(segments))
             {
                 BackupKey? key = await BackupKey.OfAsync(encryption, span.Name, segment.Key, cancellationToken).ConfigureAwait(false);
-                tables.AddRange(segment.Objects.Select(part => new PlanTable($"{chain}/{BackupCatalog.ArchiveFolder}", part, key)));
+                tables.AddRange(segment.Objects.Select(
+                    part => new PlanTable($"{chain}/{BackupCatalog.ArchiveFolder}", part, key) { HasOnlyKeys = segment.HasOnlyKeys }));
             }
         }
 
@@ -128,4 +129,14 @@ internal sealed record PlanTable(string Folder, ManifestObject Object, BackupKey
 {
     /// <summary>What it belongs to; null: to the archive.</summary>
     public BackupManifest? Backup { get; init; }
+
+    /// <summary>What it holds; null: it is of the archive, which does not tell.</summary>
+    public TableDetails? Details { get; init; }
+
+    /// <summary>See <see cref="ArchiveSegment.HasOnlyKeys"/>.</summary>
+    public bool HasOnlyKeys { get; init; }
+
+    public bool MayHave(KeyRange range) => Details is null
+        ? !HasOnlyKeys || !NamespaceKey.IsReserved(range.Start.Span)
+        : BackupRanges.MayHave(range, Details.First, Details.Last);
 }

@@ -1,72 +1,64 @@
-using System.Text;
-using System.Text.Json;
 using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Runs;
-using ShardForge.Replication;
 using ShardForge.Transactions;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>Brings a moment back, into a range that is empty.</summary>
+/// <summary>Brings a moment back: into a range that is empty, or as tables that are not there.</summary>
 /// <remarks><code>
-/// plan ─► is everything there that it needs? ─► nothing is in the range? ─► note in the cluster what is being restored
-///   ─► apply backup after backup, table after table ─► the note goes
+/// plan ─► is everything there that it needs? ─► read the definitions of SQL ─► nothing is in the way? ─► RestoreRecord
+///   ─► RestoreWriter: backup after backup, table after table ─► definitions and "ended" in one transaction ─► the record goes
 /// </code>
 /// Ordinary writes, so the target may have other shards, nodes and engines. Tables that are applied are noted, so that a call that is
-/// repeated after an error goes on behind them; what was applied twice is the same. One call at a time, over all nodes: a second one would
-/// still write old values when the first has ended and the range is in use. Memory: two tables, and the writes under way.</remarks>
-internal sealed class RestoreJob(StoreClient client, IObjectStore store, RestoreOptions options)
+/// repeated after an error goes on behind them; what was applied twice is the same. Memory: the definitions, two tables, and the writes
+/// under way.</remarks>
+internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObjectStore store, RestoreOptions options)
 {
-    private const string NoteName = "restore";
-
     private readonly BackupCatalog _catalog = new(store);
-    private readonly SystemNotes _notes = new(client);
+    private readonly RestoreRecord _record = new(client, RestoreRecord.NameOf(options));
     private readonly ProgressReport _progress = new(options.Progress);
-    private readonly string _range = Convert.ToHexString(Encoding.UTF8.GetBytes(options.Range.ToString()));
-    private long _keys, _bytes;
 
-    public async Task<RestoreInfo> RunAsync(CancellationToken cancellationToken)
+    private bool HasSql => options.Range == KeyRange.All;
+
+    private KeyRange? UserKeys => options.Tables.Count == 0 ? options.Range : null;
+
+    public Task<RestoreInfo> RunAsync(CancellationToken cancellationToken)
     {
-        HeldLease lease = await HeldLease.TryTakeAsync(client, NoteName, patience: null, cancellationToken).ConfigureAwait(false);
-        await using (lease.ConfigureAwait(false))
-        {
-            using CancellationTokenSource owned = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, lease.Lost);
-            try
-            {
-                return await RestoreAsync(owned.Token).ConfigureAwait(false);
-            }
-            catch (OperationCanceledException error) when (lease.Lost.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
-            {
-                throw new ShardUnavailableException(
-                    "The cluster did not answer for so long that another node may go on with the restore. Repeat the call.", error);
-            }
-        }
+        RestoreOptions.Check(options);
+        return RestoreRecord.WithLeaseAsync(client, RestoreAsync, cancellationToken);
     }
 
     private async Task<RestoreInfo> RestoreAsync(CancellationToken cancellationToken)
     {
-        RestoreNote? begun = await ReadNoteAsync(cancellationToken).ConfigureAwait(false);
-        bool goesOn = begun is not null && IsAskedFor(begun);
-        RestorePlan plan = await FindPlanAsync(goesOn ? begun : null, cancellationToken).ConfigureAwait(false);
+        RestoreNote? found = await _record.ReadAsync(cancellationToken).ConfigureAwait(false);
+        RestoreNote? note = found is { IsEnded: false } && IsAskedFor(found) ? found : null;
+        RestorePlan plan = await FindPlanAsync(note, cancellationToken).ConfigureAwait(false);
         PlanReader reader = new(_catalog, options.Chain, plan, options.Range, options.Encryption);
         IReadOnlyList<PlanTable> tables = await reader.FindTablesAsync(cancellationToken).ConfigureAwait(false);
-        if (!goesOn)
+        if (HasSql)
+            await LoadDefinitionsAsync(reader, tables, cancellationToken).ConfigureAwait(false);
+        try
         {
-            await CheckEmptyAsync(begun, cancellationToken).ConfigureAwait(false);
-            await NoteAsync(plan, [], cancellationToken).ConfigureAwait(false);
+            note ??= await BeginAsync(plan, found, cancellationToken).ConfigureAwait(false);
+        }
+        catch (InvalidOperationException) when (found is { IsEnded: true } && IsAskedFor(found))
+        {
+            // In the way is what this very call has restored before, whose answer was lost.
+            await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
+            return new RestoreInfo(new Timestamp(found.Target), keys: 0, bytes: 0);
         }
 
-        long expected = plan.Backups.Sum(static backup => backup.Keys);
-        int done = goesOn ? begun!.DoneOf(tables) : 0;
-        await foreach (FetchedTable table in reader.FetchAsync(tables.Skip(done), cancellationToken).ConfigureAwait(false))
-        {
-            await ApplyAsync(reader.RowsOf(table), expected, cancellationToken).ConfigureAwait(false);
-            await NoteAsync(plan, tables.Take(++done).ToArray(), cancellationToken).ConfigureAwait(false);
-        }
-
-        await _notes.ChangeAsync(NoteName, static _ => null, cancellationToken).ConfigureAwait(false);
-        _progress.Finish(_keys, _bytes);
-        return new RestoreInfo(plan.Target, _keys, _bytes);
+        await _record.AnnounceAsync(note, cancellationToken).ConfigureAwait(false);
+        RestoreScope scope = new(UserKeys, note.Moves);
+        long? expected = UserKeys == KeyRange.All ? plan.Backups.Sum(static backup => backup.Keys) : null;
+        RestoreWriter writer = new(client.Context, scope, _progress, expected);
+        note = await ApplyAsync(note, reader, [.. tables.Where(scope.Needs)], writer, cancellationToken).ConfigureAwait(false);
+        await _record.ReplaceAsync(
+            note, note with { IsEnded = true }, HasSql ? (transaction, token) => sql.PublishAsync(transaction, note.Moves, token) : null,
+            cancellationToken).ConfigureAwait(false);
+        await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
+        _progress.Finish(writer.Keys, writer.Bytes);
+        return new RestoreInfo(plan.Target, writer.Keys, writer.Bytes) { Warnings = sql.Warnings };
     }
 
     private RestoreMoment? Asked =>
@@ -74,7 +66,7 @@ internal sealed class RestoreJob(StoreClient client, IObjectStore store, Restore
 
     // The newest moment may be a later one by now, and is the same call all the same.
     private bool IsAskedFor(RestoreNote begun) =>
-        begun.Chain == options.Chain && begun.Range == _range
+        begun.Chain == options.Chain
         && (Asked is not { } asked || (asked.First.Value <= begun.Target && begun.Target <= asked.Last.Value));
 
     private async Task<RestorePlan> FindPlanAsync(RestoreNote? begun, CancellationToken cancellationToken)
@@ -99,81 +91,67 @@ internal sealed class RestoreJob(StoreClient client, IObjectStore store, Restore
         return plan;
     }
 
-    private async Task CheckEmptyAsync(RestoreNote? other, CancellationToken cancellationToken)
+    private async Task LoadDefinitionsAsync(PlanReader reader, IReadOnlyList<PlanTable> tables, CancellationToken cancellationToken)
     {
-        foreach (KeyRange range in BackupRanges.Of(options.Range))
+        SortedDictionary<byte[], byte[]> definitions = new(ByteOrder.Instance);
+        await foreach (FetchedTable table in reader.FetchAsync(tables.Where(table => table.MayHave(sql.Definitions)), cancellationToken)
+            .ConfigureAwait(false))
         {
-            Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
-            await foreach ((byte[] key, _, _) in client.ExportAsync(range, after: null, now, cancellationToken).ConfigureAwait(false))
+            foreach (VersionRow row in reader.RowsOf(table).Where(row => sql.Definitions.Contains(row.Key) && sql.IsDefinition(row.Key)))
             {
-                string begun = other is null
-                    ? ""
-                    : $" A restore from '{other.Chain}' as of {new Timestamp(other.Target).Time:O} did not end: repeat that call to go on "
-                    + "with it.";
-                throw new InvalidOperationException(
-                    $"The range is not empty: there is a key that starts {ByteOrder.Show(key)}.{begun} Delete what is in it, or restore "
-                    + "into another cluster. Nothing was changed.");
+                if (row.Version.IsDeleted)
+                    definitions.Remove(row.Key);
+                else
+                    definitions[row.Key] = row.Value.ToArray();
             }
         }
+
+        await sql.LoadAsync(definitions, options.Tables, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task ApplyAsync(IEnumerable<VersionRow> rows, long expected, CancellationToken cancellationToken)
+    private async Task<RestoreNote> BeginAsync(RestorePlan plan, RestoreNote? other, CancellationToken cancellationToken)
     {
-        BulkWrites writes = new(client.Context) { PartsInFlightMax = 16, PartKeysMax = 1_000, PartBytesMax = 128 * 1024 };
-        try
+        if (await FindUserKeyAsync(cancellationToken).ConfigureAwait(false) is { } key)
         {
-            foreach (VersionRow row in rows)
-            {
-                if (!BackupRanges.Contains(options.Range, row.Key))
-                    continue;
-                await WriteAsync(writes, row, cancellationToken).ConfigureAwait(false);
-                _progress.Tell(_keys, _bytes, expected);
-            }
-
-            await writes.FlushAsync(cancellationToken).ConfigureAwait(false);
-        }
-        finally
-        {
-            await writes.EndAsync().ConfigureAwait(false);
-        }
-    }
-
-    private ValueTask WriteAsync(BulkWrites writes, VersionRow row, CancellationToken cancellationToken)
-    {
-        _keys++;
-        _bytes += row.Key.Length + row.Value.Length;
-        if (!row.Version.Expiry.IsZero || NamespaceKey.IsReserved(row.Key))
-            return WriteSpecialAsync(writes, row, cancellationToken);
-        return writes.AddAsync(new KeyWrite(row.Key, row.Version.IsDeleted ? null : (ReadOnlyMemory<byte>?)row.Value), cancellationToken);
-    }
-
-    // What not every build of a cluster that is being upgraded can take.
-    private async ValueTask WriteSpecialAsync(BulkWrites writes, VersionRow row, CancellationToken cancellationToken)
-    {
-        KeyWrite write = new(row.Key, row.Version.IsDeleted ? null : (ReadOnlyMemory<byte>?)row.Value);
-        if (!row.Version.IsDeleted && !row.Version.Expiry.IsZero)
-        {
-            long life = row.Version.Expiry.Milliseconds - client.Context.Timestamps.LastKnown.Milliseconds;
-            await client.Context.Features.RequireAsync(Metadata.FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
-            write = life > 0 ? write with { LifeMilliseconds = life } : new KeyWrite(row.Key, null);
+            string begun = other is not { IsEnded: false } ? ""
+                : $" A restore from '{other.Chain}' as of {new Timestamp(other.Target).Time:O} did not end: repeat that call to go on "
+                + "with it.";
+            throw new InvalidOperationException(
+                $"The range is not empty: there is a key that starts {ByteOrder.Show(key)}.{begun} Delete what is in it, or restore "
+                + "into another cluster. Nothing was changed.");
         }
 
-        if (NamespaceKey.IsReserved(row.Key))
-            await client.Context.Features.RequireAsync(Metadata.FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
-        await writes.AddAsync(write, cancellationToken).ConfigureAwait(false);
+        IReadOnlyList<PrefixMove> moves = HasSql ? await sql.PlaceAsync(cancellationToken).ConfigureAwait(false) : [];
+        if (other is not null)
+            await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
+        RestoreNote note = new(options.Chain, plan.Backups[^1].Name, plan.Target.Value, moves);
+        return await _record.ReplaceAsync(known: null, note, with: null, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task<RestoreNote?> ReadNoteAsync(CancellationToken cancellationToken)
+    private async Task<RestoreNote> ApplyAsync(
+        RestoreNote note, PlanReader reader, PlanTable[] tables, RestoreWriter writer, CancellationToken cancellationToken)
     {
-        byte[]? noted = await _notes.ReadAsync(NoteName, cancellationToken).ConfigureAwait(false);
-        return noted is null ? null : JsonSerializer.Deserialize(noted, RestoreJson.Default.RestoreNote);
+        // Somebody has cleared the range after an interruption.
+        if (note.HasUserKeys && await FindUserKeyAsync(cancellationToken).ConfigureAwait(false) is null)
+            note = await _record.ReplaceAsync(note, note.After([]), with: null, cancellationToken).ConfigureAwait(false);
+        int done = note.DoneOf(tables);
+        await foreach (FetchedTable table in reader.FetchAsync(tables[done..], cancellationToken).ConfigureAwait(false))
+        {
+            await writer.WriteAsync(reader.RowsOf(table), cancellationToken).ConfigureAwait(false);
+            RestoreNote next = note.After(tables[..++done]) with { HasUserKeys = note.HasUserKeys || writer.HasUserKeys };
+            note = await _record.ReplaceAsync(note, next, with: null, cancellationToken).ConfigureAwait(false);
+        }
+
+        return note;
     }
 
-    private Task NoteAsync(RestorePlan plan, PlanTable[] applied, CancellationToken cancellationToken)
+    private async Task<byte[]?> FindUserKeyAsync(CancellationToken cancellationToken)
     {
-        RestoreNote note = new(
-            options.Chain, plan.Backups[^1].Name, plan.Target.Value, _range, applied.Length, RestoreNote.HashOf(applied));
-        byte[] encoded = JsonSerializer.SerializeToUtf8Bytes(note, RestoreJson.Default.RestoreNote);
-        return _notes.ChangeAsync(NoteName, _ => encoded, cancellationToken);
+        if (UserKeys is not { } range)
+            return null;
+        Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        await foreach ((byte[] key, _, _) in client.ExportAsync(range, after: null, now, cancellationToken).ConfigureAwait(false))
+            return key;
+        return null;
     }
 }

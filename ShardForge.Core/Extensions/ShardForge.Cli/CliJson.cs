@@ -37,6 +37,9 @@ internal sealed record Lock(string Key, int Shard, string Transaction, DateTimeO
 /// <summary>A backup, or what was restored.</summary>
 internal sealed record Backup(string Chain, string Name, bool IsFull, DateTimeOffset At, string Timestamp, long Keys, long Bytes)
 {
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public IReadOnlyList<string>? Warnings { get; init; }
+
     public static Backup Of(BackupInfo info) =>
         new(info.Chain, info.Name, info.IsFull, info.Timestamp.Time, info.Timestamp.ToString(), info.Keys, info.Bytes);
 }

@@ -20,20 +20,29 @@ internal static class BackupCommands
         Option<string> chain = ChainOption();
         Option<DateTimeOffset?> at = Moment.CreateOption(host);
         Option<string?> prefix = new("--prefix") { Description = "Only keys that begin so. The range must be empty." };
+        Option<string[]> tables = new("--tables")
+        {
+            Description = "Only these SQL tables, which the cluster must not have.",
+            AllowMultipleArgumentsPerToken = true,
+        };
         ToolCommand restore = new("restore", "Brings back what a chain has, into a cluster or range that is empty.",
             "shardforge restore /mnt/backup --chain nightly --data /var/lib/orders",
+            "shardforge restore /mnt/backup --chain nightly --tables orders order_lines --data /var/lib/orders",
             "shardforge restore /mnt/backup --chain nightly --at 2026-05-04T10:00:00Z --prefix order/ --data /var/lib/orders")
         {
-            store, chain, at, prefix,
+            store, chain, at, prefix, tables,
         };
         return host.RunOnNode(restore, async (session, admin, token) =>
         {
+            if (session.Get(prefix) is not null && session.Get(tables) is { Length: > 0 })
+                throw new UsageException("Give --prefix or --tables, and not both.");
             using ProgressLine? progress = ProgressLine.Open(session.Console);
             RestoreOptions options = new()
             {
                 Progress = progress,
                 Chain = session.Get(chain)!,
                 At = session.Get(at),
+                Tables = session.Get(tables) ?? [],
                 Range = session.Get(prefix) is { } start ? KeyRange.Prefix(KeyText.Parse(start)) : KeyRange.All,
                 Encryption = FindEncryption(),
             };
@@ -43,7 +52,9 @@ internal static class BackupCommands
             progress?.Dispose();
             Backup result = new(options.Chain, "", IsFull: false, done.Timestamp.Time, done.Timestamp.ToString(), done.Keys, done.Bytes);
             if (session.Output.IsJson)
-                await session.Output.WriteJsonAsync(result, CliJson.Default.Backup);
+                await session.Output.WriteJsonAsync(result with { Warnings = done.Warnings }, CliJson.Default.Backup);
+            foreach (string warning in done.Warnings)
+                await session.TellAsync($"{warning}");
             await session.TellAsync($"{done.Keys:N0} keys as of {done.Timestamp.Time:O} are back.");
             return ExitCode.Done;
         });

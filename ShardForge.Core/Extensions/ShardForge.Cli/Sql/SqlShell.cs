@@ -29,8 +29,15 @@ internal sealed class SqlShell(Session session, IClusterAdmin admin, ILineSource
         {
             string sign = open.Length > 0 ? "->" : _writer.IsInTransaction ? "*>" : "=>";
             if (await lines.ReadAsync($"{database}{sign}", cancellationToken) is not { } line)
+            {
+                // The last statement of a script needs no semicolon.
+                if (open.Length > 0 && !lines.IsInteractive)
+                    await RunStatementAsync(open, cancellationToken);
                 break;
-            if (open.Length == 0 && line.TrimStart().StartsWith('\\'))
+            }
+
+            // Also in the middle of a statement, but not of a string.
+            if (line.TrimStart().StartsWith('\\') && StatementText.FindEnd($"{open}\n;") >= 0)
             {
                 if (!await RunCommandAsync(line.Trim(), cancellationToken))
                     break;

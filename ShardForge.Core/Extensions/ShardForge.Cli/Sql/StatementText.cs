@@ -25,13 +25,25 @@ internal static class StatementText
     /// <summary>Where the text goes on behind the first semicolon; -1: there is none, or it is inside of something.</summary>
     public static int FindEnd(string text, int start = 0)
     {
+        // The body of a routine between BEGIN ATOMIC and its END has semicolons, and may have CASE ... END.
+        int depth = 0;
+        string before = "";
         for (int at = start; at < text.Length;)
         {
             int next = Skip(text, at);
             if (next < 0)
                 return -1;
-            if (next == at + 1 && text[at] == ';')
+            if (next == at + 1 && text[at] == ';' && depth == 0)
                 return next;
+            if (char.IsLetter(text[at]) && !IsInName(text, at - 1))
+            {
+                while (next < text.Length && IsInName(text, next))
+                    next++;
+                string word = text[at..next].ToUpperInvariant();
+                depth += (depth, before, word) switch { (0, "BEGIN", "ATOMIC") or ( > 0, _, "CASE") => 1, ( > 0, _, "END") => -1, _ => 0 };
+                before = word;
+            }
+
             at = next;
         }
 

@@ -1,0 +1,189 @@
+using System.Data.Common;
+using ShardForge.Backup;
+using ShardForge.Tests.Cli;
+using ShardForge.Tests.Cluster;
+
+namespace ShardForge.Tests.Backup;
+
+/// <summary>SQL tables come back, all or some, into clusters that have a past of their own.</summary>
+[Parallelizable(ParallelScope.All)]
+public sealed class TableRestoreTests
+{
+    private const string Shop = """
+        create role clerk;
+        create schema shop;
+        create type shop.state as enum ('new', 'paid');
+        create function shop.twice(n int) returns int language sql immutable return 2 * n;
+        create domain amount as int check (value > 0);
+        create sequence tickets start 500;
+        create table customers (id int primary key, name text unique);
+        create table shop."Orders" (
+            id serial primary key, customer int references customers, state shop.state, states shop.state[], total amount,
+            ticket bigint default nextval('tickets'));
+        insert into customers values (1, 'Ada'), (2, 'Bob');
+        insert into shop."Orders" (customer, state, states, total) select 1 + i % 2, 'paid', '{new,paid}', i from generate_series(1, 60) i;
+        create unique index doubled on shop."Orders" (shop.twice(total));
+        create view names as select name from customers;
+        grant select on shop."Orders" to clerk;
+        comment on table shop."Orders" is 'what was bought'
+        """;
+
+    private const string Orders = "shop.\"Orders\"";
+    private static readonly RestoreOptions s_all = new() { Chain = "c" }, s_orders = s_all with { Tables = [Orders] };
+
+    [Test]
+    public async Task Everything_comes_back_where_the_same_tables_were_used_and_dropped()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
+        await RunAsync(db, Shop.Replace("(1, 60)", "(1, 3)", StringComparison.Ordinal));
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_all), Throws.InvalidOperationException);
+        Assert.That(db.GetStatus().Problems, Is.Empty);
+        await RunAsync(db, "drop schema shop cascade; drop table customers cascade; drop domain amount; drop sequence tickets");
+        await RunAsync(db, "drop role clerk");
+        await db.RestoreAsync(store, s_all);
+        await AssertOrdersAsync(db);
+        Assert.That(await RunAsync(db, "select * from names order by 1"), Is.EqualTo("Ada Bob"));
+        Assert.That(await RunAsync(db, $"select has_table_privilege('clerk', '{Orders}', 'select')"), Is.EqualTo("True"));
+        Assert.That(await StateOfAsync(db, "delete from customers"), Is.EqualTo("23503"));
+        Assert.That(await db.GetStringAsync("key"), Is.EqualTo("value"));
+        await RunAsync(db, "create table later (id serial, a int unique); insert into later (a) values (7)");
+        Assert.That(await RunAsync(db, "select * from later"), Is.EqualTo("1 7"));
+    }
+
+    [Test]
+    public async Task A_table_brings_what_it_needs_into_a_cluster_that_has_others()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
+        await RunAsync(db, "create type own as enum ('x'); create table mine (id serial, a own); insert into mine (a) values ('x')");
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_all with { Tables = ["nothing"] }), Throws.TypeOf<ConfigurationException>());
+        RestoreInfo done = await db.RestoreAsync(store, s_orders);
+        Assert.That(done.Warnings, Has.Some.Contains("Orders_customer_fkey").And.Some.Contains("clerk"));
+        await AssertOrdersAsync(db);
+        Assert.That(await StateOfAsync(db, "select * from customers"), Is.EqualTo("42P01"));
+        Assert.That(await RunAsync(db, "select id, a::text from mine"), Is.EqualTo("1 x"));
+        Assert.That(await db.GetAsync("key"), Is.Null);
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_orders), Throws.InvalidOperationException);
+    }
+
+    [Test]
+    public async Task A_table_comes_back_as_of_a_moment_beside_its_renamed_self()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await OpenShopAsync(store);
+        Timestamp before;
+        await using (await db.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" }))
+        {
+            await RunAsync(db, $"alter table {Orders} add note text default 'n'; update {Orders} set note = 'late' where id = 1");
+            await RunAsync(db, $"create index on {Orders} (note)");
+            before = await db.Node.Client.TakeTimestampAsync(CancellationToken.None);
+            await RunAsync(db, $"truncate {Orders}; alter table {Orders} rename to wrong; alter type shop.state add value 'lost'");
+        }
+
+        await db.RestoreAsync(store, s_orders with { AtTimestamp = before });
+        await RunAsync(db, "drop table shop.wrong");
+        await AssertOrdersAsync(db);
+        Assert.That(await RunAsync(db, $"select id from {Orders} where note = 'late'"), Is.EqualTo("1"));
+        Assert.That(await RunAsync(db, $"select has_table_privilege('clerk', '{Orders}', 'select')"), Is.EqualTo("True"));
+        Assert.That(await StateOfAsync(db, "delete from customers"), Is.EqualTo("23503"));
+        await RunAsync(db, $"alter table {Orders} validate constraint \"Orders_customer_fkey\"");
+    }
+
+    [TestCase("create schema shop; create type shop.state as enum ('paid', 'new')")]
+    [TestCase("create domain amount as text")]
+    [TestCase("create domain amount as int check (value > 10)")]
+    [TestCase("create schema shop; create function shop.twice(n int) returns int language sql immutable return 3 * n")]
+    public async Task What_would_give_the_rows_another_meaning_is_refused(string other)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
+        await RunAsync(db, other);
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_orders), Throws.InvalidOperationException.With.Message.Contains("differs"));
+    }
+
+    [Test]
+    public async Task An_interrupted_restore_shows_no_table_and_goes_on_or_is_given_up([Values] bool isGivenUp)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
+        int reads = 0;
+        store.Reading = _ => db.GetStatus().Problems.Count > 0 && Interlocked.Increment(ref reads) == 3
+            ? throw new IOException() : Task.CompletedTask;
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_orders), Throws.TypeOf<IOException>());
+        Assert.That(await RunAsync(db, "select count(*) from pg_tables where schemaname = 'shop'"), Is.EqualTo("0"));
+        if (isGivenUp)
+        {
+            int hidden = await CountRowKeysAsync(db);
+            await db.Node.Admin.DropHoldAsync(db.GetStatus().Problems.Single().Split('\'')[^2]);
+            Assert.That(db.GetStatus().Problems, Is.Empty);
+            Assert.That(await CountRowKeysAsync(db), Is.LessThan(Math.Min(hidden, 3)), "only the counters of ids stay");
+        }
+
+        await RunAsync(db, "create table meanwhile (id serial primary key); insert into meanwhile default values");
+        await db.RestoreAsync(store, s_orders);
+        await AssertOrdersAsync(db);
+        Assert.That(await RunAsync(db, "select * from meanwhile"), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task The_command_restores_tables_with_the_foreign_keys_between_them()
+    {
+        using TempFolder data = new(), store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(new FolderObjectStore(store));
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 1 });
+        ToolRun run = await ToolRun.CallAsync("restore", store, "--chain", "c", "--tables", Orders, "Customers", "--data", data);
+        Assert.That((run.Code, run.Error.Contains("clerk", StringComparison.Ordinal)), Is.EqualTo((0, true)), run.Error);
+        await AssertOrdersAsync(db);
+        Assert.That(await RunAsync(db, "select convalidated from pg_constraint where contype = 'f'"), Is.EqualTo("True"));
+        Assert.That(await StateOfAsync(db, "delete from customers"), Is.EqualTo("23503"));
+    }
+
+    private static async Task AssertOrdersAsync(ShardForgeCluster db)
+    {
+        Assert.That(await RunAsync(db, $"select count(*), sum(total) from {Orders}"), Is.EqualTo("60 1830"));
+        Assert.That(await RunAsync(db, $"select id, state::text, states::text from {Orders} where shop.twice(total) = 14"),
+            Is.EqualTo("7 paid {new,paid}"));
+        Assert.That(await RunAsync(db, $"insert into {Orders} (total) values (99) returning id > 60, ticket >= 560"),
+            Is.EqualTo("True True"));
+        Assert.That(await StateOfAsync(db, $"insert into {Orders} (total) values (7)"), Is.EqualTo("23505"));
+        Assert.That(await StateOfAsync(db, $"insert into {Orders} (total) values (0)"), Is.EqualTo("23514"));
+        Assert.That(await RunAsync(db, $"select obj_description('{Orders}'::regclass, 'pg_class')"), Is.EqualTo("what was bought"));
+    }
+
+    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+
+    private static async Task<ShardForgeCluster> OpenShopAsync(IObjectStore store)
+    {
+        ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await RunAsync(db, Shop);
+        await db.PutAsync("key", "value");
+        await db.BackupAsync(store, new BackupOptions { Chain = "c", TableBytesMax = 2_000, BytesPerSecond = 0 });
+        return db;
+    }
+
+    private static async Task<int> CountRowKeysAsync(ShardForgeCluster db) => await db.Node.Client.ExportAsync(
+        NamespaceKey.Prefix(KeyNamespace.Tables, []), after: null, await db.Node.Client.TakeTimestampAsync(default), default).CountAsync();
+
+    private static async Task<string> RunAsync(ShardForgeCluster db, string text)
+    {
+        await using DbCommand command = db.Sql.CreateCommand(text);
+        await using DbDataReader reader = await command.ExecuteReaderAsync();
+        List<object> values = [];
+        while (await reader.ReadAsync())
+            values.AddRange(Enumerable.Range(0, reader.FieldCount).Select(reader.GetValue));
+        return string.Join(' ', values);
+    }
+
+    private static async Task<string?> StateOfAsync(ShardForgeCluster db, string text)
+    {
+        try
+        {
+            return await RunAsync(db, text);
+        }
+        catch (DbException error)
+        {
+            return error.SqlState;
+        }
+    }
+}

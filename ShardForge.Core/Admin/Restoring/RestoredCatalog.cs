@@ -1,0 +1,187 @@
+using System.Buffers;
+using ShardForge.Backup.Restore;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Types.Functions;
+using ShardForge.Transactions;
+
+namespace ShardForge.Admin.Restoring;
+
+/// <summary>Brings the SQL definitions of a backup into a cluster: all as they are, or some tables by <see cref="TableImport"/>.</summary>
+/// <remarks>Either way each table and each sequence's state gets a storage id that is new in this cluster. Nodes keep numbers of sequences
+/// and statistics by those ids, and the catalog by its version, so nothing that they have in memory applies to what is restored.</remarks>
+internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
+{
+    // What makes a CatalogImage. The other system tables describe work under way in the cluster that was backed up.
+    private static readonly PlacedRange[] s_image =
+        [SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id)];
+
+    private static readonly PlacedRange s_states = SystemTables.RangeOf(SystemTables.SequenceValues.Id, SystemTables.SequenceValues.Id);
+
+    private SortedDictionary<byte[], byte[]> _rows = [];
+    private CatalogImage _source = CatalogImage.Empty;
+    private Table[]? _chosen;       // null: everything
+
+    public KeyRange Definitions { get; } = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.FirstUserId - 1).Keys;
+
+    public IReadOnlyList<string> Warnings { get; private set; } = [];
+
+    private IReadOnlyCollection<Table> Tables => _chosen ?? _source.Tables;
+
+    public bool IsDefinition(ReadOnlySpan<byte> key)
+    {
+        foreach (PlacedRange range in s_image)
+        {
+            if (range.Keys.Contains(key))
+                return true;
+        }
+
+        return s_states.Keys.Contains(key);
+    }
+
+    public async Task LoadAsync(
+        SortedDictionary<byte[], byte[]> definitions, IReadOnlyList<string> tables, CancellationToken cancellationToken)
+    {
+        _rows = definitions;
+        _source = await new CatalogReader().ReadAsync(new DefinitionRows(definitions), cancellationToken).ConfigureAwait(false);
+        _chosen = tables.Count == 0 ? null : [.. tables.Select(Find).DistinctBy(static table => table.Id)];
+    }
+
+    public async Task<IReadOnlyList<PrefixMove>> PlaceAsync(CancellationToken cancellationToken)
+    {
+        // A rehearsal that is rolled back finds what is in the way now, and not after hours.
+        await engine.Client.RunInTransactionAsync(
+            async (transaction, token) =>
+            {
+                TransactionWrites.Savepoint before = transaction.SetSavepoint();
+                await WriteAsync(transaction, [.. Tables], static (sequence, _) => new(sequence), token).ConfigureAwait(false);
+                return transaction.TryRollbackTo(before);
+            },
+            options: null, cancellationToken).ConfigureAwait(false);
+        List<PrefixMove> moves = [];
+        foreach (Table table in Tables)
+        {
+            long storage = await engine.SchemaChanges.Ids.TakeForTableAsync(cancellationToken).ConfigureAwait(false);
+            foreach (TableIndex index in table.Indexes)
+                moves.Add(new PrefixMove(PrefixOf(table.StorageId, index.StorageId), PrefixOf(storage, index.Id)));
+        }
+
+        return moves;
+    }
+
+    public Task PublishAsync(ClientTransaction transaction, IReadOnlyList<PrefixMove> moves, CancellationToken cancellationToken)
+    {
+        Dictionary<long, long> storages = moves.Select(static move => (StorageOf(move.From), StorageOf(move.To))).Distinct().ToDictionary();
+        Table[] moved = [.. Tables.Select(table => table with
+        {
+            StorageId = storages[table.StorageId],
+            Epoch = null,
+            Indexes = [.. table.Indexes.Select(static index => index with { StorageId = index.Id })],
+        })];
+        return WriteAsync(transaction, moved, MoveStateAsync, cancellationToken);
+
+        async ValueTask<Sequence> MoveStateAsync(Sequence sequence, CancellationToken token)
+        {
+            long state = await engine.SchemaChanges.Ids.TakeForTableAsync(token).ConfigureAwait(false);
+            if (_rows.TryGetValue(SequenceState.KeyOf(sequence.StateId), out byte[]? stands))
+                transaction.Put(SequenceState.KeyOf(state), stands);
+            return sequence with { StateId = state };
+        }
+    }
+
+    private async Task WriteAsync(
+        ClientTransaction transaction, Table[] tables, Func<Sequence, CancellationToken, ValueTask<Sequence>> moveState,
+        CancellationToken cancellationToken)
+    {
+        SnapshotStore store = new(transaction, engine.Client.Context.NextId());
+        CatalogImage target = await engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        TableNeeds? needs = _chosen is null ? null : new TableNeeds(_source, tables);
+        List<Sequence> sequences = [];
+        foreach (Sequence sequence in needs?.SequencesMissingIn(target) ?? _source.Sequences)
+            sequences.Add(await moveState(sequence, cancellationToken).ConfigureAwait(false));
+        if (needs is null)
+            await ReplaceAllAsync(store, target, tables, sequences, cancellationToken).ConfigureAwait(false);
+        else
+            Warnings = new TableImport(_source, target, store).Run(tables, sequences, needs);
+    }
+
+    private async Task ReplaceAllAsync(
+        SnapshotStore store, CatalogImage target, Table[] tables, List<Sequence> sequences, CancellationToken cancellationToken)
+    {
+        RequireEmpty(target);
+        if (_source.Version == Guid.Empty)
+            return;
+        foreach (PlacedRange range in s_image)
+        {
+            foreach ((byte[] key, _) in await store.ScanAsync(range, new ScanOptions(), cancellationToken).ToListAsync(cancellationToken)
+                .ConfigureAwait(false))
+                store.Put(key, null);
+        }
+
+        IEnumerable<StoredEntry> rows =
+        [
+            .. _rows.Where(static row => !s_states.Keys.Contains(row.Key)).Select(static row => new StoredEntry(row.Key, row.Value)),
+            .. tables.SelectMany(CatalogRows.Of),
+            .. sequences.Select(CatalogRows.Of),
+
+            // A new table's id is its first storage id: it must be above those of this cluster's dropped tables, too.
+            CatalogRows.OfVersion(store.NextRowId(), Math.Max(_source.NextId, target.NextId)),
+        ];
+        foreach (StoredEntry row in rows)
+            store.Put(row.Key, row.Value);
+    }
+
+    private static void RequireEmpty(CatalogImage target)
+    {
+        string? found =
+            NamedObject.AllOf(target).LastOrDefault(static item => item is not { Schema: null, Name: CatalogImage.PublicSchema })?.ToString()
+            ?? target.Security.Roles.Where(static role => SecurityImage.Empty.Find(role.Name) is null)
+                .Select(static role => $"role {role.Name}").FirstOrDefault();
+        if (found is not null)
+        {
+            throw new InvalidOperationException(
+                $"The cluster is not empty: it has the {found}. Drop what is defined in it, restore single tables or a range of keys, "
+                + "or restore into another cluster. No table was restored.");
+        }
+    }
+
+    private Table Find(string name)
+    {
+        string[] parts;
+        try
+        {
+            parts = [.. IdentifierText.Split(name ?? "", isStrict: true).Elements.Select(static part => part.Text)];
+        }
+        catch (SqlException error)
+        {
+            throw new ConfigurationException("Tables", $"'{name}' is no name of a table. Nothing was restored.", error);
+        }
+
+        if (parts.Length <= 2 && _source.TryGetTable(parts.Length == 2 ? parts[0] : CatalogImage.PublicSchema, parts[^1], out Table? table)
+            && _source.FindMaterialized(table.Id) is null)
+            return table;
+        IEnumerable<string> known = _source.Tables.Where(each => _source.FindMaterialized(each.Id) is null)
+            .OrderByDescending(each => each.Name.Equals(parts[^1], StringComparison.OrdinalIgnoreCase)).Take(10)
+            .Select(static each => $"{Identifiers.Quote(each.Schema)}.{Identifiers.Quote(each.Name)}");
+        throw new ConfigurationException(
+            "Tables", $"There was no table {name} at that moment. Among those that were: {string.Join(", ", known.DefaultIfEmpty("none"))}. "
+            + "Nothing was restored.");
+    }
+
+    private static byte[] PrefixOf(long table, long index)
+    {
+        ArrayBufferWriter<byte> prefix = new(32);
+        TableKey.AppendPrefix(prefix, table, index);
+        return NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan).Start.ToArray();
+    }
+
+    private static long StorageOf(byte[] prefix)
+    {
+        ReadOnlySpan<byte> bytes = prefix.AsSpan(NamespaceKey.HeadBytes);
+        return KeyEncoding.ReadInteger(ref bytes);
+    }
+}

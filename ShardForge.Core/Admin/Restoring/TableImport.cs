@@ -1,0 +1,275 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.SystemCatalog;
+
+namespace ShardForge.Admin.Restoring;
+
+/// <summary>Adds tables of one catalog to another, with what they need. Used once, within a transaction.</summary>
+/// <remarks>The two catalogs number their objects each in its own way: objects are matched by name, and what is added gets new ids. Rows
+/// hold none of those, only the numbers of columns and of enum labels, which are kept.</remarks>
+internal sealed class TableImport(CatalogImage source, CatalogImage target, TransactionStore store)
+{
+    private readonly CatalogChange _change = new(store, target);
+    private readonly Dictionary<uint, long> _added = [];        // from an oid of the source to its id in the target
+    private readonly HashSet<(string Schema, string Name)> _names = [];
+    private readonly HashSet<string> _schemas = [.. target.Schemas];
+    private readonly HashSet<long> _referenced = [];
+    private readonly List<string> _warnings = [];
+
+    /// <param name="tables">Of the source, with the storage ids that they have in the target.</param>
+    /// <param name="sequences">Those that are to be added, with the state ids that they have in the target.</param>
+    /// <param name="needs">Of the tables.</param>
+    /// <returns>What has not come as it was.</returns>
+    /// <exception cref="InvalidOperationException">Something of the target is in the way.</exception>
+    public IReadOnlyList<string> Run(IReadOnlyList<Table> tables, IReadOnlyList<Sequence> sequences, TableNeeds needs)
+    {
+        foreach (Table table in tables)
+        {
+            RequireFree(table.Schema, table.Name);
+            _added[CatalogObjects.OidOf(table.Oid)] = IdOf(table.Id);
+        }
+
+        UserTypes types = AddObjects(needs);
+        foreach (Sequence sequence in sequences)
+            Add(sequence);
+        foreach (Table table in tables)
+            Add(table, types);
+        AddRightsAndComments();
+        _change.Finish();
+        return [.. _warnings.Distinct(StringComparer.Ordinal)];
+    }
+
+    // ---- types, routines, extensions
+
+    private UserTypes AddObjects(TableNeeds needs)
+    {
+        List<UserType> types = [.. target.Defined.Types.Definitions];
+        foreach (SchemaObject item in needs.Objects)
+        {
+            if (FindInTarget(item) is { } there)
+            {
+                if (needs.ShapesRows(item) && !MeansTheSame(item, there))
+                    throw InTheWay($"The {NamedObject.Of(there)} of the cluster differs from the one with which the rows were written");
+                continue;
+            }
+
+            SchemaObject added = Renumber(item) with { Id = IdOf(item.Id) };
+            if (added is UserType type)
+            {
+                RequireFree(type.Schema, type.Name);
+                types.Add(type);
+            }
+
+            AddSchema(item.Schema);
+            Put(ObjectTables.RowOf(added));
+        }
+
+        return new UserTypes(types);
+    }
+
+    private SchemaObject? FindInTarget(SchemaObject item) => target.Defined.All.FirstOrDefault(there => (item, there) switch
+    {
+        _ when there.Name != item.Name => false,
+        (Extension, Extension) => true,
+        (UserType, UserType) => there.Schema == item.Schema,
+        (Routine ours, Routine theirs) => there.Schema == item.Schema && ours.InputTypes.Select(TypeOf).SequenceEqual(theirs.InputTypes),
+        _ => false,
+    });
+
+    // An enum may have gained labels, and a domain may have lost rules.
+    private bool MeansTheSame(SchemaObject item, SchemaObject there) => (item, there) switch
+    {
+        (UserType ours, UserType theirs) => ours.Kind == theirs.Kind && (ours.IsNotNull || !theirs.IsNotNull)
+            && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
+            && ours.Parts.Select(part => part with { Type = TypeOf(part.Type) }).SequenceEqual(theirs.Parts)
+            && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other => other.Condition == check.Condition)),
+        (Routine ours, Routine theirs) =>
+            (ours.Body, TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Body, theirs.Result, theirs.IsStrict, theirs.Volatility),
+        _ => true,
+    };
+
+    private SchemaObject Renumber(SchemaObject item) => item switch
+    {
+        UserType type => type with
+        {
+            Labels = [.. type.Labels.Select(label => label with { Id = _change.TakeId() })],
+            Parts = [.. type.Parts.Select(part => part with { Type = TypeOf(part.Type) })],
+            Checks = [.. type.Checks.Select(check => check with { Id = IdOf(check.Id) })],
+        },
+        Routine routine => routine with
+        {
+            Result = TypeOf(routine.Result),
+            Parameters = [.. routine.Parameters.Select(each => each with { Type = TypeOf(each.Type) })],
+        },
+        _ => item,
+    };
+
+    private uint TypeOf(uint oid) => source.Defined.Types.Find(oid & ~UserTypes.ArrayBit)?.Definition is UserType type
+        ? (FindInTarget(type)?.Oid ?? CatalogObjects.OidOf(IdOf(type.Id))) | (oid & UserTypes.ArrayBit)
+        : oid;
+
+    // ---- relations
+
+    private void Add(Sequence sequence)
+    {
+        bool isOwned = IsAdded(sequence.OwnerTable);
+        if (!isOwned)
+            RequireFree(sequence.Schema, sequence.Name);
+        AddSchema(sequence.Schema);
+        Put(CatalogRows.Of(sequence with
+        {
+            Id = IdOf(sequence.Id),
+            Name = isOwned ? ChooseName(sequence.Schema, sequence.Name) : sequence.Name,
+            OwnerTable = isOwned ? IdOf(sequence.OwnerTable) : 0,
+            OwnerColumn = isOwned ? sequence.OwnerColumn : 0,
+        }));
+    }
+
+    private void Add(Table table, UserTypes types)
+    {
+        AddSchema(table.Schema);
+        Table added = table with
+        {
+            Id = IdOf(table.Id),
+            Oid = IdOf(table.Id),
+            Columns = [.. table.Columns.Select(column => column with
+            {
+                Type = types.Find(TypeOf(column.DeclaredType.Oid))!,
+                SequenceId = column.SequenceId is { } id ? SequenceOf(source.GetSequence(id)) : null,
+            })],
+            Indexes = [.. table.Indexes.Select(index => index with
+            {
+                Oid = IdOf(index.Oid),
+                Name = index.IsHidden ? index.Name : ChooseName(table.Schema, index.Name),
+            })],
+            Checks = [.. table.Checks.Select(check => check with { Oid = IdOf(check.Oid) })],
+            ForeignKeys = [.. table.ForeignKeys.Select(key => Redirect(table, key)).OfType<ForeignKey>()],
+        };
+        foreach (StoredEntry row in CatalogRows.Of(added))
+            Put(row);
+    }
+
+    private long SequenceOf(Sequence sequence) =>
+        !IsAdded(sequence.Id) && target.TryGetSequence(sequence.Schema, sequence.Name, out Sequence? there) ? there.Id : IdOf(sequence.Id);
+
+    // Null: there is nothing for it to refer to.
+    private ForeignKey? Redirect(Table table, ForeignKey key)
+    {
+        if (IsAdded(key.ReferencedTable))
+            return key with { Oid = IdOf(key.Oid), ReferencedTable = IdOf(key.ReferencedTable) };
+        Table was = source.GetTable(key.ReferencedTable);
+        if (!target.TryGetTable(was.Schema, was.Name, out Table? now) || FindKey(was, key, now) is not { } columns)
+        {
+            _warnings.Add($"The foreign key {key.Name} of {table.Name} is left out: the cluster has no table {was.Name} with that key.");
+            return null;
+        }
+
+        // A writer that was planned before knows nothing of the foreign key.
+        if (_referenced.Add(now.Id))
+        {
+            Table renewed = now with { Epoch = store.NextRowId() };
+            _change.Replace(now, renewed);
+            store.UseEpoch(renewed);
+        }
+
+        _warnings.Add($"The foreign key {key.Name} of {table.Name} is not valid until it is validated: {was.Name} is of another moment.");
+        return key with { Oid = IdOf(key.Oid), ReferencedTable = now.Id, ReferencedColumns = columns, IsValidated = false };
+    }
+
+    private int[]? FindKey(Table was, ForeignKey key, Table now)
+    {
+        int[] columns = [.. key.ReferencedColumns.Select(id => was.Columns[was.IndexOfColumn(id)]).Select(wanted =>
+            now.Columns.FirstOrDefault(column => column.Name == wanted.Name && column.Type.Oid == TypeOf(wanted.Type.Oid))?.Id ?? 0)];
+        return target.FindMaterialized(now.Id) is null
+            && now.Indexes.Any(index => index.IsKey && columns.ToHashSet().SetEquals(index.Columns.Select(static each => each.ColumnId)))
+            ? columns : null;
+    }
+
+    // ---- rights
+
+    private void AddRightsAndComments()
+    {
+        foreach ((uint oid, long id) in _added)
+        {
+            if (OwnerOf(oid) is var owner && owner != Role.Administrator.Oid)
+                _change.SetOwner(CatalogObjects.OidOf(id), owner);
+        }
+
+        foreach (((uint oid, int column), IReadOnlyList<PrivilegeGrant> grants) in source.Security.Grants)
+        {
+            if (!_added.TryGetValue(oid, out long id))
+                continue;
+            _change.SetAccess(CatalogObjects.OidOf(id), column, [.. grants.Where(grant => RoleOf(grant.Grantee) is not null)
+                .Select(grant => grant with { Grantee = RoleOf(grant.Grantee)!.Value, Grantor = RoleOf(grant.Grantor) ?? OwnerOf(oid) })]);
+        }
+
+        foreach ((CommentKey key, string text) in source.Defined.Comments)
+        {
+            if (_added.TryGetValue(key.Oid, out long id))
+                Put(ObjectTables.RowOf(key with { Oid = CatalogObjects.OidOf(id) }, text));
+        }
+    }
+
+    private uint OwnerOf(uint oid) => RoleOf(source.Security.OwnerOf(oid))
+        ?? (source.Defined.Routines.GetValueOrDefault(oid) is { IsSecurityDefiner: true } routine
+            ? throw new InvalidOperationException(
+                $"The function {routine.Name} runs with the rights of {source.Security.GetOwner(oid).Name}. Create that role first. "
+                + "No table was restored.")
+            : Role.Administrator.Oid);
+
+    private uint? RoleOf(uint oid)
+    {
+        if (oid == Role.Public || source.Security.Find(oid) is not { } role)
+            return oid;
+        uint? found = target.Security.Find(role.Name)?.Oid;
+        if (found is null)
+            _warnings.Add($"The cluster has no role {role.Name}: its rights are left out, and what it owned is the administrator's.");
+        return found;
+    }
+
+    // ---- names and numbers
+
+    private bool IsAdded(long id) => _added.ContainsKey(CatalogObjects.OidOf(id));
+
+    private long IdOf(long id) => IsAdded(id) ? _added[CatalogObjects.OidOf(id)] : _added[CatalogObjects.OidOf(id)] = _change.TakeId();
+
+    private void AddSchema(string name)
+    {
+        if (source.HasSchema(name) && _schemas.Add(name))
+            Put(CatalogRows.OfSchema(name, IdOf(source.GetSchemaOid(name))));
+    }
+
+    private bool TryTake(string schema, string name) =>
+        !target.IsTaken(schema, name) && target.Defined.Types.Find(schema, name) is null && _names.Add((schema, name));
+
+    private void RequireFree(string schema, string name)
+    {
+        if (!TryTake(schema, name))
+            throw InTheWay($"The cluster has {Identifiers.Quote(schema)}.{Identifiers.Quote(name)} already");
+    }
+
+    // A table that was renamed to make room has kept the names of its indexes and sequences.
+    private string ChooseName(string schema, string name)
+    {
+        if (TryTake(schema, name))
+            return name;
+        string stem = name;
+        for (int number = 1; ; number++)
+        {
+            while (System.Text.Encoding.UTF8.GetByteCount($"{stem}{number}") > Identifiers.BytesMax || char.IsHighSurrogate(stem[^1]))
+                stem = stem[..^1];
+            if (source.IsTaken(schema, $"{stem}{number}") || !TryTake(schema, $"{stem}{number}"))
+                continue;
+            _warnings.Add($"{name} is restored as {stem}{number}, since its name is taken.");
+            return $"{stem}{number}";
+        }
+    }
+
+    private void Put(StoredEntry row) => store.Put(row.Key, row.Value);
+
+    private static InvalidOperationException InTheWay(string what) =>
+        new($"{what}. Rename or drop it, or restore into another cluster. No table was restored.");
+}
