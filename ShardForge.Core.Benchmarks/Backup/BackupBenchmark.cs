@@ -156,11 +156,13 @@ internal static class BackupBenchmark
         {
             double before = after;
             FolderObjectStore store = new(Path.Combine(folder, $"beside{run}"));
+            Stopwatch backup = Stopwatch.StartNew();
             double during = await CountAsync(node.BackupAsync(store, new BackupOptions { Chain = "bench" }));
+            backup.Stop();
             after = await CountAsync(Task.Delay(length));
             Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
                 $"puts a second, {callers} callers: {before:N0} before a backup, {during:N0} beside it, {after:N0} after it; "
-                    + $"ratio {during * 2 / (before + after):0.00}"));
+                    + $"ratio {during * 2 / (before + after):0.00}; the backup took {backup.Elapsed.TotalSeconds:0.0} s"));
         }
 
         await stop.CancelAsync();

@@ -10,7 +10,8 @@ public sealed class BackupPaceTests
     // Each piece of 64 KiB takes a millisecond of work on 1.4 threads.
     [TestCase(0.0, 55, 68, TestName = "Alone it is as fast as its rate")]
     [TestCase(1.5, 6, 11, TestName = "Beside others it takes a sixteenth of the processors")]
-    public void Pace(double othersUse, int megabytesMin, int megabytesMax)
+    [TestCase(0.5, 6, 16, 1.5, TestName = "It makes way for others who come later and get little beside it")]
+    public void Pace(double othersUse, int megabytesMin, int megabytesMax, double othersFrom = 0)
     {
         const int Bytes = 64 * 1024;
         BackupPace pace = new(64 * 1024 * 1024, processors: 2);
@@ -33,7 +34,7 @@ public sealed class BackupPaceTests
         void Pass(TimeSpan time, double own)
         {
             now += time;
-            used += time * (own + othersUse);
+            used += time * (own + (now.TotalSeconds >= othersFrom ? othersUse : 0));
         }
 
         static long Ticks(TimeSpan time) => (long)(time.TotalSeconds * Stopwatch.Frequency);

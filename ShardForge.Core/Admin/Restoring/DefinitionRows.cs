@@ -18,7 +18,8 @@ internal sealed class DefinitionRows(SortedDictionary<byte[], byte[]> rows) : IR
     public ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         throw new NotSupportedException();
 
-    public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(byte[] key, CancellationToken cancellationToken) =>
+    public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
+        byte[] key, bool isShared, bool waits, CancellationToken cancellationToken) =>
         throw new NotSupportedException();
 
     public void Put(byte[] key, byte[]? value) => throw new NotSupportedException();

@@ -61,7 +61,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
                 await WriteAsync(transaction, [.. Tables], static (sequence, _) => new(sequence), token).ConfigureAwait(false);
                 return transaction.TryRollbackTo(before);
             },
-            options: null, cancellationToken).ConfigureAwait(false);
+            RestoreRecord.Publishing, cancellationToken).ConfigureAwait(false);
         List<PrefixMove> moves = [];
         foreach (Table table in Tables)
         {

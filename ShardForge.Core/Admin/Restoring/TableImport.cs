@@ -86,8 +86,8 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
             && ours.Parts.Select(part => part with { Type = TypeOf(part.Type) }).SequenceEqual(theirs.Parts)
             && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other => other.Condition == check.Condition)),
-        (Routine ours, Routine theirs) =>
-            (ours.Body, TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Body, theirs.Result, theirs.IsStrict, theirs.Volatility),
+        (Routine ours, Routine theirs) => ours.Body == theirs.Body
+            && (TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Result, theirs.IsStrict, theirs.Volatility),
         _ => true,
     };
 
@@ -170,9 +170,9 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         // A writer that was planned before knows nothing of the foreign key.
         if (_referenced.Add(now.Id))
         {
-            Table renewed = now with { Epoch = store.NextRowId() };
-            _change.Replace(now, renewed);
-            store.UseEpoch(renewed);
+            Guid epoch = store.NextRowId();
+            _change.Replace(now, now with { Epoch = epoch });
+            store.ReplaceEpoch(now, epoch);
         }
 
         _warnings.Add($"The foreign key {key.Name} of {table.Name} is not valid until it is validated: {was.Name} is of another moment.");

@@ -13,6 +13,9 @@ internal sealed class RestoreRecord(StoreClient client, string name)
 {
     public const string NamePrefix = "restore/";
 
+    /// <summary>For a transaction that may hold the definitions of thousands of tables.</summary>
+    public static readonly TransactionOptions Publishing = new() { Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
+
     private readonly SystemNotes _notes = new(client);
     private readonly HistoryHolds _holds = new(client);
 
@@ -68,7 +71,7 @@ internal sealed class RestoreRecord(StoreClient client, string name)
                     await with(transaction, token).ConfigureAwait(false);
                 return written;
             },
-            options: null, cancellationToken);
+            with is null ? null : Publishing, cancellationToken);
 
     public Task AnnounceAsync(RestoreNote note, CancellationToken cancellationToken) => _holds.PostNoticeAsync(
         name,
