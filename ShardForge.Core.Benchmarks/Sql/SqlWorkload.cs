@@ -57,21 +57,11 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         }),
         new("transfer", s_both, (connection, random) =>
         {
-            Statement read = new(connection, "select balance from accounts where id = @id", "id"),
-                update = new(connection, "update accounts set balance = balance + @change where id = @id", "change", "id"),
-                insert = new(connection, "insert into transfers (id, payer, payee, amount) values (@id, @payer, @payee, 1)", "id", "payer", "payee");
-            return async () =>
+            Func<long, long, Task> transfer = PrepareTransfer(connection);
+            return () =>
             {
-                long payer = random.Next(AccountCount - 1), payee = payer + 1;
-                await using DbTransaction transaction = await connection.BeginTransactionAsync();
-                foreach (Statement statement in (ReadOnlySpan<Statement>)[read, update, insert])
-                    statement.Transaction = transaction;
-                await read.ReadAsync(1, payer);
-                await read.ReadAsync(1, payee);
-                await update.ChangeAsync(1, -1L, payer);
-                await update.ChangeAsync(1, 1L, payee);
-                await insert.ChangeAsync(1, Interlocked.Increment(ref s_next), payer, payee);
-                await transaction.CommitAsync();
+                long payer = random.Next(AccountCount - 1);
+                return transfer(payer, payer + 1);
             };
         }),
     ];
@@ -83,6 +73,26 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         "create table accounts (id bigint primary key, balance bigint not null)",
         "create table transfers (id bigint primary key, payer bigint not null, payee bigint not null, amount bigint not null)",
     ];
+
+    /// <summary>What it returns moves one unit from an account to another.</summary>
+    public static Func<long, long, Task> PrepareTransfer(DbConnection connection)
+    {
+        Statement read = new(connection, "select balance from accounts where id = @id", "id"),
+            update = new(connection, "update accounts set balance = balance + @change where id = @id", "change", "id"),
+            insert = new(connection, "insert into transfers (id, payer, payee, amount) values (@id, @payer, @payee, 1)", "id", "payer", "payee");
+        return async (payer, payee) =>
+        {
+            await using DbTransaction transaction = await connection.BeginTransactionAsync();
+            foreach (Statement statement in (ReadOnlySpan<Statement>)[read, update, insert])
+                statement.Transaction = transaction;
+            await read.ReadAsync(1, payer);
+            await read.ReadAsync(1, payee);
+            await update.ChangeAsync(1, -1L, payer);
+            await update.ChangeAsync(1, 1L, payee);
+            await insert.ChangeAsync(1, Interlocked.Increment(ref s_next), payer, payee);
+            await transaction.CommitAsync();
+        };
+    }
 
     /// <summary>Fills a table in transactions of 10,000 rows, statements of 1,000.</summary>
     public static async Task FillAsync(DbConnection connection, string table, int rows, Func<int, string> row)
@@ -148,7 +158,7 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         string.Create(CultureInfo.InvariantCulture, $"{random.NextInt64():x16}{random.NextInt64():x16}{random.NextInt64():x16}{random.NextInt64():x16}");
 
     /// <summary>A prepared statement and its parameters.</summary>
-    internal sealed class Statement
+    private sealed class Statement
     {
         private readonly DbCommand _command;
 

@@ -10,7 +10,7 @@ namespace ShardForge.Benchmarks.Transactions;
 /// ours alone or with etcd in the same minute.
 /// </summary>
 /// <remarks><code>
-/// transactions [--etcd[=BINARY]] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
+/// transactions [--etcd[=BINARY]] [--sql] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
 /// </code>
 /// One run of each. The sum over all accounts is checked after each.</remarks>
 internal static class TransactionBenchmark
@@ -38,6 +38,12 @@ internal static class TransactionBenchmark
         Dictionary<(string Case, int Callers), double> ours = [];
         await using (ShardForgeTransfers cluster = new(ShardCount))
             await MeasureAsync(cluster, cases, callers, warmUp, length, (name, count, perSecond) => ours[(name, count)] = perSecond);
+        if (options.ContainsKey("sql"))
+        {
+            await using SqlTransfers cluster = new(ShardCount);
+            await MeasureAsync(cluster, ["over"], callers, warmUp, length, static (_, _, _) => { });
+        }
+
         if (!options.TryGetValue("etcd", out string? binary))
             return 0;
         Dictionary<(string Case, int Callers), double> theirs = [];

@@ -162,8 +162,9 @@ internal sealed class MvccCursor : IDisposable
         _state = State.OnKey;
         while (any)
         {
-            SetKey();
-            if (TryReachVisible(out any))
+            // Mostly the newest version is the visible one.
+            Timestamp = SetKey();
+            if (Timestamp <= _readAt || TryReachVisible(out any))
                 return true;
             // None visible: the iterator already stands behind the key, or at the end.
         }
@@ -244,17 +245,19 @@ internal sealed class MvccCursor : IDisposable
         return false;
     }
 
-    private void SetKey()
+    // Returns the timestamp of the version.
+    private Timestamp SetKey()
     {
         ReadOnlySpan<byte> key = _versions.Key;
         if (_key.Length < key.Length)
             _key = new byte[Math.Max(key.Length, 2 * _key.Length)];
         if (_userKey.Length < key.Length)
             _userKey = new byte[_key.Length];
-        if (!MvccKey.TryReadVersion(key, _userKey, out _userKeyBytes, out _))
+        if (!MvccKey.TryReadVersion(key, _userKey, out _userKeyBytes, out Timestamp timestamp))
             ThrowMalformed(key);
         _prefixBytes = key.Length - MvccKey.SuffixBytes;
         key.CopyTo(_key);
+        return timestamp;
     }
 
     private ReadOnlySpan<byte> SuffixedKey(Timestamp timestamp)

@@ -32,6 +32,8 @@ internal sealed class LeaderState(
 
     public RecentVersions Recent { get; } = new();
 
+    public Reads.PrefixFilters Prefixes { get; } = new();
+
     /// <summary>The pessimistic locks (R20). They have a gate of their own.</summary>
     public PessimisticLockTable PessimisticLocks { get; } = pessimisticLocks;
 

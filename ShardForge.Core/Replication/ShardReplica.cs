@@ -212,8 +212,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _pointReads.TryGetNow(key, epoch, readAt, out value);
 
     /// <summary>A scan, where nothing has to be waited for: see <see cref="ScanReads.TryOpen"/>.</summary>
-    public RangeReader? TryOpenRange(KeyRange range, Epoch epoch, Timestamp readAt, bool reverse) =>
-        _scanReads.TryOpen(range, epoch, readAt, reverse);
+    public bool TryOpenRange(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
+        _scanReads.TryOpen(range, prefixHash, epoch, readAt, reverse, out reader);
 
     public ShardResponse? ReadClosed(ShardCall read) => _closedReads.Read(read);
 

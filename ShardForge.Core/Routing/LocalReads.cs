@@ -27,20 +27,26 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         hasMore = false;
         if (maps.Current is not { } map)
             return null;
-        List<RangeReader> readers = new(map.Shards.Count);
+        List<RangeReader> readers = [];
         try
         {
             SlotRange slots = range.SlotsBy(map.PartitionRule);
+            ulong prefixHash = range.Prefixes is { } prefixes ? KeyComparer.Hash(prefixes.PrefixOf(range.Keys.Start.Span)) : 0;
             PriorityQueue<RangeReader, RangeReader> order = new(reverse ? s_descending : s_ascending);
             for (int slot = slots.First; slot <= slots.Last;)
             {
                 ShardRoute route = map.Find(new Slot((ushort)slot));
                 slot = route.Slots.Last + 1;
-                if (findReplica(route.Shard)?.TryOpenRange(range.Keys, route.Epoch, readAt, reverse) is not { } reader)
+                if (findReplica(route.Shard) is not { } replica
+                    || !replica.TryOpenRange(range, prefixHash, route.Epoch, readAt, reverse, out RangeReader? reader))
+                {
                     return null;
+                }
+
+                if (reader is null)
+                    continue;
                 readers.Add(reader);
-                if (reader.MoveNext())
-                    order.Enqueue(reader, reader);
+                order.Enqueue(reader, reader);
             }
 
             return Merge(order, range, entriesMax, bytesMax, out hasMore);

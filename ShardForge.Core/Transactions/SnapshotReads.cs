@@ -23,6 +23,13 @@ internal sealed class SnapshotReads(TransactionContext context)
         return context.Local is { } local && local.TryGet(key, readAt, out value) && !context.Stopping.IsCancellationRequested;
     }
 
+    /// <summary>The first entries of a range, a page at most; null: not known here and now.</summary>
+    public List<KeyValuePair<byte[], byte[]>>? TryScan(PlacedRange range, Timestamp readAt, bool reverse, int entriesMax, out bool hasMore)
+    {
+        hasMore = false;
+        return context.Local?.TryScan(range, readAt, reverse, entriesMax, _settings.PageBytesMax, out hasMore);
+    }
+
     /// <summary>Asks the key's leader for a value and the timestamp of its version. <paramref name="readAt"/>: null for the newest.</summary>
     public async ValueTask<(byte[]? Value, Timestamp Written)> AskAsync(
         ReadOnlyMemory<byte> key, Timestamp? readAt, CancellationToken cancellationToken)
@@ -78,7 +85,7 @@ internal sealed class SnapshotReads(TransactionContext context)
             if (left == 0 || range.Keys.IsEmpty)
                 yield break;
             wanted = (int)Math.Min(left, Math.Min(wanted, PageEntriesMax));
-            if (context.Local?.TryScan(range, readAt, reverse, wanted, _settings.PageBytesMax, out bool hasMore) is not { } page)
+            if (TryScan(range, readAt, reverse, wanted, out bool hasMore) is not { } page)
                 break;
             foreach (KeyValuePair<byte[], byte[]> entry in page)
                 yield return entry;

@@ -95,7 +95,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
                 return false;
             VersionRead version = MvccReader.Read(engine.Engine, key, readAt);
             value = version.Value;
-            return Core.Shape == shape && version.Header.Expiry.IsZero && readAt >= Core.Applied.HistoryLimit;
+            return !leader.IsLost && Core.Shape == shape && version.Header.Expiry.IsZero && readAt >= Core.Applied.HistoryLimit;
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {

@@ -42,38 +42,52 @@ internal sealed class ScanReads(
     }
 
     /// <summary>Opens a range for a caller on this node, where no write and no lock is in the way.</summary>
-    /// <returns>Null: not now; ask with a request, which waits or says what is wrong.</returns>
-    public RangeReader? TryOpen(KeyRange range, Epoch epoch, Timestamp readAt, bool reverse)
+    /// <param name="range">Which keys.</param>
+    /// <param name="prefixHash">Of their prefix, where the range names <see cref="PlacedRange.Prefixes"/>.</param>
+    /// <param name="epoch">Of the shard, as the caller knows it.</param>
+    /// <param name="readAt">As of when.</param>
+    /// <param name="reverse">From the last key to the first.</param>
+    /// <param name="reader">Stands on the first entry; null: there is none.</param>
+    /// <returns>False: not now; ask with a request, which waits or says what is wrong.</returns>
+    public bool TryOpen(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader)
     {
+        reader = null;
         ShardShape shape = Core.Shape;
-        if (epoch != shape.Epoch || !IsSettled(range, readAt) || !TryEnterEngine(out EngineHandle? engine))
-            return null;
-        RangeReader? reader = null;
+        if (epoch != shape.Epoch || Core.Leader is not { } leader || !IsSettled(leader, range.Keys, readAt))
+            return false;
+        PrefixFilter? filter = range.Prefixes is { } prefixes ? leader.Prefixes.Find(prefixes) : null;
+        if (filter?.Excludes(prefixHash) == true)
+            return Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
+        if (!TryEnterEngine(out EngineHandle? engine))
+            return false;
+        RangeReader? opened = null;
         try
         {
             // The iterator is the snapshot, so the vacant ranges are taken after it.
-            MvccCursor cursor = new(engine.Engine, range, readAt, reverse, snapshot: null) { Vacant = vacant.Ranges };
-            if (Core.Shape == shape && readAt >= Core.Applied.HistoryLimit)
-                reader = new RangeReader(engine, cursor, shape, surveyor);
+            MvccCursor cursor = new(engine.Engine, range.Keys, readAt, reverse, snapshot: null) { Vacant = vacant.Ranges };
+            opened = new RangeReader(engine, cursor, shape, surveyor);
+            if (Core.Shape != shape || readAt < Core.Applied.HistoryLimit)
+                return false;
+            if (opened.MoveNext())
+                reader = opened;
             else
-                cursor.Dispose();
-            return reader;
+                filter?.NoteMiss(engine.Engine);
+            return true;
         }
         finally
         {
-            if (reader is null)
+            if (opened is null)
                 engine.Exit();
+            else if (reader is null)
+                opened.Dispose();
         }
     }
 
     // Whether the engine has every version of the range up to the timestamp that there will ever be (R07).
-    private bool IsSettled(KeyRange range, Timestamp readAt)
+    private bool IsSettled(LeaderState leader, KeyRange range, Timestamp readAt)
     {
-        if (Core.Leader is not { IsServing: true } leader || Core.Fault is not null || readAt > Timestamps.LastKnown
-            || !Core.Group!.HasLease(leader.Term))
-        {
+        if (!leader.IsServing || Core.Fault is not null || readAt > Timestamps.LastKnown || !Core.Group!.HasLease(leader.Term))
             return false;
-        }
 
         // A write that registers from now on asks the oracle later, and lands above the read by itself (R06).
         if (!leader.IsIdle)
@@ -86,7 +100,7 @@ internal sealed class ScanReads(
             }
         }
 
-        return !locks.Ordered.HasAny(range);
+        return !locks.Ordered.HasAny(range) && !leader.IsLost;
     }
 
     /// <summary>Reads a page of what is here, without a wait.</summary>

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
@@ -5,6 +6,7 @@ using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution;
 
@@ -17,7 +19,7 @@ namespace ShardForge.Sql.Execution;
 /// </code></remarks>
 internal sealed class TableScanNode : PlanNode
 {
-    private const int RowsKeptMax = 65_536;
+    private const int RowsKeptMax = 65_536, RowsAtOnceMax = 256;
 
     // A filter that passes fewer than one of so many rows goes to the shards.
     private const int RareOneIn = 8;
@@ -27,6 +29,7 @@ internal sealed class TableScanNode : PlanNode
     private readonly IndexRange _range;
     private readonly IReadOnlyList<BoundExpression> _filter;
     private int[]? _places;
+    private StrongBox<IndexPrefixes?>? _prefixes;
     private bool? _isCovered, _isFilterPure, _isPureLookup;
 
     /// <param name="table">Which one.</param>
@@ -119,9 +122,65 @@ internal sealed class TableScanNode : PlanNode
             .ToAsyncEnumerable().SelectMany(range => ProgramScans.RunAsync(program, range));
     }
 
-    private PlacedRange? RangeOf(byte[] prefix, StatementRun run, SqlValue[] seed) =>
-        _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys
-            ? new PlacedRange(keys, Layout.SlotsOf(prefix, _range.Conditions.Count)) : null;
+    private PlacedRange? RangeOf(byte[] prefix, StatementRun run, SqlValue[] seed)
+    {
+        if (_range.RangeOf(_table.Storage, prefix, seed, run) is not { } keys)
+            return null;
+        int count = _range.Conditions.Count;
+        _prefixes ??= new(Layout.IsPlacedWithin(count) ? null : IndexPrefixes.TryCreate(Layout.Prefix, Layout.Columns[..count]));
+        return new PlacedRange(keys, Layout.SlotsOf(prefix, count)) { Prefixes = _prefixes.Value };
+    }
+
+    /// <summary>It reads one range, and computes nothing but <see cref="PureExpressions"/>.</summary>
+    public bool IsPureRange => IsFilterPure && _range.IsSingle && PureExpressions.AreAll(_range.Conditions
+        .SelectMany(static condition => condition.Values)
+        .Concat(new[] { _range.Low?.Value, _range.High?.Value, Wanted.Limit, Wanted.Offset }.OfType<BoundExpression>()));
+
+    /// <summary>Of one that <see cref="IsPureRange"/>: all rows, read on the caller's thread.</summary>
+    /// <returns>Null: something would have to be waited for, or they are more than a small batch.</returns>
+    public List<SqlValue[]>? TryReadNow(SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed)
+    {
+        int? wanted = CountWanted(run, seed);
+        if ((Wanted.Limit is not null && wanted is not (> 0 and <= RowsAtOnceMax))
+            || !_range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix))
+        {
+            return null;
+        }
+
+        List<KeyValuePair<byte[], byte[]>>? entries;
+        if (_range.IsExact && _range.Index.IsUnique && Layout.KeyOf(prefix) is var only)
+        {
+            entries = !reads.TryGet(only, readAt, out byte[]? entry) ? null : entry is null ? [] : [new(only, entry)];
+        }
+        else
+        {
+            if (RangeOf(prefix.ToArray(), run, seed) is not { } range)
+                return [];
+            entries = reads.TryScan(range, readAt, IsReverse, wanted ?? RowsAtOnceMax, out bool hasMore);
+            if (hasMore && entries?.Count != wanted)
+                return null;
+        }
+
+        return entries is null ? null : TryMakeRows(entries, reads, readAt, run, seed);
+    }
+
+    private List<SqlValue[]>? TryMakeRows(
+        List<KeyValuePair<byte[], byte[]>> entries, SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed)
+    {
+        List<SqlValue[]> rows = new(entries.Count);
+        long bytes = 0;
+        foreach (KeyValuePair<byte[], byte[]> entry in entries)
+        {
+            (byte[] key, byte[]? value) = entry;
+            if (!_range.Index.IsPrimary && !IsCovered && !reads.TryGet(key = Layout.RowKeyOf(key, value), readAt, out value))
+                return null;
+            if (value is null || (bytes += value.Length) > BatchBytesMax)
+                return null;
+            AddRow(rows, key, value, run, seed);
+        }
+
+        return rows;
+    }
 
     /// <summary>A value of the primary key or of a unique index has one entry, in one shard.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)

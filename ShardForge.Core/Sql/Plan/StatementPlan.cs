@@ -26,6 +26,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
 
     public IReadOnlyCollection<long> ChangedTables { get; private init; } = [];
 
+    /// <summary>Whether it is a <see cref="Session.KeyQuery"/>, once it has run alone.</summary>
+    public System.Runtime.CompilerServices.StrongBox<Session.KeyQuery?>? ShortWay { get; set; }
+
     /// <summary>It may be kept for the next execution.</summary>
     public bool IsReusable { get; private init; }
 

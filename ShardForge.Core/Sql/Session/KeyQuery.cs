@@ -14,23 +14,39 @@ namespace ShardForge.Sql.Session;
 /// both led by this node   row, then version: the catalog was committed before the call and is current after the row was read
 /// else                    both side by side, one round trip; a row that may be younger than the call needs the version once more
 /// </code>
-/// Where anything else comes up it gives no result, and the statement takes the ordinary way. Safe for concurrent use.</remarks>
+/// A query for a few rows of one index has a short way too, where this node leads their shards and has the oracle: it reads them at a
+/// fresh timestamp, all at once, and so has no snapshot to keep open.
+/// <para>Where anything else comes up it gives no result, and the statement takes the ordinary way. Safe for concurrent use.</para>
+/// </remarks>
 internal sealed class KeyQuery
 {
+    // A range that was too large or in use is likely to be so again.
+    private const int CallsSkippedAfterFailure = 32;
+
     private readonly StatementPlan _plan;
     private readonly TableScanNode _scan;
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
+    private int _callsToSkip;       // about right is enough
     private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
 
     private KeyQuery(StatementPlan plan, TableScanNode scan, SqlType[] givenTypes, string settings) =>
         (_plan, _scan, _givenTypes, _settings) = (plan, scan, givenTypes, settings);
 
+    private bool IsOneRow => _scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
+
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
     public static KeyQuery? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
-        plan is { IsReusable: true, Rows.Node: TableScanNode { IsPureLookup: true } scan }
+        (plan.ShortWay ??= new(Examine(plan, parameters, settings))).Value;
+
+    private static KeyQuery? Examine(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
+        plan.IsReusable && ScanOf(plan.Rows.Node) is { IsPureRange: true } scan
         && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value))
             ? new KeyQuery(plan, scan, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
+
+    // A scan that was told its limit gives no more than that.
+    private static TableScanNode? ScanOf(PlanNode node) =>
+        node is LimitNode { Inputs: [TableScanNode { Wanted: (not null, null) } limited] } ? limited : node as TableScanNode;
 
     /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
     public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters)
@@ -39,6 +55,8 @@ internal sealed class KeyQuery
         CatalogReader catalogs = session.Engine.Catalogs;
         try
         {
+            if (!IsOneRow)
+                return TryReadRange(session, parameters);
             return TryBegin(session, parameters) is ({ } run, { } row, { } key) && reads.TryGet(key, Timestamp.Max, out byte[]? value)
                 && reads.TryGet(catalogs.VersionKey, Timestamp.Max, out byte[]? version) && catalogs.IsVersionOf(version, _plan.Catalog)
                 ? Finish(run, row, key, value) : null;
@@ -53,7 +71,8 @@ internal sealed class KeyQuery
         SqlSession session, IReadOnlyList<StatementParameter> parameters, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        if (TryRunNow(session, parameters) is { } result)
+        StatementResult? result = TryRunNow(session, parameters);
+        if (result is not null || !IsOneRow)
             return result;
         TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
@@ -79,6 +98,29 @@ internal sealed class KeyQuery
         }
     }
 
+    private StatementResult? TryReadRange(SqlSession session, IReadOnlyList<StatementParameter> parameters)
+    {
+        if (_callsToSkip > 0)
+        {
+            _callsToSkip--;
+            return null;
+        }
+
+        TransactionContext context = session.Engine.Client.Context;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        if (context.Timestamps.NextAtOnce() is not { IsZero: false } now
+            || !context.Reads.TryGet(catalogs.VersionKey, now, out byte[]? version) || !catalogs.IsVersionOf(version, _plan.Catalog)
+            || TryBegin(session, parameters) is not ({ } run, { } seed, _))
+        {
+            return null;
+        }
+
+        if (_scan.TryReadNow(context.Reads, now, run, seed) is { } rows)
+            return Show(rows, run);
+        _callsToSkip = CallsSkippedAfterFailure;
+        return null;
+    }
+
     private (StatementRun? Run, SqlValue[]? Row, byte[]? Key) TryBegin(SqlSession session, IReadOnlyList<StatementParameter> parameters)
     {
         if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
@@ -92,12 +134,16 @@ internal sealed class KeyQuery
             Width = _plan.Width,
         };
         SqlValue[] row = new SqlValue[_plan.Width];
-        return (run, row, _scan.SingleKeyOf(run, row));
+        return (run, row, IsOneRow ? _scan.SingleKeyOf(run, row) : null);
     }
 
-    private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value)
+    private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value) =>
+        Show(value is not null && _scan.TryRead(key, value, row, run) ? [row] : [], run);
+
+    private StatementResult Show(List<SqlValue[]> rows, StatementRun run)
     {
-        List<SqlValue[]> rows = value is not null && _scan.TryRead(key, value, row, run) ? [ResultRows.Show(_plan, row, run)] : [];
+        for (int i = 0; i < rows.Count; i++)
+            rows[i] = ResultRows.Show(_plan, rows[i], run);
         return new StatementResult { Tag = _plan.Tag, Columns = ResultRows.Describe(_plan), HasRows = true, Rows = rows.ToBatches() };
     }
 }

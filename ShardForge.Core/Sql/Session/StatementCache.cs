@@ -20,7 +20,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     /// <summary>Their numbers; null: there are none.</summary>
     public IReadOnlyDictionary<string, int>? ParameterNames { get; } = parameterNames;
 
-    /// <summary>The short way of a text that is one query for one row; null: it has none, or has not run alone yet.</summary>
+    /// <summary>The short way of a text that is one query for few rows; null: it has none, or has not run alone yet.</summary>
     public KeyQuery? KeyQuery { get; set; }
 
     /// <summary>The plan of a statement, a kept one if nothing has changed that it depends on.</summary>

@@ -146,6 +146,7 @@ internal sealed class MergeCursor : EntryCursor
     private void SiftDown(int index)
     {
         EntryCursor moved = _heap[index];
+        int from = index;
         while (true)
         {
             int child = (2 * index) + 1;
@@ -160,7 +161,9 @@ internal sealed class MergeCursor : EntryCursor
             index = child;
         }
 
-        _heap[index] = moved;
+        // Mostly the top stays, and a store into the array checks its type.
+        if (index != from)
+            _heap[index] = moved;
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]

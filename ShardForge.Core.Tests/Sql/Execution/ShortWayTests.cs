@@ -1,0 +1,102 @@
+using ShardForge.Sql;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.Sql.Execution;
+
+/// <summary>Statements that have run before take shorter ways, which must see all that the ordinary one sees.</summary>
+public sealed class ShortWayTests
+{
+    [Test]
+    public async Task A_query_by_key_sees_changes_of_rows_and_definitions_on_every_node()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using ShardForgeConnection writer = await cluster[0].Sql.OpenConnectionAsync();
+        (string Change, string Answer)[] steps =
+        [
+            ("create table t (id int primary key, a int); insert into t values (1, 10)", "id integer|a integer\n1|10"),
+            ("update t set a = 11", "id integer|a integer\n1|11"),
+            ("alter table t add b int default 5", "id integer|a integer|b integer\n1|11|5"),
+            ("truncate t; insert into t values (1, 12, 6)", "id integer|a integer|b integer\n1|12|6"),
+            ("drop table t", "ERROR 42P01"),
+        ];
+        foreach ((string change, string answer) in steps)
+        {
+            await RunAsync(writer, change);
+            for (int i = 0; i < 6; i++)
+            {
+                await using ShardForgeConnection reader = await cluster[i % 3].Sql.OpenConnectionAsync();
+                Assert.That(await SqlAnswers.AnswerAsync(reader, "select * from t where id = 1"), Is.EqualTo(answer), change);
+            }
+        }
+    }
+
+    [Test]
+    public async Task An_index_that_is_searched_often_finds_old_rows_and_new_ones()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await RunAsync(connection, "create table t (id int primary key, name text, n int); create index on t (name, n)");
+        await RunAsync(connection, "insert into t select i, chr(1 + i % 3) || i, 50 - i from generate_series(1, 2500) i");
+        await using ShardForgeCommand find = new("select id from t where name = @name and n = @n", connection);
+        ShardForgeParameter name = find.Parameters.AddWithValue("name", ""), number = find.Parameters.AddWithValue("n", 0);
+        for (int i = 1; i <= 2_600; i += i < 2_500 ? 3 + (i % 5) : 1)
+        {
+            (name.Value, number.Value) = ($"{(char)(1 + (i % 3))}{i}", 50 - i);
+            if (i > 2_500)
+            {
+                Assert.That(await find.ExecuteScalarAsync(), Is.Null);
+                await RunAsync(connection, $"insert into t values ({i}, chr({1 + (i % 3)}) || {i}, {50 - i}), (-{i}, null, null)");
+            }
+
+            Assert.That(await find.ExecuteScalarAsync(), Is.EqualTo(i));
+        }
+    }
+
+    [Test]
+    public async Task Rows_beyond_the_bound_of_locks_are_changed_and_no_update_is_lost([Values] bool isOvertaken)
+    {
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { TransactionLocksMax = 8 } });
+        await using ShardForgeConnection large = await node.Sql.OpenConnectionAsync(), small = await node.Sql.OpenConnectionAsync();
+        await RunAsync(large, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(0, 100) i");
+        await RunAsync(large, "begin; update t set n = n + 1 where id > 0");
+        if (isOvertaken)
+            await RunAsync(small, "update t set n = n + 1000 where id = 50");
+
+        // Its snapshot moves past the other's commit.
+        await RunAsync(large, "update t set n = n + 1 where id = 0");
+        Assert.That(await SqlAnswers.AnswerAsync(large, "commit"), Is.EqualTo(isOvertaken ? "ERROR 40001" : "done"));
+        Assert.That(await SqlAnswers.AnswerAsync(small, "select sum(n) from t"), Is.EqualTo($"sum bigint\n{(isOvertaken ? 1000 : 101)}"));
+    }
+
+    [Test]
+    public async Task A_statement_alone_waits_for_a_locked_row_as_long_as_lock_timeout_says()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
+        await RunAsync(holder, "create table t (id int primary key, n int); insert into t values (1, 0)");
+        await RunAsync(holder, "begin; update t set n = 1 where id = 1");
+        await RunAsync(waiter, "set lock_timeout = 50");
+        Assert.That(await SqlAnswers.AnswerAsync(waiter, "update t set n = n + 10 where id = 1"), Is.EqualTo("ERROR 55P03"));
+        Assert.That(await SqlAnswers.AnswerAsync(waiter, "select * from t for update"), Is.EqualTo("ERROR 55P03"));
+        await RunAsync(waiter, "reset lock_timeout");
+        Task<string> waiting = SqlAnswers.AnswerAsync(waiter, "update t set n = n + 10 where id = 1 returning n");
+        await RunAsync(holder, "commit");
+        Assert.That(await waiting, Is.EqualTo("n integer\n11"));
+    }
+
+    [Test]
+    public async Task Rows_that_nobody_reads_are_computed_all_the_same()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        Assert.That(() => RunAsync(connection, "select 1 / (5000 - i) from generate_series(1, 5000) i"),
+            Throws.TypeOf<ShardForgeSqlException>().With.Property("SqlState").EqualTo("22012"));
+    }
+
+    private static async Task RunAsync(ShardForgeConnection connection, string text)
+    {
+        await using ShardForgeCommand command = new(text, connection);
+        await command.ExecuteNonQueryAsync();
+    }
+}

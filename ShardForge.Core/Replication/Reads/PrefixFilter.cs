@@ -1,0 +1,144 @@
+using ShardForge.Mvcc;
+using ShardForge.Storage;
+
+namespace ShardForge.Replication.Reads;
+
+/// <summary>Which prefixes a range of one shard has in any version: a Bloom filter in memory, which grows by segments.</summary>
+/// <remarks><code>
+/// Counting ── many scans found nothing ─► Filling ── the range is read to its end ─► Ready      too large ─► GivenUp
+/// </code>
+/// From Filling on it hears of every batch after the engine has it, so a key is either met by the filling or heard of. Scans that found
+/// nothing fill it, a step each: it has no thread, and an index that is seldom searched costs nothing.
+/// <para>Threads: read without a lock; one filler at a time; bits are set under the lock.</para></remarks>
+internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
+{
+    private const int MissesBeforeFilling = 64, StepKeys = 1_024, FirstWords = 1_024, Growth = 4, StackKeyBytes = 256;
+
+    // With four bits for each in one word, one absent prefix in 200 passes a full segment.
+    private const int PrefixesPerWord = 4;
+
+    private readonly Lock _gate = new();
+    private readonly KeyRange _versions = MvccKey.PrefixRange(KeySpace.Version, prefixes.Head.Span);
+    private volatile ulong[][]? _segments = [];     // null: given up
+    private volatile State _state;
+    private byte[]? _fillFrom;
+    private int _missCount, _room, _isBeingFilled;
+
+    private enum State
+    {
+        Counting,
+        Filling,
+        Ready,
+        GivenUp,
+    }
+
+    public KeyPrefixes Prefixes => prefixes;
+
+    /// <summary>Since its owner last looked.</summary>
+    public bool IsUsed { get; set; } = true;
+
+    public long Bytes => _segments?.Sum(static segment => (long)segment.Length * sizeof(ulong)) ?? 0;
+
+    /// <summary>True: no version of any key has the prefix with this hash.</summary>
+    public bool Excludes(ulong hash) => _state == State.Ready && !MayContain(hash);
+
+    /// <summary>A scan has read the engine and found nothing.</summary>
+    public void NoteMiss(IStorageEngine engine)
+    {
+        if (_state >= State.Ready || ++_missCount < MissesBeforeFilling || Interlocked.Exchange(ref _isBeingFilled, 1) == 1)
+            return;
+        try
+        {
+            Change(State.Counting, State.Filling);
+            if (!FillSome(engine))
+                Change(State.Filling, State.Ready);
+        }
+        finally
+        {
+            Volatile.Write(ref _isBeingFilled, 0);
+        }
+    }
+
+    /// <summary>The engine has got a batch.</summary>
+    public void NoteWritten(ReadOnlySpan<byte> encodedBatch)
+    {
+        lock (_gate)
+        {
+            for (StorageBatchReader reader = new(encodedBatch); _state is State.Filling or State.Ready && reader.MoveNext();)
+            {
+                if (reader.Kind == StorageOperationKind.Put && reader.Key.StartsWith(_versions.Start.Span))
+                    AddLocked(reader.Key);
+            }
+        }
+    }
+
+    private void Change(State from, State to)
+    {
+        lock (_gate)
+            _state = _state == from ? to : _state;
+    }
+
+    // False: the range has no more.
+    private bool FillSome(IStorageEngine engine)
+    {
+        using IStorageIterator versions = engine.Scan(_fillFrom is null ? _versions : KeyRange.Between(_fillFrom, _versions.End));
+        for (int count = 0; versions.MoveNext(); count++)
+        {
+            if (count == StepKeys)
+            {
+                _fillFrom = versions.Key.ToArray();
+                return true;
+            }
+
+            lock (_gate)
+                AddLocked(versions.Key);
+        }
+
+        return false;
+    }
+
+    private void AddLocked(ReadOnlySpan<byte> engineKey)
+    {
+        Span<byte> key = engineKey.Length <= StackKeyBytes ? stackalloc byte[engineKey.Length] : new byte[engineKey.Length];
+        if (!MvccKey.TryReadVersion(engineKey, key, out int keyBytes, out _))
+            (_segments, _state) = (null, State.GivenUp);        // scans are to meet the damage
+        ulong hash = KeyComparer.Hash(prefixes.PrefixOf(key[..keyBytes]));
+        if (MayContain(hash) || (_room == 0 && !TryGrowLocked()))
+            return;
+        ulong[] newest = _segments![0];
+        Interlocked.Or(ref newest[WordOf(hash, newest)], BitsOf(hash));
+        _room--;
+    }
+
+    private bool TryGrowLocked()
+    {
+        int words = _segments is [var newest, ..] ? Growth * newest.Length : FirstWords;
+        if (!owner.HasRoomFor((long)words * sizeof(ulong)))
+        {
+            (_segments, _state) = (null, State.GivenUp);
+            return false;
+        }
+
+        (_segments, _room) = ([new ulong[words], .. _segments!], PrefixesPerWord * words);
+        return true;
+    }
+
+    private bool MayContain(ulong hash)
+    {
+        if (_segments is not { } segments)
+            return true;
+        ulong bits = BitsOf(hash);
+        foreach (ulong[] segment in segments)
+        {
+            if ((segment[WordOf(hash, segment)] & bits) == bits)
+                return true;
+        }
+
+        return false;
+    }
+
+    private static int WordOf(ulong hash, ulong[] segment) => (int)(hash >> 33) & (segment.Length - 1);
+
+    private static ulong BitsOf(ulong hash) =>
+        (1UL << (int)(hash & 63)) | (1UL << (int)((hash >> 6) & 63)) | (1UL << (int)((hash >> 12) & 63)) | (1UL << (int)((hash >> 18) & 63));
+}
