@@ -11,6 +11,7 @@ using ShardForge.Benchmarks.Versions;
 // `transactions`: commits a second, beside etcd. `versions`: space and speed after old versions were collected.
 // `backup`: backup and restore, `sql`: statements; both beside PostgreSQL and SQLite.
 // `telemetry`: what a listener to the instruments costs.
+// `pgbench`: its scripts through the listener, beside PostgreSQL.
 // Anything else: BenchmarkDotNet, e.g. `--filter *SingleNode*`.
 if (args is ["startup", ..])
     return await StartupBenchmark.RunAsync();
@@ -26,6 +27,8 @@ if (args is ["backup", .. string[] backupArgs])
     return await BackupBenchmark.RunAsync(backupArgs);
 if (args is ["sql", .. string[] sqlArgs])
     return await SqlBenchmark.RunAsync(sqlArgs);
+if (args is ["pgbench", .. string[] pgbenchArgs])
+    return await PgbenchBenchmark.RunAsync(pgbenchArgs);
 if (args is [FirstWriteProcess.Argument, string directory])
     return await FirstWriteProcess.RunAsync(directory);
 BenchmarkSwitcher.FromAssembly(typeof(StartupBenchmark).Assembly).Run(args);

@@ -255,6 +255,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             LoggerFactory = _options.LoggerFactory,
             TimeProvider = _options.TimeProviderOf?.Invoke(index) ?? _options.TimeProvider,
             Limits = _options.Limits,
+            Postgres = _options.Postgres,
         });
     }
 

@@ -73,6 +73,9 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>The time of each node, by its index, where they differ; null: <see cref="TimeProvider"/> for all.</summary>
     internal Func<int, TimeProvider>? TimeProviderOf { get; init; }
 
+    /// <summary>Gives every node a listener for PostgreSQL's clients, on a real socket: use port 0. Default null: none.</summary>
+    public Sql.PostgresListenerOptions? Postgres { get; init; }
+
     /// <summary>Upper bounds of keys, values, transactions and queues.</summary>
     public Limits Limits { get; init; } = Limits.Default;
 

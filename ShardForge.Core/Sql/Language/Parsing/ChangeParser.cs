@@ -227,7 +227,7 @@ internal sealed class ChangeParser(Grammar grammar)
         _tokens.Accept("with");
         if (_tokens.Is("("))
         {
-            options.AddRange(_grammar.Options.ParseListed());
+            options.AddRange(_grammar.Options.ParseListed(takesAnyWord: true));
             return;
         }
 

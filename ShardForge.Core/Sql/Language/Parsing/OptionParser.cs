@@ -17,11 +17,11 @@ internal sealed class OptionParser(TokenReader tokens)
         return new OptionItem(position, name, _tokens.Accept("=") ? ParseValue() : null);
     });
 
-    /// <summary><c>(format csv, header, force_quote (a, b))</c>.</summary>
-    public List<OptionItem> ParseListed() => _tokens.ListInBrackets(() =>
+    /// <summary><c>(format csv, header, force_quote (a, b))</c>. COPY has options named by reserved words.</summary>
+    public List<OptionItem> ParseListed(bool takesAnyWord = false) => _tokens.ListInBrackets(() =>
     {
         int position = _tokens.Position;
-        string name = _tokens.OptionName();
+        string name = takesAnyWord ? _tokens.Label() : _tokens.OptionName();
         if (_tokens.Is("("))
             return new OptionItem(position, name, null) { Values = _tokens.ListInBrackets(ParseValue) };
         if (_tokens.Accept("*"))

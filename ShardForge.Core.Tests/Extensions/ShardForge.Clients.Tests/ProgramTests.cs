@@ -1,0 +1,91 @@
+namespace ShardForge.Tests.Clients;
+
+/// <summary>Clients that are programs of their own print the same for a node as for PostgreSQL.</summary>
+public sealed class ProgramTests
+{
+    private ServerPair _servers = null!;
+
+    [SetUp]
+    public async Task StartAsync() => _servers = await ServerPair.StartAsync();
+
+    [TearDown]
+    public async Task StopAsync() => await _servers.DisposeAsync();
+
+    [Test]
+    public Task Psql_prints_the_same([Values("copy.sql", "describe.sql", "session.sql")] string script) =>
+        _servers.AssertSameAsync(server => server.RunAsync("psql", "-X", "--echo-all", "-f", script));
+
+    [Test]
+    public Task Psycopg_2_gets_the_same() => RunPythonAsync("psycopg2", "with_psycopg2.py");
+
+    [Test]
+    public Task Psycopg_3_gets_the_same() => RunPythonAsync("psycopg", "with_psycopg3.py");
+
+    [Test]
+    public Task Node_postgres_gets_the_same()
+    {
+        string modules = RequireInstalled("node_modules");
+        return _servers.AssertSameAsync(server => server.RunAsync("env", $"NODE_PATH={modules}", "node", "with_node.js"));
+    }
+
+    [Test]
+    public Task PgJdbc_gets_the_same_rows_and_metadata()
+    {
+        string driver = Require("/usr/share/java/postgresql.jar");
+        return _servers.AssertSameAsync(server => server.RunAsync("java", "-XX:TieredStopAtLevel=1", "-cp", driver, "WithJdbc.java"));
+    }
+
+    [Test]
+    public async Task Pgbench_loads_its_tables_and_its_scripts_keep_the_books()
+    {
+        Require("/usr/bin/pgbench");
+        Server server = _servers.Ours;
+        await server.RunAsync("pgbench", "-i", "-q");
+        foreach (string script in (string[])["tpcb-like", "simple-update", "select-only"])
+        {
+            foreach (string mode in (string[])["simple", "extended", "prepared"])
+                Assert.That(await server.RunAsync("pgbench", "-n", "-b", script, "-M", mode, "-c4", "-t10"), Does.Contain(" 40/40"));
+        }
+
+        const string Books = """
+            select count(*), sum(abalance) = (select sum(delta) from pgbench_history), (select count(*) from pgbench_history),
+                (select sum(tbalance) from pgbench_tellers) = (select sum(bbalance) from pgbench_branches) from pgbench_accounts
+            """;
+        Assert.That(await server.RunAsync("psql", "-XAtc", Books), Is.EqualTo("100000|t|240|t\n"));
+    }
+
+    [Test]
+    public async Task A_dump_of_a_node_is_that_of_PostgreSQL_and_can_be_restored([Values("--no-owner", "--inserts")] string option)
+    {
+        // pg_dump refuses a server that is newer than itself, and a node calls itself 16.
+        string pgDump = RequireInstalled("pg_dump"), file = Path.GetTempFileName();
+        static Task<string> RunAsync(Server server, string file) => server.RunAsync("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file);
+        async Task<string> DumpAsync(Server server) => string.Join('\n', (await server.RunAsync(pgDump, option)).Split('\n')
+            .Where(static line => !line.StartsWith("-- Dumped", StringComparison.Ordinal) && !line.Contains("restrict ")));
+        try
+        {
+            await _servers.AssertSameAsync(static server => RunAsync(server, "schema.sql"));
+            string dump = await _servers.AssertSameAsync(DumpAsync);
+            await File.WriteAllTextAsync(file, dump);
+            await using ServerPair empty = await ServerPair.StartAsync();
+            await RunAsync(empty.Ours, file);
+            Assert.That(await DumpAsync(empty.Ours), Is.EqualTo(dump));
+        }
+        finally
+        {
+            File.Delete(file);
+        }
+    }
+
+    private Task<string> RunPythonAsync(string module, string script)
+    {
+        Require($"/usr/lib/python3/dist-packages/{module}");
+        return _servers.AssertSameAsync(server => server.RunAsync("/usr/bin/python3", script));
+    }
+
+    private static string RequireInstalled(string name) =>
+        Require(Path.Combine(Environment.GetEnvironmentVariable("SHARDFORGE_CLIENTS") ?? "SHARDFORGE_CLIENTS", name));
+
+    private static string Require(string path) =>
+        Path.Exists(path) ? path : throw new IgnoreException($"{path} is not installed; see .ci/clients.");
+}

@@ -1,0 +1,93 @@
+using Npgsql;
+using ShardForge.Sql;
+using ShardForge.Testing;
+using static ShardForge.Tests.Sql.Wire.RawClient;
+
+namespace ShardForge.Tests.Sql.Wire;
+
+/// <summary>Clients are seen, counted, cancelled and ended, from any node.</summary>
+public sealed class ClientControlTests
+{
+    private const string Sleep = "select pg_sleep(600)";
+    private const string Sleeper = $"from pg_stat_activity where query = '{Sleep}' and state = 'active'";
+
+    [Test]
+    public async Task Other_nodes_see_count_cancel_and_end_a_client()
+    {
+        await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
+        await using ShardForgeConnection admin = await cluster[1].Sql.OpenConnectionAsync();
+        await admin.AskAsync("create role ann login connection limit 1");
+        await using NpgsqlConnection ann = await cluster[2].ConnectAsync("Username=ann");
+        Assert.That(await cluster[0].ConnectAsync("Username=ann").StateAsync(), Is.EqualTo("53300"));
+
+        using RawClient client = await LogInAsync(cluster[0]);
+        await client.SendAsync(Query(Sleep));
+        await admin.UntilAsync($"select true {Sleeper}");
+        const string Others = "from pg_stat_activity where usename <> 'ann'";
+        Assert.That(await ann.AskAsync($"select query {Others}"), Is.EqualTo("<insufficient privilege>"));
+        Assert.That(await ann.AskAsync($"select pg_terminate_backend(pid) {Others}").StateAsync(), Is.EqualTo("42501"));
+        await CancelAsync(cluster[2], client.Key[..^1] + (char)(client.Key[^1] ^ 1));
+        Assert.That(await admin.AskAsync($"select true {Sleeper}"), Is.True);
+        await CancelAsync(cluster[2], client.Key);
+        Assert.That(await client.ReadAsync(), Does.Contain("57014").And.EndWith("ZI"));
+
+        foreach ((string verb, string state) in new[] { ("cancel", "57014"), ("terminate", "57P01") })
+        {
+            await client.SendAsync(Query(Sleep));
+            await admin.UntilAsync($"select pg_{verb}_backend(pid) {Sleeper}");
+            Assert.That(await client.ReadAsync(), Does.Contain(state));
+        }
+    }
+
+    [Test]
+    public async Task A_stop_lets_a_running_statement_commit()
+    {
+        await using WireNode node = await WireNode.OpenAsync(static options => options with { StopTimeout = Connections.Patience });
+        using RawClient idle = await LogInAsync(node.Cluster), busy = await LogInAsync(node.Cluster);
+        await busy.SendAsync(Query("create table t (id int); copy t from stdin"));
+        await busy.ReadAsync('G');
+        ValueTask stopping = node.Cluster.DisposeAsync();
+        Assert.That(await idle.ReadAsync(), Does.Contain("57P01"));
+        await busy.SendAsync(Message("d", "1\n") + Message("c", ""));
+        Assert.That(await busy.ReadAsync(), Is.EqualTo("CCOPY 1\0ZI"));
+        Assert.That(await busy.ReadAsync(), Does.Contain("57P01"));
+        await stopping;
+    }
+
+    [Test]
+    public async Task A_stop_does_not_wait_for_ever_for_a_statement_or_a_client_that_does_not_read()
+    {
+        await using WireNode node = await WireNode.OpenAsync(static options => options with { StopTimeout = TimeSpan.FromSeconds(0.1) });
+        await using ShardForgeConnection admin = await node.Cluster.Sql.OpenConnectionAsync();
+        using RawClient sleeping = await LogInAsync(node.Cluster), deaf = await LogInAsync(node.Cluster);
+        await deaf.SendAsync(Query("select repeat('x', 1000) from generate_series(1, 1000000000)"));
+        await deaf.ReadAsync('D');
+        await sleeping.SendAsync(Query(Sleep));
+        await admin.UntilAsync($"select true {Sleeper}");
+        await node.Cluster.DisposeAsync().AsTask().WaitAsync(Connections.Patience);
+        Assert.That(await sleeping.ReadAsync(), Does.Contain("57P01"));
+    }
+
+    [Test]
+    public async Task No_way_to_change_a_setting_gives_a_role_another_identity()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create role ann login");
+        await using NpgsqlConnection ann = await node.Cluster.ConnectAsync("Username=ann");
+        foreach (string name in (string[])["role", "ROLE", "session_authorization"])
+        {
+            Assert.That(await ann.AskAsync($"set \"{name}\" = shardforge").StateAsync(), Is.EqualTo("42501"));
+            Assert.That(await ann.AskAsync($"select set_config('{name}', 'shardforge', false)").StateAsync(), Is.EqualTo("42501"));
+            Assert.That(await node.Cluster.ConnectAsync($"Username=ann;Options=-c {name}=shardforge").StateAsync(), Is.EqualTo("42501"));
+        }
+
+        Assert.That(await ann.AskAsync("drop database shardforge with (force)").StateAsync(), Is.EqualTo("42501"));
+    }
+
+    private static async Task CancelAsync(ShardForgeCluster node, string key)
+    {
+        using RawClient request = await ConnectAsync(node);
+        await request.SendAsync(Message("", Number(80_877_102) + key));
+        Assert.That(await request.ReadAsync(), Is.EqualTo("<closed>"));
+    }
+}

@@ -1,0 +1,139 @@
+using System.IO.Pipelines;
+using System.Text;
+using Npgsql;
+using ShardForge.Sql;
+
+namespace ShardForge.Tests.Sql.Wire;
+
+/// <summary>COPY through streams and through Npgsql. The tests of the clients compare its formats and messages with PostgreSQL's.</summary>
+public sealed class CopyTests
+{
+    private const string Rows = "select string_agg(row(id, name, price)::text, ' ' order by id) from t";
+
+    private WireNode _node = null!;
+    private ShardForgeConnection _db = null!;
+
+    [OneTimeSetUp]
+    public async Task StartAsync() => _node = await WireNode.OpenAsync();
+
+    [OneTimeTearDown]
+    public async Task StopAsync() => await _node.DisposeAsync();
+
+    [SetUp]
+    public async Task CreateAsync()
+    {
+        _db = await _node.Cluster.Sql.OpenConnectionAsync();
+        await _db.AskAsync("drop table if exists t; create table t (id serial primary key, name text default 'none', price numeric)");
+    }
+
+    [TearDown]
+    public async Task CloseAsync() => await _db.DisposeAsync();
+
+    [TestCase("format text")]
+    [TestCase("format csv")]
+    [TestCase(@"format csv, header, delimiter ';', quote '''', escape '\', null 'N'")]
+    [TestCase("format text, encoding 'gb18030'")]
+    [TestCase("format binary")]
+    public async Task What_is_copied_out_comes_back_the_same_wherever_the_stream_is_cut(string options)
+    {
+        await _db.AskAsync("""
+            with parts (part) as (select unnest(array[E'\uFEFF', '', null, E'\n', E'\r', E'\t', '\', '.', 'N', '"', '''', ',', ';', '€']))
+            insert into t (name) select a.part || b.part from parts a, parts b
+            """);
+        object? before = await _db.AskAsync(Rows);
+        using MemoryStream data = new();
+        Assert.That(await _db.CopyToAsync($"copy t (name, id) to stdout ({options})", data), Is.EqualTo(196));
+        foreach (int piece in (int[])[1, 2, 7, int.MaxValue])
+        {
+            await _db.AskAsync("delete from t");
+            await _db.CopyFromAsync($"copy t (name, id) from stdin ({options})", new PieceStream(data.ToArray(), piece));
+            Assert.That(await _db.AskAsync(Rows), Is.EqualTo(before), $"pieces of {piece}");
+        }
+    }
+
+    [TestCase("\u00EF\u00BB\u00BF1,a,1.5\r\n2,b,\r\n")]
+    [TestCase("1,a,1.5\r2,b,")]
+    [TestCase("\"1\",\"a\", 1.5 \n+2,b,\n\\.\nignored")]
+    public async Task Other_spellings_of_a_file_give_the_same_rows(string file)
+    {
+        await LoadAsync(file);
+        Assert.That(await _db.AskAsync(Rows), Is.EqualTo("(1,a,1.5) (2,b,)"));
+    }
+
+    [TestCase("id,name,price\n1,a,1\n", "line 1, column id", "HEADER")]
+    [TestCase("1;a;1,5\n", "line 1", "DELIMITER ';'")]
+    [TestCase("1,a,1\n\n", "line 2", "empty")]
+    [TestCase("1,a,1\n2,\u00E9,1\n", "line 2", "ENCODING")]
+    [TestCase("\u00FF\u00FE1\0,\0a\0,\01\0\r\0\n\0", "line 1", "UTF-16")]
+    [TestCase("1,\"a\nb\",1\n2,a,\"1,5\"\n", "line 3, column price", "decimal point")]
+    [TestCase("1,a,N/A\n", "line 1, column price", "NULL 'N/A'")]
+    public async Task A_file_that_cannot_be_read_is_refused_with_place_and_cause(string file, string place, string cause)
+    {
+        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync(file))!;
+        Assert.That(error.Where, Does.StartWith($"COPY t, {place}"));
+        Assert.That(error.Hint, Does.Contain(cause));
+        Assert.That(await _db.AskAsync("select count(*) from t"), Is.Zero);
+    }
+
+    [Test]
+    public async Task A_duplicate_in_a_later_batch_names_its_line_and_no_row_stays()
+    {
+        string file = string.Concat(Enumerable.Range(1, 2_500).Select(static line => $"{(line == 2_222 ? 5 : line)},a,1\n"));
+        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync(file))!;
+        Assert.That((error.SqlState, error.Where), Is.EqualTo(("23505", "COPY t, line 2222")));
+        Assert.That(await _db.AskAsync("select count(*) from t"), Is.Zero);
+    }
+
+    [Test]
+    public async Task A_marker_asks_for_the_default_unless_it_is_quoted()
+    {
+        await LoadAsync("?,?,1\n?,\"?\",2\n", "format csv, default '?'");
+        Assert.That(await _db.AskAsync(Rows), Is.EqualTo("(1,none,1) (2,?,2)"));
+    }
+
+    [Test]
+    public async Task A_stream_that_fails_or_is_cancelled_leaves_no_row([Values] bool fails)
+    {
+        Pipe pipe = new(new PipeOptions(pauseWriterThreshold: 1, resumeWriterThreshold: 1));
+        using CancellationTokenSource cancel = new();
+        Task copying = _db.CopyFromAsync("copy t (name) from stdin", pipe.Reader.AsStream(), cancel.Token);
+        await pipe.Writer.WriteAsync(Encoding.ASCII.GetBytes(new string('\n', 1_500)));
+        await (fails ? pipe.Writer.CompleteAsync(new IOException()).AsTask() : cancel.CancelAsync());
+        Assert.That(Assert.CatchAsync(() => copying), fails ? Is.TypeOf<IOException>() : Has.Property("SqlState").EqualTo("57014"));
+        Assert.That(await _db.AskAsync("select count(*) from t"), Is.Zero);
+    }
+
+    [Test]
+    public async Task Copy_needs_the_rights_of_select_and_insert_and_reaches_no_file()
+    {
+        Assert.That(await _db.AskAsync("copy t to 'rows.txt'").StateAsync(), Is.EqualTo("0A000"));
+        await _db.AskAsync("create role guest; set role guest");
+        Assert.That(await _db.CopyToAsync("copy t to stdout", Stream.Null).StateAsync(), Is.EqualTo("42501"));
+        Assert.That(await LoadAsync("1,a,1").StateAsync(), Is.EqualTo("42501"));
+    }
+
+    [Test]
+    public async Task Npgsql_imports_and_exports_and_an_import_that_is_given_up_leaves_no_row()
+    {
+        await using NpgsqlConnection client = await _node.Clients.OpenConnectionAsync();
+        foreach (int id in (int[])[1, 2])
+        {
+            await using NpgsqlBinaryImporter import = await client.BeginBinaryImportAsync("copy t from stdin binary");
+            await import.WriteRowAsync(CancellationToken.None, id, "a", 1.50m);
+            if (id == 2)
+                await import.CompleteAsync();
+        }
+
+        await using NpgsqlBinaryExporter export = await client.BeginBinaryExportAsync("copy t (id, price) to stdout binary");
+        Assert.That((export.StartRow(), export.Read<int>(), export.Read<decimal>(), export.StartRow()), Is.EqualTo((2, 2, 1.50m, -1)));
+    }
+
+    private Task<long> LoadAsync(string file, string options = "format csv") =>
+        _db.CopyFromAsync($"copy t from stdin ({options})", new MemoryStream(Encoding.Latin1.GetBytes(file)));
+
+    private sealed class PieceStream(byte[] bytes, int pieceBytes) : MemoryStream(bytes)
+    {
+        public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
+            base.ReadAsync(buffer[..Math.Min(buffer.Length, pieceBytes)], cancellationToken);
+    }
+}

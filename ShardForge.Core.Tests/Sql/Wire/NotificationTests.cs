@@ -1,0 +1,89 @@
+using Npgsql;
+using ShardForge.Sql;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.Sql.Wire;
+
+/// <summary>LISTEN and NOTIFY, in the process and over the wire.</summary>
+public sealed class NotificationTests
+{
+    [Test]
+    public async Task Only_what_is_committed_arrives_once_and_in_order()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection listener = await node.Sql.OpenConnectionAsync(), sender = await node.Sql.OpenConnectionAsync();
+        await listener.AskAsync("begin; listen c");
+        await sender.AskAsync("notify c, 'early'; create table t (id int primary key)");
+        await listener.AskAsync("notify c, 'own'; commit");
+        await sender.AskAsync("begin; notify c, 'undone'; rollback; notify other");
+        await sender.AskAsync("begin; notify c, 'b'; savepoint s; notify c, 'undone'; rollback to s; notify c, 'a'; notify c, 'b'; commit");
+        await sender.AskAsync("select pg_notify('c', 'query')");
+        await sender.AskAsync("insert into t values (1) returning pg_notify('c', 'insert')");
+        Assert.That(await sender.AskAsync("select pg_notify('c', 'failed'), 1 / (id - 1) from t").StateAsync(), Is.EqualTo("22012"));
+        await sender.AskAsync("notify c, 'last'");
+        foreach (string expected in (string[])["own", "b", "a", "query", "insert", "last"])
+            Assert.That(await NextAsync(listener), Is.EqualTo(expected));
+
+        Task<string> waiting = NextAsync(listener);
+        await node.DisposeAsync();
+        Assert.That(await waiting.StateAsync(), Is.EqualTo("57P03"));
+    }
+
+    [Test]
+    public async Task A_listener_that_does_not_read_is_told_of_the_gap()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection slow = await node.Sql.OpenConnectionAsync(), sender = await node.Sql.OpenConnectionAsync();
+        await slow.AskAsync("listen c");
+        await sender.AskAsync("listen done; select count(pg_notify('c', lpad(n::text, 7999))) from generate_series(1, 1100) n; notify done");
+        await NextAsync(sender);
+        int count = 0;
+        string? state;
+        while ((state = await NextAsync(slow).StateAsync()) is null)
+            count++;
+        Assert.That(state, Is.EqualTo("54000"));
+        Assert.That(count, Is.InRange(1_000, 1_099));
+        await slow.AskAsync("listen c; notify c, 'again'");
+        Assert.That(await NextAsync(slow), Is.EqualTo("again"));
+    }
+
+    [Test]
+    public async Task A_client_hears_other_nodes_between_its_transactions_and_past_the_death_of_the_leader()
+    {
+        await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
+        int leader = cluster.LeaderOf("any");
+        await using NpgsqlConnection listener = await cluster[(leader + 1) % 3].ConnectAsync();
+        await using ShardForgeConnection sender = await cluster[(leader + 2) % 3].Sql.OpenConnectionAsync();
+        await using ShardForgeConnection neighbour = await cluster[(leader + 1) % 3].Sql.OpenConnectionAsync();
+        List<string> heard = [];
+        listener.Notification += (_, notification) => heard.Add(notification.Payload);
+        await listener.AskAsync("listen c");
+        await neighbour.AskAsync("listen c");
+        await listener.AskAsync("begin");
+        await sender.AskAsync("notify c, 'before'");
+        await NextAsync(neighbour);
+        await listener.AskAsync("select 1");
+        Assert.That(heard, Is.Empty);
+        await listener.AskAsync("commit");
+        await cluster.KillAsync(leader);
+        await sender.AskAsync("select 1");
+        await sender.AskAsync("notify c, 'after'");
+        while (heard.Count < 2)
+            Assert.That(await listener.WaitAsync(Connections.Patience), Is.True, $"seed {cluster.Seed}");
+        Assert.That(heard, Is.EqualTo(["before", "after"]));
+    }
+
+    [Test]
+    public async Task Warnings_reach_a_connection_in_the_process()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        List<string> heard = [];
+        connection.Notice += (_, notice) => heard.Add($"{notice.Severity} {notice.SqlState}");
+        await connection.AskAsync("commit; set client_min_messages = error; commit");
+        Assert.That(heard, Is.EqualTo(["WARNING 25P01"]));
+    }
+
+    private static async Task<string> NextAsync(ShardForgeConnection connection) =>
+        (await connection.WaitForNotificationAsync().AsTask().WaitAsync(Connections.Patience)).Payload;
+}
