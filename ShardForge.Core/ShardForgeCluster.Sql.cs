@@ -39,11 +39,18 @@ public sealed partial class ShardForgeCluster
             _postgres = PostgresListener.Start(new ListenerContext(options, _node.Sql, WaitUntilReadyAsync, logger));
     }
 
+    /// <summary><paramref name="isKill"/>: clients lose their connections without a word, as when the process dies.</summary>
+    internal ValueTask StopPostgresAsync(bool isKill)
+    {
+        if (isKill)
+            _postgres?.DropClients();
+        return _postgres?.DisposeAsync() ?? default;
+    }
+
     /// <summary>Clients go first: they are told why, and their transactions end in order.</summary>
     private async Task StopAsync()
     {
-        if (_postgres is not null)
-            await _postgres.DisposeAsync().ConfigureAwait(false);
+        await StopPostgresAsync(isKill: false).ConfigureAwait(false);
         await _node.StopAsync().ConfigureAwait(false);
     }
 }

@@ -400,6 +400,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 if (_cluster is not { } cluster)
                     return;
                 _cluster = null;
+                await cluster.StopPostgresAsync(isKill: how != EndOfNode.Stop).ConfigureAwait(false);
                 switch (how)
                 {
                     case EndOfNode.Stop:

@@ -91,14 +91,14 @@ internal sealed class TableScanNode : PlanNode
     }
 
     // Which columns are used is known once the whole statement is planned.
-    private int[] Places => _places ??= [.. _names.Columns.Select(static column => column.UsedSlot)];
+    private int[] Places => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.UsedSlot)];
 
-    private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Places);
+    private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Places) with { TransactionPlace = _names.TransactionSlot };
 
     private IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
 
     // The entries of the index have all that is needed, so no row is read.
-    private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && Layout.Covers(Places);
+    private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Places);
 
     private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
 

@@ -4,6 +4,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
@@ -28,6 +29,13 @@ internal sealed class RelationBinder(PlanContext plan)
         if ((needed & (Privileges.Update | Privileges.Delete)) != Privileges.None)
             plan.ChangedTables.Add(table.Id);
         ScopeColumn[] columns = BindColumns(source, table.Id, table.Schema, table.Columns, needed);
+        if (!Array.Exists(columns, static column => column.Name == "xmin"))
+        {
+            ScopeColumn xmin = ScopeColumn.OfSystem(plan.Layout, "xmin", SqlTypes.Xid);
+            xmin.Denial = Array.Find(columns, static column => column.Denial is not null)?.Denial;
+            columns = [.. columns, xmin];
+        }
+
         return new TableItem(table, new ScopeTable(source.Alias?.Name ?? table.Name, columns)
         {
             Schema = source.Alias is null ? table.Schema : null,
@@ -44,12 +52,16 @@ internal sealed class RelationBinder(PlanContext plan)
         FromBinder.CheckAliases(source.Alias, known?.Length ?? columns.Count(static column => !column.IsHidden), source.Alias?.Name
             ?? source.Name.Name);
         ScopeColumn[] bound = new ScopeColumn[columns.Count];
+        int number = 0;
         foreach ((int index, Column column) in columns.Index())
         {
             int place = known is null ? index : Array.FindIndex(known, each => each.Column == column.Id);
             string name = place < 0 ? column.Name : place < aliases.Count ? aliases[place] : known?[place].Name ?? column.Name;
-            bound[index] =
-                new ScopeColumn(plan.Layout, name, column.DeclaredType, column.Modifier) { IsHidden = column.IsHidden || place < 0 };
+            bound[index] = new ScopeColumn(plan.Layout, name, column.DeclaredType, column.Modifier)
+            {
+                IsHidden = column.IsHidden || place < 0,
+                Origin = column.IsHidden ? default : new ColumnOrigin(CatalogObjects.OidOf(relation), ++number),
+            };
         }
 
         UsedRelation used = new(source, relation, schema, source.Name.Name, [.. columns.Select((column, i) => (column.Id, bound[i]))]);

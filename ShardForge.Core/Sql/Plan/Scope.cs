@@ -48,8 +48,21 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     {
         for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
             column.IsNamed = column.Denial is null ? true : throw SecurityRunner.Denied(column.Denial);
-        return new SlotValue(DeclaredType, Modifier, Slot) { ColumnName = table is null ? null : $"{table}.{Name}", Position = position };
+        return new SlotValue(DeclaredType, Modifier, Slot)
+        {
+            ColumnName = table is null ? null : $"{table}.{Name}",
+            Position = position,
+            Origin = Original?.Origin ?? Origin,
+        };
     }
+
+    public ColumnOrigin Origin { get; init; }
+
+    /// <summary>A hidden column that its name means all the same, as <c>xmin</c>. It stands behind the columns of its table.</summary>
+    public bool IsSystem { get; private init; }
+
+    public static ScopeColumn OfSystem(RowLayout layout, string name, SqlType type) =>
+        new(layout, name, type, TypeModifier.None) { IsHidden = true, IsSystem = true };
 
     /// <summary>The key of a table that was given none: no name means it.</summary>
     public bool IsHidden { get; init; }
@@ -86,6 +99,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     public ScopeColumn? NeverNull { get; init; }
 
     public IReadOnlyList<ScopeColumn> Columns { get; } = columns;
+
+    /// <summary>Where <c>xmin</c> goes; -1: nobody has asked.</summary>
+    public int TransactionSlot => Columns is [.., { IsSystem: true, Name: "xmin" } last] ? last.UsedSlot : -1;
 }
 
 /// <summary>The names that expressions of one query can use; behind them those of the queries around it.</summary>
@@ -209,7 +225,7 @@ internal sealed class Scope(Scope? outer)
                 continue;
             foreach (ScopeColumn column in table.Columns)
             {
-                if (column.Name != parts[^1] || column.IsHidden || (parts.Count == 1 && column.IsMerged))
+                if (column.Name != parts[^1] || column is { IsHidden: true, IsSystem: false } || (parts.Count == 1 && column.IsMerged))
                     continue;
                 if (found is not null)
                     throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{parts[^1]}\" is ambiguous", position);
@@ -232,7 +248,7 @@ internal sealed class Scope(Scope? outer)
         Tables.SelectMany(static table => table.Columns).Where(column => !column.IsHidden && !column.IsMerged && !Merged.Contains(column)));
 
     public bool HasColumn(string name) =>
-        Tables.Exists(table => table.Columns.Any(column => column.Name == name && !column.IsHidden));
+        Tables.Exists(table => table.Columns.Any(column => column.Name == name && (!column.IsHidden || column.IsSystem)));
 
     public ScopeTable? FindTable(IReadOnlyList<string> parts) =>
         Tables.Find(table => table.Name == parts[^1] && (parts.Count == 1 || table.Schema == parts[^2]));

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
@@ -9,7 +10,8 @@ namespace ShardForge.Sql.Session;
 internal static class ResultRows
 {
     public static IReadOnlyList<ResultColumn> Describe(StatementPlan plan) => plan.Description ??=
-        [.. plan.Rows.Columns.Select(static column => new ResultColumn(column.Name, column.Value.Type, column.Value.Modifier))];
+        [.. plan.Rows.Columns.Select(static column => new ResultColumn(
+            column.Name, column.Value.Type, column.Value.Modifier, (column.Value as SlotValue)?.Origin ?? default))];
 
     public static SqlValue[] Show(StatementPlan plan, SqlValue[] row, StatementRun run)
     {

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
@@ -13,9 +14,16 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     private readonly StatementPlan?[] _plans = new StatementPlan?[statements.Count];
     private readonly SqlType[][] _givenTypes = new SqlType[statements.Count][];
     private readonly string?[] _settings = new string?[statements.Count];
+    private StrongBox<int>? _parameterCount;
 
     public IReadOnlyList<ParsedStatement> Statements { get; } =
         [.. statements.Select(static parsed => parsed with { Statement = TableFromQuery.Rewrite(parsed.Statement) })];
+
+    /// <summary>The highest n of any <c>$n</c>.</summary>
+    public int ParameterCount => (_parameterCount ??= new(Statements.Where(static parsed => parsed.Text.Contains('$'))
+        .SelectMany(static parsed => Lexer.Read(parsed.Text, parameterNames: null, out _))
+        .Select(static token => token.Kind == TokenKind.Parameter && int.TryParse(token.Text, out int number) ? number : 0)
+        .DefaultIfEmpty().Max())).Value;
 
     /// <summary>Their numbers; null: there are none.</summary>
     public IReadOnlyDictionary<string, int>? ParameterNames { get; } = parameterNames;

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Session;
 
 /// <summary>A column of a result, as clients are told of it.</summary>
-internal sealed record ResultColumn(string Name, SqlType Type, int Modifier);
+internal sealed record ResultColumn(string Name, SqlType Type, int Modifier, Plan.ColumnOrigin Origin = default);
 
 /// <summary>What one statement gave.</summary>
 internal sealed class StatementResult

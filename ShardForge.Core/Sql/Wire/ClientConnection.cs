@@ -40,6 +40,13 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         Running.Abort();
     }
 
+    /// <summary>Ends the connection without a word.</summary>
+    public void Drop()
+    {
+        socket.Dispose();
+        Abort();
+    }
+
     /// <summary>Ends without an exception, whatever the client does.</summary>
     public async Task RunAsync(Action loggedIn)
     {

@@ -143,6 +143,12 @@ internal sealed class PostgresListener : IAsyncDisposable
             waiting.List?.Remove(waiting);
     }
 
+    public void DropClients()
+    {
+        foreach (ClientConnection client in _clients.Keys)
+            client.Drop();
+    }
+
     private void CloseSockets()
     {
         foreach (Socket socket in _sockets)

@@ -139,9 +139,10 @@ internal sealed class InsertNode : PlanNode
             };
         }
 
-        (_, SqlValue[] old) = await writer.ReadRowAsync(conflict.RowKey).ConfigureAwait(false);
+        (byte[] stored, SqlValue[] old) = await writer.ReadRowAsync(conflict.RowKey).ConfigureAwait(false);
         OnConflict.ShowExcluded(row, shown);
         Rules.Show(old, shown);
+        Rules.ShowTransaction(new Encodings.RowReader(stored).Transaction, shown);
         return await update.ApplyAsync(writer, conflict.RowKey, old, shown, run).ConfigureAwait(false);
     }
 }

@@ -31,10 +31,17 @@ internal sealed class RowRules(Table table, ScopeTable names, IReadOnlyList<(Che
         }
     }
 
-    /// <summary><paramref name="shown"/>: has the values where <see cref="Show"/> puts them.</summary>
+    public void ShowTransaction(uint transaction, SqlValue[] target)
+    {
+        if (names.TransactionSlot is >= 0 and int slot)
+            target[slot] = SqlValue.From((long)transaction);
+    }
+
+    /// <summary><paramref name="shown"/>: has the values where <see cref="Show"/> puts them, and gets the new row's <c>xmin</c>.</summary>
     /// <exception cref="SqlException">23502 or 23514.</exception>
     public void Check(SqlValue[] values, SqlValue[] shown, StatementRun run)
     {
+        ShowTransaction(run.TransactionId, shown);
         for (int i = 0; i < values.Length; i++)
         {
             if (values[i].IsNull && table.Columns[i].IsNotNull)

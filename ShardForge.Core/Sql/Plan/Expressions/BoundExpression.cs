@@ -94,6 +94,8 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
     /// <summary>For messages: <c>t.a</c>; null: no column of a table.</summary>
     public string? ColumnName { get; init; }
 
+    public ColumnOrigin Origin { get; init; }
+
     /// <summary>In the statement's text.</summary>
     public int Position { get; init; }
 

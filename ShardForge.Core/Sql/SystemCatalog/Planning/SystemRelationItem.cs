@@ -30,6 +30,8 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         ScopeColumn[] columns = [.. relation.Columns.Select((column, i) => new ScopeColumn(
             plan.Layout, source.Alias is { } alias && i < alias.Columns.Count ? alias.Columns[i] : column.Name, column.Type,
                 column.Modifier))];
+        if (!relation.IsView)
+            columns = [.. columns, ScopeColumn.OfSystem(plan.Layout, "tableoid", SqlTypes.Oid)];
         return new SystemRelationItem(relation,
             new ScopeTable(source.Alias?.Name ?? name, columns) { Schema = source.Alias is null ? relation.Schema : null });
     }
@@ -63,7 +65,7 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
             expression = cast.Operand;
         if (expression is not SlotValue slot || SlotFinder.Any(value, Owns) || VolatilityCheck.IsVolatile(value))
             return -1;
-        for (int i = 0; i < names.Columns.Count; i++)
+        for (int i = 0; i < relation.Columns.Count; i++)
         {
             if (names.Columns[i].UsedSlot == slot.Slot)
                 return HaveSameForm(relation.Columns[i].Type, value.Type) ? i : -1;

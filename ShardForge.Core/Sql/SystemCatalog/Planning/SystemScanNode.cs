@@ -29,7 +29,7 @@ internal sealed class SystemScanNode(
                 continue;
             SqlValue[] row = Copy(seed);
             foreach ((int column, int slot) in used)
-                row[slot] = table.Get(entry, column, run.Context);
+                row[slot] = column < relation.Columns.Count ? table.Get(entry, column, run.Context) : Cell.Number(relation.Oid);
             if (!FilterNode.Holds(filter, row, run))
                 continue;
             rows.Add(row);

@@ -42,8 +42,8 @@ internal readonly struct BindMessage
 
     public Portal CreatePortal(PreparedStatement statement)
     {
-        int needed = statement.ParameterTypes.Count;
-        if (_count < needed || (_count > needed && statement is { Description: not null, IsPlanned: true }))
+        int needed = Math.Max(statement.ParameterTypes.Count, statement.IsPlanned ? statement.Text.ParameterCount : 0);
+        if (_count < needed || (_count > needed && statement.IsPlanned))
             throw Violation($"bind message supplies {_count} parameters, but prepared statement \"{StatementName}\" requires {needed}");
         MessageBody body = new(_rest);
         StatementParameter[] parameters = _count == 0 ? [] : new StatementParameter[_count];

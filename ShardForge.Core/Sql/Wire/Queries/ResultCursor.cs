@@ -21,10 +21,8 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
         {
             ResultColumn column = columns[i];
             writer.WriteText(column.Name);
-
-            // Which table it comes from: not told.
-            writer.WriteInt32(0);
-            writer.WriteInt16(0);
+            writer.WriteInt32((int)column.Origin.Relation);
+            writer.WriteInt16(column.Origin.Number);
             writer.WriteInt32((int)column.Type.Oid);
             writer.WriteInt16(column.Type.Length);
             writer.WriteInt32(column.Modifier);
