@@ -29,13 +29,15 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R43_Of_two_definitions_that_overlap_one_fails_although_a_lock_has_moved_its_snapshot()
+    public async Task R43_Of_two_definitions_the_second_waits_for_the_first(
+        [Values("create table y (b int)", "begin; create table y (b int); commit")] string text)
     {
         await using ShardForgeConnection first = await _node.OpenAsync("begin; create table x (a int)");
-        await _node.RunAsync("create table y (b int); update t set a = 0 where id = 1");
-        await first.RunAsync("select from t where id = 1 for update");
-        Assert.That(await first.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
-        Assert.That(await _node.RunAsync("select count(b) from y"), Is.EqualTo("0"));
+        Assert.That(await _node.RunAsync("set lock_timeout = 1; create table z ()").StateAsync(), Is.EqualTo("55P03"));
+        Task second = _node.RunAsync(text);
+        await first.RunAsync("commit");
+        await second;
+        Assert.That(await _node.RunAsync("select count(a + b) from x, y"), Is.EqualTo("0"));
     }
 
     [Test]
@@ -176,7 +178,10 @@ public sealed class RuleTests
     public async Task R50_A_child_needs_the_key_of_its_parent_until_its_commit(string meanwhile, string state)
     {
         await _node.RunAsync("alter table t add foreign key (a) references p");
-        await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into t values (6, 9)");
+        await _node.RunAsync("insert into p select generate_series(10, 40)");
+
+        // Too many parents to lock.
+        await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into t select i, i from generate_series(6, 40) i");
         await _node.RunAsync(meanwhile);
         Assert.That(await child.RunAsync("commit").StateAsync(), Is.EqualTo(state));
     }
@@ -187,7 +192,7 @@ public sealed class RuleTests
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await using ShardForgeConnection parent = await _node.OpenAsync("begin; delete from p where id = 9");
         await _node.RunAsync($"set schema_change_wait = 0; {change}");
-        await _node.RunAsync("insert into t values (6, 9)");
+        await _node.RunAsync("begin isolation level serializable; insert into t values (6, 9); commit");
         Assert.That(await parent.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
 
@@ -214,6 +219,20 @@ public sealed class RuleTests
         Assert.That(await second.RunAsync($"{Row}; commit"), Is.EqualTo("1"));
         await update;
         Assert.That(await _node.RunAsync($"{Row} for share"), Is.EqualTo("2"));
+    }
+
+    [TestCase("insert into t values (6, 9)", "delete from p where id = 9")]
+    [TestCase("insert into t values (6, 9)", "begin; delete from p where id = 9; commit")]
+    [TestCase("delete from p where id = 9", "insert into t values (6, 9)")]
+    [TestCase("delete from p where id = 9", "begin; insert into t values (6, 9); commit")]
+    public async Task R52_A_child_and_the_delete_of_its_parent_wait_for_each_other(string earlier, string later)
+    {
+        await _node.RunAsync("alter table t add foreign key (a) references p");
+        await using ShardForgeConnection first = await _node.OpenAsync($"begin; {earlier}");
+        Task<string> second = _node.RunAsync(later).StateAsync();
+        await _node.RunAsync("insert into t values (7, 8)");
+        await first.RunAsync("commit");
+        Assert.That(await second, Is.EqualTo("23503"));
     }
 
     [Test]

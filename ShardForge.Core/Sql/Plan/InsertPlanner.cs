@@ -166,10 +166,15 @@ internal sealed class InsertPlanner(PlanContext plan)
     {
         Table table = target.Table;
         List<TableIndex>? indexes = FindIndexes(clause, target, scope);
-        if ((indexes ?? table.Indexes).Any(static index => index.IsDeferrable))
+        if ((indexes ?? table.Indexes).FirstOrDefault(static index => index.IsDeferrable) is { } deferrable)
         {
             throw new SqlException(RuntimeState.NotInRequiredState,
-                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters");
+                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
+            {
+                SchemaName = table.Schema,
+                TableName = table.Name,
+                ConstraintName = deferrable.Name,
+            };
         }
 
         if (clause.Assignments is null)

@@ -202,11 +202,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         TransactionStore? store = null;
         int attempts = 0;
         StatementResult result = DefinitionRunner.CanRun(statement) && statement is not CreateTableAs
-            ? await LoneDefinition.RunAsync(this, script.Text.Statements[index].Text, AttemptAsync, script.Cancellation).ConfigureAwait(false)
+            ? await LoneDefinition.RunAsync(this, script.Text.Statements[index], AttemptAsync, script.Cancellation).ConfigureAwait(false)
             : await Engine.Client.RunInTransactionAsync(
                 (transaction, cancellationToken) =>
                 {
-                    SnapshotUse use = statement is Query || ++attempts > UnlockedAttemptsMax ? SnapshotUse.Statement : SnapshotUse.Alone;
+                    SnapshotUse use = statement is Query or CreateTableAs || ++attempts > UnlockedAttemptsMax
+                        ? SnapshotUse.Statement : SnapshotUse.Alone;
                     CommittedStore attempt = new(transaction, Engine.Client.Context.NextId(), Engine.Client, use) { IsFresh = true };
                     return AttemptAsync(attempt, cancellationToken);
                 },
@@ -363,10 +364,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         };
     }
 
-    private ValueTask<StatementResult> DefineAsync(Statement statement, ScriptRun script, DefinitionContext context)
+    private async ValueTask<StatementResult> DefineAsync(Statement statement, ScriptRun script, DefinitionContext context)
     {
-        return TemporaryObjects.FindName(statement) is null
-            ? RunInAsync(statement, context.Catalog) : Temporary.CreateAsync(statement, context, RunInAsync);
+        if (Transaction.Status != TransactionStatus.Idle || context.Store.LocksRows)
+            await context.Schema.LockCatalogAsync(context.Cancellation).ConfigureAwait(false);
+        return await (TemporaryObjects.FindName(statement) is null ? RunInAsync(statement, context.Catalog)
+            : Temporary.CreateAsync(statement, context, RunInAsync)).ConfigureAwait(false);
 
         async ValueTask<StatementResult> RunInAsync(Statement placed, CatalogImage catalog)
         {

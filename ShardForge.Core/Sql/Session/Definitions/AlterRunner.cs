@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Session.SchemaChanges;
@@ -31,9 +32,20 @@ internal sealed class AlterRunner(DefinitionContext context)
                 return;
             }
 
-            if (alter.IfExists)
-                return;
-            throw PlanContext.MissingRelation(alter.Name);
+            context.Skip(PlanContext.MissingRelation(alter.Name), alter.IfExists);
+            return;
+        }
+
+        // Views go first, in steps of their own.
+        NamedObject[] views = [.. alter.Actions.OfType<DropColumn>().Where(drop => drop.IsCascade && table.FindColumn(drop.Column) >= 0)
+            .SelectMany(drop => new ViewBuilder(context).FindUsers(table.Id, drop.Column))
+            .Select(view => NamedObject.Of(context.Catalog.Objects.GetRelation(view.Id)))];
+        if (views.Length > 0)
+        {
+            await new ObjectDrops(context).DropAsync(views, isCascade: true).ConfigureAwait(false);
+            await new DefinitionRunner(await context.ReloadAsync(context.Evaluation.ChecksNothing).ConfigureAwait(false)).RunAsync(alter)
+                .ConfigureAwait(false);
+            return;
         }
 
         foreach (AlterAction action in alter.Actions)
@@ -142,10 +154,9 @@ internal sealed class AlterRunner(DefinitionContext context)
     {
         if (table.FindColumn(add.Column.Name) >= 0)
         {
-            if (add.IfNotExists)
-                return table;
-            throw new SqlException(SqlState.DuplicateColumn, $"column \"{add.Column.Name}\" of relation \"{table.Name}\" already exists",
-                add.Position);
+            context.Skip(new SqlException(SqlState.DuplicateColumn,
+                $"column \"{add.Column.Name}\" of relation \"{table.Name}\" already exists", add.Position), add.IfNotExists);
+            return table;
         }
 
         TableBuilder builder = new(context, table.Schema, table.Name, table.Id);
@@ -201,15 +212,18 @@ internal sealed class AlterRunner(DefinitionContext context)
     private async ValueTask<Table> DropAsync(Table table, DropColumn drop)
     {
         if (drop.IfExists && table.FindColumn(drop.Column) < 0)
+        {
+            context.Notice($"column \"{drop.Column}\" of relation \"{table.Name}\" does not exist, skipping");
             return table;
+        }
+
         int ordinal = Find(table, drop.Column, drop.Position);
         int id = table.Columns[ordinal].Id;
 
         View[] views = [.. new ViewBuilder(context).FindUsers(table.Id, drop.Column)];
         if (views.Length > 0)
         {
-            throw drop.IsCascade ? SqlException.NotSupported("DROP COLUMN … CASCADE of a column that a view reads", drop.Position)
-                : Dependents.StillNeeded($"column {drop.Column} of table {table.Name}",
+            throw Dependents.StillNeeded($"column {drop.Column} of table {table.Name}",
                     Dependents.Describe(views, $"column {drop.Column} of table {table.Name}", context));
         }
 

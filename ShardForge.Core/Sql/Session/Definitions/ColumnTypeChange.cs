@@ -129,6 +129,9 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
     /// <summary>Every value of the old type is stored in the same way in the new one.</summary>
     private static bool IsWider(Column column, Column changed)
     {
+        // A domain has rules of its own.
+        if (changed.DeclaredType != changed.Type)
+            return column.DeclaredType == changed.DeclaredType;
         if (column.Type == changed.Type && column.Modifier == changed.Modifier)
             return true;
         int width = WidthOf(column.Type);

@@ -151,8 +151,9 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             return change.Replace(table, WithoutReferences(table, other => other == key));
         if (table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == drop.Constraint) is not { } index)
         {
-            return drop.IfExists ? table : throw new SqlException(
-                SqlState.UndefinedObject, $"constraint \"{drop.Constraint}\" of relation \"{table.Name}\" does not exist");
+            context.Skip(new SqlException(SqlState.UndefinedObject,
+                $"constraint \"{drop.Constraint}\" of relation \"{table.Name}\" does not exist"), drop.IfExists);
+            return table;
         }
 
         table = DropReferences(table, [index], drop.IsCascade, $"constraint {index.Name} on table {table.Name}", $"index {index.Name}");

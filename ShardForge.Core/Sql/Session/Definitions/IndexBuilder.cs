@@ -16,9 +16,8 @@ internal sealed class IndexBuilder(DefinitionContext context)
         RefuseWhatIsMissing(create);
         if (create.Name is { } given && context.Catalog.IsTaken(table.Schema, given))
         {
-            if (create.IfNotExists)
-                return;
-            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{given}\" already exists");
+            context.Skip(new SqlException(RuntimeState.DuplicateTable, $"relation \"{given}\" already exists"), create.IfNotExists);
+            return;
         }
 
         TableIndex index = new()
@@ -30,7 +29,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
             IsNullsNotDistinct = create.IsNullsNotDistinct,
             Columns = [.. create.Items.Select(item => ToColumn(table, item))],
             Included = [.. create.Include.Select(name => Find(table, name, position: 0))],
-            Condition = create.Where is null ? null : ExpressionText.Write(create.Where),
+            Condition = create.Where is null ? null : context.Write(create.Where),
             Options = StorageOptions.Read(create.Options),
         };
         index = StorageOptions.Place(table, index with
@@ -99,11 +98,11 @@ internal sealed class IndexBuilder(DefinitionContext context)
         }
     }
 
-    private static IndexColumn ToColumn(Table table, IndexItem item) => new(
+    private IndexColumn ToColumn(Table table, IndexItem item) => new(
         item.Value is ColumnReference column ? Find(table, column.Name, item.Position) : 0, item.IsDescending,
         item.IsNullsFirst ?? item.IsDescending)
     {
-        Expression = item.Value is ColumnReference ? null : ExpressionText.Write(item.Value),
+        Expression = item.Value is ColumnReference ? null : context.Write(item.Value),
         OperatorClass = item.OperatorClass?.Name is { } name && name.EndsWith("_pattern_ops", StringComparison.Ordinal) ? name : null,
     };
 

@@ -3,7 +3,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Writes to key ranges that a job has claimed, and that nobody else reads yet.</summary>
+/// <summary>Writes to key ranges that no committed definition names.</summary>
 internal static class BulkEntries
 {
     /// <summary>Writes the sorted entries, or deletes their keys.</summary>
@@ -11,7 +11,12 @@ internal static class BulkEntries
     /// </remarks>
     public static async Task WriteAsync(TransactionContext context, EntryBuffer entries, bool deletes, CancellationToken cancellationToken)
     {
-        BulkWrites writes = new(context) { PartsInFlightMax = 16, PartKeysMax = 1_000, PartBytesMax = 128 * 1024 };
+        BulkWrites writes = new(context)
+        {
+            PartsInFlightMax = 16,
+            PartKeysMax = 1_000,
+            PartBytesMax = Math.Min(128 * 1024, context.Limits.TransactionBytesMax / 4),
+        };
         try
         {
             try

@@ -15,7 +15,7 @@ namespace ShardForge.Sql.Session.SchemaChanges;
 internal sealed class DroppedRows(SchemaChangeService service)
 {
     private const int TableId = 22;
-    private const int NotesAtOnce = 256;
+    private const int NotesAtOnce = 256, KeysAtOnce = 4_000;
 
     private static readonly TimeSpan s_secondSweepAfter = TransactionOptions.PatientTimeoutMax + TimeSpan.FromHours(1);
 
@@ -83,9 +83,21 @@ internal sealed class DroppedRows(SchemaChangeService service)
         Wake();
     }
 
-    private ValueTask<long> DeleteAsync(byte[] prefix, CancellationToken cancellationToken) => new RangeDelete(_client.Context).RunAsync(
-        _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken).Select(static entry => entry.Key),
-        cancellationToken);
+    private async Task DeleteAsync(byte[] prefix, CancellationToken cancellationToken)
+    {
+        EntryBuffer keys = new();
+        await foreach ((byte[] key, _) in _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
+            .ConfigureAwait(false))
+        {
+            keys.Add(key, []);
+            if (keys.Count < KeysAtOnce)
+                continue;
+            await BulkEntries.WriteAsync(_client.Context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
+            keys = new EntryBuffer();
+        }
+
+        await BulkEntries.WriteAsync(_client.Context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
+    }
 
     private static byte[] NoteOf(byte[] prefix, long dueMilliseconds) =>
         NamespaceKey.Create(KeyNamespace.Tables, [.. HeadOf(dueMilliseconds), (byte)prefix.Length, .. prefix], SystemTables.Slot);

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
@@ -10,11 +11,14 @@ internal static class LoneDefinition
     // It takes as long as its table needs; statement_timeout bounds it.
     private static readonly TransactionOptions s_options = SessionTransaction.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
 
-    public static async ValueTask<StatementResult> RunAsync(SqlSession session, string text,
+    public static async ValueTask<StatementResult> RunAsync(SqlSession session, ParsedStatement parsed,
         Func<TransactionStore, CancellationToken, Task<StatementResult>> run, CancellationToken cancellationToken)
     {
         SqlEngine engine = session.Engine;
         SchemaJob job = session.ResumedJob ?? new SchemaJob(engine.SchemaChanges);
+
+        // An index survives a conflict, so it is filled without keeping other definitions waiting.
+        bool locks = parsed.Statement is not CreateIndex;
         StatementResult result;
         try
         {
@@ -23,6 +27,9 @@ internal static class LoneDefinition
                 {
                     SnapshotStore store = new(transaction, engine.Client.Context.NextId());
                     store.Schema = new SchemaWork(session, store, job);
+                    if (locks)
+                        await store.Schema.LockCatalogAsync(cancellation).ConfigureAwait(false);
+                    locks = true;
                     CatalogImage catalog = await engine.Catalogs.ReadAsync(store, cancellation).ConfigureAwait(false);
 
                     // The first node may have committed it, or its client may have sent it again.
@@ -30,7 +37,7 @@ internal static class LoneDefinition
                         throw new SqlException(RuntimeState.NotInRequiredState, "definitions have changed since the statement was sent");
                     string[] settings = [.. session.Settings.Values.SelectMany(static pair => (string[])[pair.Key, pair.Value])];
                     if (!job.IsStarted || job.Statement is not null)
-                        job.Statement = new JobStatement(text, settings, engine.SchemaChanges.ClusterId, catalog.Version);
+                        job.Statement = new JobStatement(parsed.Text, settings, engine.SchemaChanges.ClusterId, catalog.Version);
                     await job.CheckOwnAsync(cancellation).ConfigureAwait(false);
                     return await run(store, cancellation).ConfigureAwait(false);
                 },

@@ -1,4 +1,7 @@
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
@@ -24,6 +27,25 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
 
     /// <summary>What a savepoint has to remember.</summary>
     public (int Ranges, TableLoad.Mark Load) Mark => (_keptCount, _load?.Position ?? default);
+
+    /// <summary>Queues behind other transactions that change definitions: of two that overlap, one would fail (R43).</summary>
+    /// <exception cref="StatementOutdatedException">Definitions have changed since the snapshot of the statement.</exception>
+    public async ValueTask LockCatalogAsync(CancellationToken cancellationToken)
+    {
+        TimeSpan limit = Session.Settings.View.LockTimeout is { Ticks: > 0 } given ? given : TransactionOptions.PatientTimeoutMax;
+        using Deadline deadline = new(limit, Service.Client.Context.TimeProvider, cancellationToken);
+        try
+        {
+            byte[]? newest = (await store.Transaction.GetForUpdateAsync([CatalogRows.VersionKey], deadline.Token).ConfigureAwait(false))[0];
+            byte[]? seen = (await store.GetManyAsync([CatalogRows.VersionKey], cancellationToken).ConfigureAwait(false))[0];
+            if (!newest.AsSpan().SequenceEqual(seen))
+                throw new StatementOutdatedException();
+        }
+        catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
+        {
+            throw new SqlException(RuntimeState.LockNotAvailable, "canceling statement due to lock timeout", innerException: error);
+        }
+    }
 
     public void AddPrivate(byte[] prefix) => _private.Insert(_keptCount++, prefix);
 

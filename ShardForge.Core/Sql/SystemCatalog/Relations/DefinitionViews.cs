@@ -40,7 +40,7 @@ internal static class DefinitionViews
             ["max_value"] = static entry => Number(entry.Sequence!.Max),
             ["increment_by"] = static entry => Number(entry.Sequence!.Increment),
             ["cycle"] = static entry => Flag(entry.Sequence!.IsCycle),
-            ["cache_size"] = static _ => Number(1),
+            ["cache_size"] = static entry => Number(entry.Sequence!.Cache),
         }.With("sequenceowner", static (entry, context) => OwnerOf(entry, context)),
         ["pg_views"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Kind == 'v'))

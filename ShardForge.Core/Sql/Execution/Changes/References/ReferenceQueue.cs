@@ -112,6 +112,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
     {
         Dictionary<byte[], SqlValue[]> wanted = new(ByteOrder.Instance);
         List<ReadOnlyMemory<byte>> asked = [];
+        List<byte[]> guards = [];
         foreach (SqlValue[] row in rows)
         {
             if (link.IsMixed(row))
@@ -122,7 +123,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
             if (!wanted.TryAdd(key, row))
                 continue;
             asked.Add(key);
-            run.Store.KeepUnchanged(link.GuardKeyOf(target));
+            guards.Add(link.GuardKeyOf(target));
 
             // Who does not know of the foreign key yet deletes the row without its guard.
             if (run.Store is TransactionStore store && store.HasReplacedEpoch(link.Target))
@@ -131,6 +132,8 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
         if (asked.Count == 0)
             return;
+        await GuardLocks.TakeAsync(guards, isShared: true, run).ConfigureAwait(false);
+        guards.ForEach(run.Store.KeepUnchanged);
         byte[]?[] found = await run.Store.GetManyAsync(asked, run.Cancellation).ConfigureAwait(false);
         int missing = Array.IndexOf(found, null);
         if (missing >= 0)
@@ -141,6 +144,8 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
     private async ValueTask FollowAsync(ReferenceLink link, IReadOnlyList<ReferenceEvent> events, StatementRun run)
     {
+        if (run.Store.LocksRows)
+            await GuardLocks.TakeAsync([.. events.Select(each => link.GuardKeyOf(each.Row))], isShared: false, run).ConfigureAwait(false);
         List<ReferenceEvent> later = [];
         foreach (ReferenceEvent each in events)
         {
