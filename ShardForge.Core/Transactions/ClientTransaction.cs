@@ -89,6 +89,8 @@ internal sealed class ClientTransaction
     /// <summary>Must be at the commit as it was at the snapshot. Set right before the commit; null: there is none.</summary>
     public ShardFence? Fence { get; set; }
 
+    public bool IsInTime => _context.TimeLeft(_options, _begun) > TimeSpan.Zero;
+
     /// <summary>How many pessimistic locks it holds.</summary>
     public int LockCount => _locks.Held.Count;
 
@@ -130,7 +132,7 @@ internal sealed class ClientTransaction
         _reads.NoteOne(ownKey);
         if (_reads.TryTakeAhead(ownKey, out byte[]? ahead))
             return ahead;
-        if (_context.TimeLeft(_options, _begun) > TimeSpan.Zero && _context.Reads.TryGet(ownKey, _start, out byte[]? local))
+        if (IsInTime && _context.Reads.TryGet(ownKey, _start, out byte[]? local))
             return local;
         using Deadline deadline = StartDeadline(cancellationToken);
         ShardResponse response;

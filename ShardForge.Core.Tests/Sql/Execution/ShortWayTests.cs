@@ -94,6 +94,32 @@ public sealed class ShortWayTests
             Throws.TypeOf<ShardForgeSqlException>().With.Property("SqlState").EqualTo("22012"));
     }
 
+    [TestCase(299, 1000, "23505")]
+    [TestCase(1000, 299, "23505")]
+    [TestCase(-1, 1000, "23505")]
+    [TestCase(1000, -5, "23514")]
+    public async Task The_rows_of_a_long_load_are_checked_as_its_first_ones(int id, int code, string state)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await RunAsync(connection, "create table t (id int primary key, code int unique check (code >= 0)); insert into t values (-1, null)");
+        await RunAsync(connection, "begin");
+        await using ShardForgeCommand insert = new("insert into t values (@id, @code)", connection);
+        ShardForgeParameter first = insert.Parameters.AddWithValue("id", 0), second = insert.Parameters.AddWithValue("code", 0);
+        for (int i = 0; i < 300; i++)
+        {
+            if (i == 290)
+                await RunAsync(connection, "savepoint s");
+            (first.Value, second.Value) = (i, i);
+            Assert.That(await insert.ExecuteNonQueryAsync(), Is.EqualTo(1));
+        }
+
+        (first.Value, second.Value) = (id, code);
+        Assert.That(() => insert.ExecuteNonQueryAsync(), Throws.TypeOf<ShardForgeSqlException>().With.Property("SqlState").EqualTo(state));
+        await RunAsync(connection, "rollback to s; commit");
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "select id from t where code >= 288 order by 1"), Is.EqualTo("id integer\n288\n289"));
+    }
+
     private static async Task RunAsync(ShardForgeConnection connection, string text)
     {
         await using ShardForgeCommand command = new(text, connection);

@@ -90,7 +90,11 @@ public sealed class ShardForgeCommand : DbCommand
 
     /// <summary>Runs all statements.</summary>
     /// <returns>How many rows were changed; -1: no statement could.</returns>
-    public override async Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken)
+    public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken) =>
+        _connection is { } connection && !cancellationToken.IsCancellationRequested && TryRunNow(connection) is { } result
+            ? Task.FromResult((int)result.ChangedCount) : CountChangesAsync(cancellationToken);
+
+    private async Task<int> CountChangesAsync(CancellationToken cancellationToken)
     {
         ShardForgeDataReader reader = await ExecuteAsync(CommandBehavior.Default, cancellationToken).ConfigureAwait(false);
         await using (reader.ConfigureAwait(false))
@@ -148,14 +152,14 @@ public sealed class ShardForgeCommand : DbCommand
     private StatementResult? TryRunNow(ShardForgeConnection connection)
     {
         if (connection is not { State: ConnectionState.Open, Reader: null }
-            || Parameters.FindPrepared(connection.Session.Engine, CommandText) is not { KeyQuery: not null } text)
+            || Parameters.FindPrepared(connection.Session.Engine, CommandText) is not { } text || !ShortWays.IsKnown(connection.Session, text))
         {
             return null;
         }
 
         try
         {
-            return connection.Session.TryRunNow(text, Parameters.ToStatement());
+            return ShortWays.TryRun(connection.Session, text, Parameters.ToStatement());
         }
         catch (Exception error) when (error is SqlException or NotSupportedException)
         {

@@ -35,7 +35,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     internal ShardForgeDataReader(ShardForgeConnection connection, StatementResult ready, CommandBehavior behavior)
     {
         (_connection, _result, _behavior, _hasEnded) = (connection, ready, behavior, true);
-        _rows = ((ReadyRows)ready.Rows).Current;
+        _rows = (ready.Rows as ReadyRows)?.Current ?? s_noRows;
+        _changedCount = ready.ChangedCount;
         _hasRows = _rows.Count > 0;
     }
 

@@ -20,6 +20,10 @@ internal sealed class SingleRowNode : PlanNode
 /// <summary>VALUES. <paramref name="slots"/>: of the columns.</summary>
 internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] slots) : PlanNode
 {
+    public IReadOnlyList<BoundExpression[]> Rows => rows;
+
+    public int[] Slots => slots;
+
     public override string Describe() => "Values Scan";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -53,6 +53,15 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public SnapshotUse Use => use;
 
+    /// <summary>It has taken so many locks that its inserts take none, and has changed no definition.</summary>
+    public bool IsLoading => use == SnapshotUse.Statement && Transaction.LockCount >= InsertLocksMax && Schema is null && !_hasCatalogChanged;
+
+    /// <summary>A statement sees what a statement alone would see.</summary>
+    public bool SeesCommittedOnly => use != SnapshotUse.Transaction && Transaction.Writes.Count == 0 && Schema is null;
+
+    /// <summary>The insert that it ran last, while it <see cref="IsLoading"/>.</summary>
+    public RepeatedInsert? Repeated { get; set; }
+
     public override Timestamp ReadAt => _readAt;
 
     public override bool CanAdvance => use != SnapshotUse.Transaction;
@@ -75,6 +84,22 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         IsFresh = false;
         _putsBeforeStatement = Transaction.Writes.PutCount;
     }
+
+    /// <summary>Takes a statement's snapshot without a wait. False: not now, or the catalog is not that of the statement before.</summary>
+    public bool TryBeginStatementNow()
+    {
+        if (client.Context.Timestamps.NextAtOnce() is not { IsZero: false } now || _shared is not { } before
+            || TryGetOwn(before.Key.Key, out _) || !_reads.TryGet(before.Key.Key, now, out byte[]? version))
+        {
+            return false;
+        }
+
+        _readAt = now;
+        return version.AsSpan().SequenceEqual(before.Value);
+    }
+
+    /// <summary>False: the statement sees a value, or it is not known without a wait.</summary>
+    public bool IsKnownAbsent(byte[] key) => (TryGetOwn(key, out byte[]? value) || _reads.TryGet(key, _readAt, out value)) && value is null;
 
     public async ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken)
     {

@@ -179,15 +179,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     // ---- statements that read or change rows, or definitions
 
-    /// <summary>Runs a text on the caller's thread, if it is a <see cref="KeyQuery"/> that needs no wait; else null.</summary>
-    public StatementResult? TryRunNow(PreparedText text, IReadOnlyList<StatementParameter> parameters)
-    {
-        if (text.KeyQuery is not { } query || Transaction.Status != TransactionStatus.Idle || Locks.HoldsAny)
-            return null;
-        Settings.EndTransaction();
-        return query.TryRunNow(this, parameters);
-    }
-
     /// <summary>In a transaction of its own.</summary>
     public async ValueTask<StatementResult> RunAloneAsync(ScriptRun script, int index)
     {
@@ -259,6 +250,14 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     public async ValueTask<StatementResult> RunInTransactionAsync(ScriptRun script, int index)
     {
         TransactionStore store = await Transaction.GetStoreAsync(script.Cancellation).ConfigureAwait(false);
+        script.Cancellation.ThrowIfCancellationRequested();
+        if (script.ComputeParameters is null && ShortWays.IsKnown(this, script.Text)
+            && ShortWays.TryRun(this, script.Text, script.Parameters) is { } result)
+        {
+            (store as CommittedStore)?.IsFresh = false;
+            return result;
+        }
+
         return await RunUntilCurrentAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
     }
 
@@ -338,12 +337,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         IAsyncEnumerable<List<SqlValue[]>> rows = ResultRows.ReadAsync(plan, run);
         if (onlyReads)
         {
-            if (Transaction.Status == TransactionStatus.Idle && store is CommittedStore { Use: SnapshotUse.Alone }
-                && store.Transaction.Writes.Count == 0 && script.Text.Statements.Count == 1)
-            {
-                script.Text.KeyQuery = KeyQuery.TryCreate(plan, script.Parameters, Settings.View.Key);
-            }
-
+            ShortWays.NoteQuery(this, script, plan, store);
             return new StatementResult { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = rows };
         }
 
@@ -354,6 +348,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         List<SqlValue[]> all = [];
         await foreach (List<SqlValue[]> some in rows.ConfigureAwait(false))
             all.AddRange(some);
+        ShortWays.NoteChange(this, script, plan, run);
         return new StatementResult
         {
             Tag = plan.Tag,

@@ -1,0 +1,49 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Plan;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>Statements that have run before and can run on the caller's thread: <see cref="KeyQuery"/>, <see cref="RepeatedInsert"/>.</summary>
+internal static class ShortWays
+{
+    /// <summary>Whether <see cref="TryRun"/> is worth a try.</summary>
+    public static bool IsKnown(SqlSession session, PreparedText text) =>
+        text.KeyQuery is not null || (session.Transaction.Store as CommittedStore)?.Repeated?.IsOf(text) == true;
+
+    /// <summary>Outside of a transaction only for a statement that is alone.</summary>
+    /// <returns>Null: nothing was done, and the statement takes the ordinary way.</returns>
+    public static StatementResult? TryRun(SqlSession session, PreparedText text, IReadOnlyList<StatementParameter> parameters)
+    {
+        SessionTransaction transaction = session.Transaction;
+        if (session.Locks.HoldsAny)
+            return null;
+        if (transaction.Status == TransactionStatus.Idle)
+        {
+            session.Settings.EndTransaction();
+            return text.KeyQuery?.TryRunNow(session, parameters);
+        }
+
+        if (transaction is not { Status: TransactionStatus.Open, IsUsed: true, IsReadOnly: false, Store: CommittedStore store }
+            || !store.Transaction.IsInTime)
+        {
+            return null;
+        }
+
+        return store.SeesCommittedOnly && text.KeyQuery is { } query ? query.TryRunNow(session, parameters)
+            : store.Repeated is { } insert && insert.IsOf(text) ? insert.TryRunNow(session, parameters) : null;
+    }
+
+    /// <summary>A query is about to take the ordinary way.</summary>
+    public static void NoteQuery(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
+    {
+        if (store is CommittedStore { SeesCommittedOnly: true } && script.Text.Statements is [{ AsOf: null }])
+            script.Text.KeyQuery = KeyQuery.TryCreate(plan, script.Parameters, session.Settings.View.Key);
+    }
+
+    /// <summary>A statement has changed rows the ordinary way.</summary>
+    public static void NoteChange(SqlSession session, ScriptRun script, StatementPlan plan, StatementRun run)
+    {
+        if (run.Store is CommittedStore { IsLoading: true } store)
+            store.Repeated = RepeatedInsert.TryCreate(script, plan, run, session.Settings.View);
+    }
+}
