@@ -57,25 +57,51 @@ public sealed class ProgramTests
     [Test]
     public async Task A_dump_of_a_node_is_that_of_PostgreSQL_and_can_be_restored([Values("--no-owner", "--inserts")] string option)
     {
-        // pg_dump refuses a server that is newer than itself, and a node calls itself 16.
-        string pgDump = RequireInstalled("pg_dump"), file = Path.GetTempFileName();
-        static Task<string> RunAsync(Server server, string file) => server.RunAsync("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file);
-        async Task<string> DumpAsync(Server server) => string.Join('\n', (await server.RunAsync(pgDump, option)).Split('\n')
-            .Where(static line => !line.StartsWith("-- Dumped", StringComparison.Ordinal) && !line.Contains("restrict ")));
+        string file = Path.GetTempFileName();
         try
         {
             await _servers.AssertSameAsync(static server => RunAsync(server, "schema.sql"));
-            string dump = await _servers.AssertSameAsync(DumpAsync);
+            string dump = await _servers.AssertSameAsync(server => DumpAsync(server, option));
             await File.WriteAllTextAsync(file, dump);
             await using ServerPair empty = await ServerPair.StartAsync();
             await RunAsync(empty.Ours, file);
-            Assert.That(await DumpAsync(empty.Ours), Is.EqualTo(dump));
+            Assert.That(await DumpAsync(empty.Ours, option), Is.EqualTo(dump));
         }
         finally
         {
             File.Delete(file);
         }
     }
+
+    [Test]
+    public async Task Definitions_that_a_node_prints_in_its_own_way_mean_the_same_to_PostgreSQL()
+    {
+        string file = Path.GetTempFileName();
+        async Task<string> MoveToPostgresAsync(Server server)
+        {
+            await RunAsync(server, "expressions.sql");
+            await File.WriteAllTextAsync(file, await DumpAsync(server));
+            Server target = ReferenceServer.CreateEmpty();
+            await RunAsync(target, file);
+            return await DumpAsync(target);
+        }
+
+        try
+        {
+            await _servers.AssertSameAsync(MoveToPostgresAsync);
+        }
+        finally
+        {
+            File.Delete(file);
+        }
+    }
+
+    private static Task<string> RunAsync(Server server, string file) => server.RunAsync("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file);
+
+    /// <summary>Without the lines that name versions or a random key.</summary>
+    private static async Task<string> DumpAsync(Server server, params string[] options) =>
+        string.Join('\n', (await server.RunAsync([RequireInstalled("pg_dump"), .. options])).Split('\n')
+            .Where(static line => !line.StartsWith("-- Dumped", StringComparison.Ordinal) && !line.Contains("restrict ")));
 
     private Task<string> RunPythonAsync(string module, string script)
     {

@@ -90,6 +90,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         {
             // A statement that locks rows may have to begin again, so it ends before the client gets a row.
             RequireWritable(query.Tag);
+            await store.Writer(session).EnterAsync(query.Targets, cancellationToken).ConfigureAwait(false);
             batches = (await batches.ToListAsync(cancellationToken).ConfigureAwait(false)).ToAsyncEnumerable();
         }
 

@@ -49,7 +49,7 @@ internal sealed class DependencyGraph(DefinitionContext context)
             + Dependents.NameOf(item.Schema, item.Name, context.Evaluation),
     };
 
-    private IEnumerable<Dependent> PartsOf(NamedObject item)
+    public IEnumerable<Dependent> PartsOf(NamedObject item)
     {
         if (item.Schema is null || item.Relation?.Sequence?.OwnerTable > 0)
             return [];

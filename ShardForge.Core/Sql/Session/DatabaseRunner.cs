@@ -102,8 +102,12 @@ internal sealed class DatabaseRunner(
             throw new SqlException(RuntimeState.ObjectInUse, "cannot drop the currently open database");
         await WaitForClientsAsync(name, isForced).ConfigureAwait(false);
         foreach (string schema in evaluation.Server.Catalog.Schemas.Where(static schema => !schema.StartsWith("pg_")))
-            await DefineAsync($"drop schema {Identifiers.Quote(schema)} cascade").ConfigureAwait(false);
-        await DefineAsync($"create schema if not exists {CatalogImage.PublicSchema}").ConfigureAwait(false);
+            await DefineAsync($"drop schema if exists {Identifiers.Quote(schema)} cascade").ConfigureAwait(false);
+
+        // Without a row of its own, the schema "public" is that of a new database.
+        store.Put(CatalogRows.OfSchema(CatalogImage.PublicSchema, 0).Key, null);
+        CatalogImage emptied = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        new DefinitionContext(store, emptied, evaluation, cancellationToken).Change.Finish();
         session.Notices.Discard();
         store.Put(s_key, s_marker.Storage.ValueOf(s_row, store.Id));
     }

@@ -69,6 +69,11 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
     /// <summary>An expression; null: NULL. The next number of a sequence is <c>nextval(</c>oid<c>)</c>.</summary>
     public string? Default { get; init; }
 
+    /// <summary>What <c>pg_attrdef</c> holds: the default, or the expression of a generated column.</summary>
+    public string? Expression => Column?.Generated ?? Default;
+
+    public uint ExpressionOid => (Relation.Oid * 2_048) + (uint)Number;
+
     /// <summary>Of an identity or serial column.</summary>
     public RelationEntry? Sequence { get; init; }
 }

@@ -13,7 +13,7 @@ internal abstract class SystemRows
         [
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
             InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
-            RoutineRelations.All, RightsRelations.All, SessionRelations.All,
+            RoutineRelations.All, RightsRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];

@@ -78,6 +78,8 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     private readonly FunctionBody _compare = comparison.Function.Bind(comparison.Arguments);
     private readonly bool _isAll = isAll;
 
+    public bool IsAll => _isAll;
+
     /// <summary>It holds for what the array has, and for nothing else.</summary>
     public bool IsMembership => !_isAll && Comparison.Name == "=";
 

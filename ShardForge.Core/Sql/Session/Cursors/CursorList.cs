@@ -13,6 +13,8 @@ internal sealed class CursorList(SessionTransaction transaction)
     {
         if (transaction.Status == TransactionStatus.Idle && !declare.IsHeld)
             throw new SqlException(RuntimeState.NoActiveTransaction, "DECLARE CURSOR can only be used in transaction blocks");
+        if (declare.IsBinary)
+            throw SqlException.NotSupported("A binary cursor", declare.Position);
         if (Find(declare.Name) is not null)
             throw new SqlException(RuntimeState.DuplicateCursor, $"cursor \"{declare.Name}\" already exists");
     }

@@ -92,9 +92,9 @@ internal sealed class DefinitionRunner(DefinitionContext context)
 
         if (context.Catalog.IsTaken(schema, create.Name.Name))
         {
-            if (create.IfNotExists)
-                return;
-            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            SqlException taken = new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            context.Skip(taken, create.IfNotExists);
+            return;
         }
 
         TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId());
@@ -119,9 +119,9 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         string name = create.Name ?? create.Owner!;
         if (context.Catalog.HasSchema(name))
         {
-            if (create.IfNotExists)
-                return;
-            throw new SqlException(RuntimeState.DuplicateSchema, $"schema \"{name}\" already exists");
+            SqlException taken = new SqlException(RuntimeState.DuplicateSchema, $"schema \"{name}\" already exists");
+            context.Skip(taken, create.IfNotExists);
+            return;
         }
 
         if (name.StartsWith("pg_", StringComparison.Ordinal))
@@ -140,9 +140,9 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         string schema = context.SchemaOf(create.Name);
         if (context.Catalog.IsTaken(schema, create.Name.Name))
         {
-            if (create.IfNotExists)
-                return;
-            throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            SqlException taken = new SqlException(RuntimeState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            context.Skip(taken, create.IfNotExists);
+            return;
         }
 
         new SequenceRunner(context).Create(schema, create);

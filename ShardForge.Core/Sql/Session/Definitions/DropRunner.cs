@@ -44,6 +44,13 @@ internal sealed class DropRunner(DefinitionContext context)
             ? inSchema(context.Evaluation.ResolveSchema(schema))
                 : context.Evaluation.SearchPath.Select(inSchema).FirstOrDefault(static found => found is not null);
 
+    /// <returns>False: nothing has changed.</returns>
+    private bool SkipMissing(Drop drop, SqlException error)
+    {
+        context.Skip(error, drop.IfExists);
+        return false;
+    }
+
     private bool DropTable(ObjectName name, Drop drop)
     {
         Table? table = Find(name, schema => context.Catalog.TryGetTable(schema, name.Name, out Table? found) ? found : null);
@@ -57,7 +64,7 @@ internal sealed class DropRunner(DefinitionContext context)
                 };
             }
 
-            return drop.IfExists ? false : throw new SqlException(SqlState.UndefinedTable, $"table \"{name}\" does not exist");
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedTable, $"table \"{name}\" does not exist"));
         }
 
         _tables.Add(table);
@@ -76,7 +83,7 @@ internal sealed class DropRunner(DefinitionContext context)
                 };
             }
 
-            return drop.IfExists ? false : throw new SqlException(SqlState.UndefinedTable, $"view \"{name}\" does not exist");
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedTable, $"view \"{name}\" does not exist"));
         }
 
         _views.Add(view);
@@ -152,7 +159,7 @@ internal sealed class DropRunner(DefinitionContext context)
     {
         Table? table = Find(name, schema => context.Catalog.TryGetIndexOwner(schema, name.Name, out Table? found) ? found : null);
         if (table is null)
-            return drop.IfExists ? false : throw new SqlException(SqlState.UndefinedObject, $"index \"{name}\" does not exist");
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedObject, $"index \"{name}\" does not exist"));
         TableIndex index = table.Indexes.First(index => index.Name == name.Name);
         if (index.IsConstraint || index.IsPrimary)
         {
@@ -182,7 +189,7 @@ internal sealed class DropRunner(DefinitionContext context)
     {
         Sequence? sequence = Find(name, schema => context.Catalog.TryGetSequence(schema, name.Name, out Sequence? found) ? found : null);
         if (sequence is null)
-            return drop.IfExists ? false : throw new SqlException(SqlState.UndefinedTable, $"sequence \"{name}\" does not exist");
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedTable, $"sequence \"{name}\" does not exist"));
 
         context.Change.Delete(sequence);
         return true;
@@ -192,7 +199,7 @@ internal sealed class DropRunner(DefinitionContext context)
     {
         if (!context.Catalog.HasSchema(name.Name))
         {
-            return drop.IfExists ? false : throw new SqlException(RuntimeState.UndefinedSchema, $"schema \"{name.Name}\" does not exist");
+            return SkipMissing(drop, new SqlException(RuntimeState.UndefinedSchema, $"schema \"{name.Name}\" does not exist"));
         }
 
         Table[] tables = [.. context.Catalog.Tables.Where(table => table.Schema == name.Name)];

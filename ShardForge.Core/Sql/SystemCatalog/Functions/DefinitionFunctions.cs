@@ -1,4 +1,7 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.SystemCatalog.Relations;
 using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
@@ -26,19 +29,39 @@ internal static class DefinitionFunctions
             GetSequence(arguments, server, context));
         foreach (string option in (string[])["", ", bool", ", int4"])
         {
-            Add(catalog, $"pg_get_viewdef(oid{option}) text", static (arguments, server, _) =>
-                Text(server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? view) ? view.View?.Text : null));
+            Add(catalog, $"pg_get_viewdef(oid{option}) text", static (arguments, server, context) =>
+                Text(server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? view) ? TextOf(view, context) : null));
         }
 
         foreach (string option in (string[])["", ", bool"])
         {
             Add(catalog, $"pg_get_viewdef(text{option}) text", static (arguments, server, context) =>
-                Text(NameFunctions.GetRelation(arguments[0].Text, server, context).View?.Text));
+                Text(TextOf(NameFunctions.GetRelation(arguments[0].Text, server, context), context)));
         }
 
         RoutineText.AddTo(catalog);
+        Add(catalog, "acldefault(char, oid) aclitem[]", static (arguments, server, _) =>
+        {
+            // Kinds of objects that cannot be created here have no rights.
+            ObjectKind? kind = arguments[0].Text switch
+            {
+                "r" => ObjectKind.Table,
+                "s" => ObjectKind.Sequence,
+                "d" => ObjectKind.Database,
+                "f" => ObjectKind.Function,
+                "n" => ObjectKind.Schema,
+                "T" or "l" => ObjectKind.Type,
+                _ => null,
+            };
+            List<PrivilegeGrant> grants =
+                kind is null ? [] : AccessList.DefaultOf(new NamedObject(kind.Value, 0, null, ""), OidOf(arguments[1]));
+            return Cell.Array(SqlTypes.AclItem, AccessList.Write(grants, server.Catalog.Security)!.Select(Text));
+        });
         AddProperties(catalog);
     }
+
+    private static string? TextOf(RelationEntry relation, EvaluationContext context) =>
+        relation.View is { } view ? ViewText.Of(view, context) : null;
 
     /// <summary>With the number of a column, its name alone.</summary>
     private static SqlValue GetIndex(SqlValue[] arguments, ServerView server, EvaluationContext context)

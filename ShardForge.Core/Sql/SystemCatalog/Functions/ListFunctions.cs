@@ -13,6 +13,17 @@ internal static class ListFunctions
         catalog.AddRows("pg_get_keywords() record", static _ => static (_, _) => Keywords.All.Select(ToRow),
             ("word", SqlTypes.Text), ("catcode", SqlTypes.InternalChar), ("barelabel", SqlTypes.Boolean), ("catdesc", SqlTypes.Text),
             ("baredesc", SqlTypes.Text));
+        foreach (SqlType element in (SqlType[])[SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Oid, SqlTypes.Text])
+        {
+            string[] vectors = element == SqlTypes.Int2 || element == SqlTypes.Oid ? [$"{element.Name}vector"] : [];
+            foreach (string list in vectors.Append($"{element.Name}[]"))
+            {
+                catalog.AddRows($"_pg_expandarray({list}) record",
+                    static _ => static (arguments, _) => arguments[0].Array.Elements.Select(static (x, i) => new[] { x, Number(i + 1) }),
+                    ("x", element), ("n", SqlTypes.Int4));
+            }
+        }
+
         catalog.AddRows("pg_partition_ancestors(regclass) regclass", static _ => static (_, _) => []);
         catalog.AddRows("pg_options_to_table(text[]) record", static _ => static (arguments, _) =>
             arguments[0].Array.Elements.Select(static option =>

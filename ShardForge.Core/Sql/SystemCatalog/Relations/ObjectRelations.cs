@@ -65,7 +65,8 @@ internal static class ObjectRelations
             ["attalign"] = static column => Letter(BaseType.Of(column.Type).Alignment),
             ["attstorage"] = static column => Letter(BaseType.Of(column.Type).Storage),
             ["attnotnull"] = static column => Flag(column.IsNotNull),
-            ["atthasdef"] = static column => Flag(column.Default is not null),
+            ["atthasdef"] = static column => Flag(column.Expression is not null),
+            ["attgenerated"] = static column => Text(column.Column?.Generated is null ? "" : "s"),
             ["attidentity"] = static column => Text(column.Column?.Identity switch
             {
                 IdentityKind.Always => "a",
@@ -78,13 +79,13 @@ internal static class ObjectRelations
         }.With("attacl", static (column, context) =>
             AccessItems(context.Server!.Catalog.Security.GrantsOn(column.Relation.Oid, column.Id), context.Server.Catalog.Security)),
         ["pg_attrdef"] = new SystemRows<ColumnEntry>(
-            static server => server.Objects.UserColumns.Where(static column => column.Default is not null))
+            static server => server.Objects.UserColumns.Where(static column => column.Expression is not null))
         {
             IsKept = true,
-            ["oid"] = static column => Number((column.Relation.Oid * 2_048) + column.Number),
+            ["oid"] = static column => Number(column.ExpressionOid),
             ["adrelid"] = static column => Number(column.Relation.Oid),
             ["adnum"] = static column => Number(column.Number),
-            ["adbin"] = static column => Text(column.Default),
+            ["adbin"] = static column => Text(column.Expression),
         },
         ["pg_index"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Index is not null))

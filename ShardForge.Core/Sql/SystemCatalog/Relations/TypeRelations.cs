@@ -29,7 +29,7 @@ internal static class TypeRelations
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
-        ["pg_type"] = new SystemRows<SqlType>(static _ => SqlTypes.WithArrays.Where(static type => type != SqlTypes.Unknown))
+        ["pg_type"] = new SystemRows<SqlType>(static _ => SqlTypes.WithArrays.Union([SqlTypes.Unknown]))
         {
             IsKept = true,
             ["oid"] = static type => Number(type.Oid),

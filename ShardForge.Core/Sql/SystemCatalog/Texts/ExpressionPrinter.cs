@@ -27,16 +27,19 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         RowValue row => $"ROW({PrintAll(row.Operands)})",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value),
-        CastValue cast => $"{Enclose(cast.Operand, isSimple: IsName(cast.Operand))}::{TypeModifier.Format(cast.Type, cast.Modifier)}",
+        CastValue cast => $"{Enclose(cast.Operand, isSimple: IsName(cast.Operand))}::"
+            + (cast.Type.Oid < CatalogObjects.FirstUserOid ? TypeModifier.Format(cast.Type, cast.Modifier) : cast.Type.NameIn(context)),
         FunctionValue { Function.Name: var name } call when !char.IsLetter(name[0]) && name[0] != '_' => PrintOperator(name, call.Operands),
-        FunctionValue call => $"{call.Function.Name}({PrintAll(call.Operands)})",
+        FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
+            $"EXTRACT({part.Value.Text} FROM {Print(time)})",
+        FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
         LogicValue { IsAnd: false } choice when ListOf(choice) is { } list => list,
         LogicValue logic => Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(operand => PrintOperand(operand,
             isSimple: operand is not LogicValue { IsAnd: false })))),
         NotValue not => Bracket($"NOT {PrintOperand(not.Operands[0], isSimple: false)}"),
         NullTestValue test => Bracket($"{Print(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
         ArrayComparisonValue any => Bracket(
-            $"{Print(any.Operands[0])} {any.Comparison.Name} {(any.IsMembership ? "ANY" : "ALL")} ({Print(any.Operands[1])})"),
+            $"{Print(any.Operands[0])} {any.Comparison.Name} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
         ExtremeValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
         ArrayValue array => $"ARRAY[{PrintAll(array.Operands)}]",
@@ -92,7 +95,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         string text = constant.Type.Format.Format(constant.Value, context);
         if (constant.Type == SqlTypes.Boolean)
             return constant.Value.Boolean ? "true" : "false";
-        bool isPlain = char.IsAsciiDigit(text[^1]) && !text.StartsWith('-');
+        bool isPlain = text.Length > 0 && char.IsAsciiDigit(text[^1]) && !text.StartsWith('-');
         if (constant.Type == SqlTypes.Int4 && isPlain)
             return text;
         if (constant.Type == SqlTypes.Numeric && isPlain)

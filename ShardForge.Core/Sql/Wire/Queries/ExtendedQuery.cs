@@ -113,10 +113,16 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     public async ValueTask DescribeAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
         (char kind, string name) = ReadTarget(message);
+        if (kind == 'P' && !_portals.ContainsKey(name) && session.Cursors.Find(name) is { } cursor)
+        {
+            WriteColumns(cursor.Columns, default);
+            return;
+        }
+
         if (kind == 'P')
         {
             Portal portal = FindPortal(name);
-            if (channel.Reader.NextType == 'E' && portal.Script is null)
+            if (channel.Reader.NextType == 'E' && portal is { Script: null, Query.Text.Statements: [{ Statement: not Copy }] })
                 _describedNext = portal;
             else
                 await DescribeAsync(portal, cancellationToken).ConfigureAwait(false);
@@ -182,8 +188,6 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             await DescribeAsync(described, stopping).ConfigureAwait(false);
         if (portal.Query.IsEmpty)
         {
-            if (described == portal)
-                Writer.Write('n');
             Writer.Write('I');
             return;
         }
@@ -267,7 +271,9 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     public async ValueTask CloseAsync(ReadOnlyMemory<byte> message)
     {
         (char kind, string name) = ReadTarget(message);
-        if (kind == 'P')
+        if (kind == 'P' && session.Cursors.Find(name) is not null)
+            await session.Cursors.CloseAsync(name).ConfigureAwait(false);
+        else if (kind == 'P')
             await ClosePortalAsync(name).ConfigureAwait(false);
         else if (name.Length == 0)
             _unnamed = null;

@@ -1,0 +1,71 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Session.Definitions;
+using static ShardForge.Sql.SystemCatalog.Cell;
+
+namespace ShardForge.Sql.SystemCatalog.Relations;
+
+/// <summary>The rows of <c>pg_depend</c> by which pg_dump orders definitions: what an object needs in order to be created.</summary>
+/// <remarks>The needs of defaults, checks and the query of a view are shown as those of the whole object. Foreign keys and indexes are
+/// left out; they are created after all tables.</remarks>
+internal static class DependencyRelations
+{
+    private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
+
+    private sealed record Edge(NamedObject From, NamedObject To);
+
+    public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_depend"] = new SystemRows<Edge>(Read)
+        {
+            IsKept = true,
+            ["classid"] = static edge => Number(ClassOf(edge.From)),
+            ["objid"] = static edge => Number(edge.From.Oid),
+            ["refclassid"] = static edge => Number(ClassOf(edge.To)),
+            ["refobjid"] = static edge => Number(edge.To.Oid),
+            ["deptype"] = static _ => Letter('n'),
+        },
+    };
+
+    /// <summary>A default needs its sequence. Where the sequence in turn belongs to the table, pg_dump sets the default last.</summary>
+    public static IReadOnlyDictionary<string, SystemRows> OfDefaults { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_depend"] = new SystemRows<ColumnEntry>(static server =>
+            server.Objects.UserColumns.Where(static column => column is { Default: not null, Column.SequenceId: not null }))
+        {
+            IsKept = true,
+            ["classid"] = static _ => Number(DefaultClass),
+            ["objid"] = static column => Number(column.ExpressionOid),
+            ["refclassid"] = static _ => Number(ObjectRelations.ClassOid),
+            ["refobjid"] = static column => Number(CatalogObjects.OidOf(column.Column!.SequenceId!.Value)),
+            ["deptype"] = static _ => Letter('n'),
+        },
+    };
+
+    private static IEnumerable<Edge> Read(ServerView server)
+    {
+        // Finding dependencies reads no rows, so it needs no store.
+        DependencyGraph graph = new(new DefinitionContext(store: null!, server.Catalog, server.Session.Context, CancellationToken.None));
+        ILookup<uint, NamedObject> objects = NamedObject.AllOf(server.Catalog).ToLookup(static item => item.Oid);
+        foreach (NamedObject item in objects.SelectMany(static same => same))
+        {
+            IEnumerable<uint> needs = graph.PartsOf(item).Where(static part => !IsCreatedLater(part)).SelectMany(static part => part.Needs);
+            foreach (NamedObject needed in needs.Except([item.Oid]).SelectMany(oid => objects[oid]))
+                yield return new Edge(item, needed);
+        }
+    }
+
+    private static bool IsCreatedLater(Dependent part) => part.Removal is Drop
+        || (part is { Removal: Alter { Actions: [DropConstraint constraint] }, Whole.Relation.Table: { } table }
+            && table.ForeignKeys.Any(key => key.Name == constraint.Constraint));
+
+    private static uint ClassOf(NamedObject item) => item switch
+    {
+        { Kind: ObjectKind.Schema } => SchemaClass,
+        { Definition: UserType } => TypeClass,
+        { Definition: Routine } => ProcClass,
+        { Definition: Extension } => ExtensionClass,
+        _ => ObjectRelations.ClassOid,
+    };
+}
