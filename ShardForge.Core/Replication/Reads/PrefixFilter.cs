@@ -1,3 +1,4 @@
+using System.Numerics;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -12,7 +13,7 @@ namespace ShardForge.Replication.Reads;
 /// <para>Threads: read without a lock; one filler at a time; bits are set under the lock.</para></remarks>
 internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
 {
-    private const int MissesBeforeFilling = 64, StepKeys = 1_024, FirstWords = 1_024, Growth = 4, StackKeyBytes = 256;
+    private const int MissesBeforeFilling = 64, StepKeys = 1_024, FirstWords = 1_024, Growth = 2, StackKeyBytes = 256;
 
     // With four bits for each in one word, one absent prefix in 200 passes a full segment.
     private const int PrefixesPerWord = 4;
@@ -22,7 +23,7 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
     private volatile ulong[][]? _segments = [];     // null: given up
     private volatile State _state;
     private byte[]? _fillFrom;
-    private int _missCount, _room, _isBeingFilled;
+    private int _missCount, _room, _isBeingFilled, _firstWords = FirstWords;
 
     private enum State
     {
@@ -50,7 +51,7 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
         try
         {
             Change(State.Counting, State.Filling);
-            if (!FillSome(engine))
+            if (_state == State.Filling && !FillSome(engine) && !TryBeginInOneSegment())
                 Change(State.Filling, State.Ready);
         }
         finally
@@ -76,6 +77,20 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
     {
         lock (_gate)
             _state = _state == from ? to : _state;
+    }
+
+    // Each segment costs a search a miss of the processor's cache. The first filling has shown how large a single one has to be.
+    private bool TryBeginInOneSegment()
+    {
+        lock (_gate)
+        {
+            if (_segments is not { Length: > 1 } segments || _firstWords != FirstWords)
+                return false;
+            int usedWords = segments.Sum(static segment => segment.Length) - (_room / PrefixesPerWord);
+            _firstWords = (int)BitOperations.RoundUpToPowerOf2((uint)usedWords + 1);
+            (_segments, _room, _fillFrom) = ([], 0, null);
+            return true;
+        }
     }
 
     // False: the range has no more.
@@ -112,7 +127,7 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
 
     private bool TryGrowLocked()
     {
-        int words = _segments is [var newest, ..] ? Growth * newest.Length : FirstWords;
+        int words = _segments is [var newest, ..] ? Growth * newest.Length : _firstWords;
         if (!owner.HasRoomFor((long)words * sizeof(ulong)))
         {
             (_segments, _state) = (null, State.GivenUp);

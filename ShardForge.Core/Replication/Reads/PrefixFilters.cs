@@ -6,7 +6,7 @@ internal sealed class PrefixFilters
 {
     private const int CountMax = 32, SearchesBetweenSweeps = 262_144;
 
-    // Five million prefixes.
+    // Some four million prefixes.
     private const long BytesMax = 12 * 1024 * 1024;
 
     private readonly Lock _gate = new();

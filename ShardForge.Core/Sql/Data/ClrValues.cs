@@ -2,6 +2,7 @@ using System.Data;
 using System.Globalization;
 using System.Numerics;
 using System.Text.Json;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
@@ -60,7 +61,7 @@ internal static class ClrValues
 
     private static StatementParameter Convert(object value) => value switch
     {
-        string text => new(SqlTypes.Unknown, SqlValue.From(text)),
+        string text => new(SqlTypes.Unknown, SqlValue.From(RequireWhole(text))),
         int number => new(SqlTypes.Int4, SqlValue.From((long)number)),
         long number => new(SqlTypes.Int8, SqlValue.From(number)),
         bool flag => new(SqlTypes.Boolean, SqlValue.From(flag)),
@@ -73,7 +74,7 @@ internal static class ClrValues
         BigInteger number => new(SqlTypes.Numeric, SqlValue.From(SqlNumeric.Create(number, 0))),
         double number => new(SqlTypes.Float8, SqlValue.From(number)),
         float number => new(SqlTypes.Float4, SqlValue.From((double)number)),
-        char character => new(SqlTypes.Unknown, SqlValue.From(character.ToString())),
+        char character => new(SqlTypes.Unknown, SqlValue.From(RequireWhole(character.ToString()))),
         byte[] bytes => new(SqlTypes.Bytea, SqlValue.From(bytes)),
         DateOnly date => new(SqlTypes.Date, SqlValue.From((long)(date.DayNumber - s_epoch.DayNumber))),
         TimeOnly time => new(SqlTypes.Time, SqlValue.From(time.Ticks / TimeSpan.TicksPerMicrosecond)),
@@ -82,10 +83,28 @@ internal static class ClrValues
         DateTimeOffset time => new(SqlTypes.TimestampTz, FromTicks(time.UtcTicks)),
         TimeSpan span => new(SqlTypes.Interval, SqlValue.From(ToInterval(span))),
         JsonDocument json => new(SqlTypes.Unknown, SqlValue.From(json.RootElement.GetRawText())),
+        JsonElement json => new(SqlTypes.Unknown, SqlValue.From(json.GetRawText())),
+        ReadOnlyMemory<byte> bytes => Convert(bytes.ToArray()),
+        ArraySegment<byte> bytes => Convert(bytes.ToArray()),
         Enum member => Convert(System.Convert.ChangeType(member, Enum.GetUnderlyingType(member.GetType()), CultureInfo.InvariantCulture)),
         System.Collections.IEnumerable list => ConvertList(list),
         _ => throw new NotSupportedException($"A parameter of .NET type {value.GetType()} has no type in SQL."),
     };
+
+    /// <summary>Half a character has no UTF-8, so two such texts would be stored as one. No text of PostgreSQL has a zero.</summary>
+    /// <exception cref="SqlException">22021.</exception>
+    public static string RequireWhole(string text)
+    {
+        if (text.Contains('\0', StringComparison.Ordinal))
+            throw new SqlException("22021", "invalid byte sequence for encoding \"UTF8\": 0x00");
+        for (int at = text.AsSpan().IndexOfAnyInRange('\uD800', '\uDFFF'); at >= 0 && at < text.Length; at++)
+        {
+            if (char.IsSurrogate(text[at]) && !char.IsSurrogatePair(text, at++))
+                throw new SqlException("22021", $"invalid Unicode surrogate pair: the text is cut inside a character at index {at - 1}");
+        }
+
+        return text;
+    }
 
     private static SqlInterval ToInterval(TimeSpan span) =>
         new((span.Ticks - (span.Days * TimeSpan.TicksPerDay)) / TimeSpan.TicksPerMicrosecond, span.Days, Months: 0);
@@ -107,7 +126,20 @@ internal static class ClrValues
         foreach (object? element in list)
             elements.Add(ToParameter(element, given: null));
         SqlType? type = elements.Find(static element => element.Type != SqlTypes.Unknown).Type ?? TypeOfElements(list.GetType());
-        return new StatementParameter(type.Array, SqlValue.From(SqlArray.Of(type, [.. elements.Select(static element => element.Value)])));
+        SqlType given = type == SqlTypes.Text ? SqlTypes.Unknown : type;
+        if (type.IsArray || elements.Exists(element => !element.Value.IsNull && element.Type != given))
+            throw new NotSupportedException("The elements of an array parameter must have one type, and be no arrays themselves.");
+        SqlArray array = SqlArray.Of(type, [.. elements.Select(element => element.ConvertTo(type, EvaluationContext.Default))]);
+        if (list is Array { Rank: > 1, Length: > 0 } grid)
+        {
+            array = array with
+            {
+                Lengths = [.. Enumerable.Range(0, grid.Rank).Select(grid.GetLength)],
+                LowerBounds = [.. Enumerable.Repeat(1, grid.Rank)],
+            };
+        }
+
+        return new StatementParameter(type.Array, SqlValue.From(array));
     }
 
     /// <summary>Of a list that says nothing by its elements: it has none, or only strings.</summary>

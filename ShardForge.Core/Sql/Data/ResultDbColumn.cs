@@ -18,6 +18,12 @@ internal sealed class ResultDbColumn : DbColumn
         AllowDBNull = true;
         IsReadOnly = true;
         IsLong = false;
+
+        // Modifiers are PostgreSQL's: four more than the length, or than precision and scale in 16 bits each.
+        int declared = column.Modifier - 4;
+        ColumnSize = declared >= 0 && column.Type.IsString ? declared : column.Type.Length > 0 ? column.Type.Length : null;
+        if (declared >= 0 && column.Type == SqlTypes.Numeric)
+            (NumericPrecision, NumericScale) = (declared >> 16, ((declared & 0x7FF) ^ 1024) - 1024);
     }
 }
 
@@ -33,8 +39,15 @@ internal static class SchemaTable
         table.Columns.Add(SchemaTableColumn.DataType, typeof(Type));
         table.Columns.Add(SchemaTableColumn.AllowDBNull, typeof(bool));
         table.Columns.Add("DataTypeName", typeof(string));
+        table.Columns.Add(SchemaTableColumn.NumericPrecision, typeof(int));
+        table.Columns.Add(SchemaTableColumn.NumericScale, typeof(int));
         foreach (DbColumn column in columns)
-            table.Rows.Add(column.ColumnName, column.ColumnOrdinal, -1, column.DataType, true, column.DataTypeName);
+        {
+            // No size: a DataTable would count an emoji twice, and refuse a text that fits its column.
+            table.Rows.Add(column.ColumnName, column.ColumnOrdinal, -1, column.DataType, true, column.DataTypeName, column.NumericPrecision,
+                column.NumericScale);
+        }
+
         return table;
     }
 }

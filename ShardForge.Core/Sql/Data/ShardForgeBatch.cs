@@ -21,6 +21,9 @@ public sealed class ShardForgeBatch : DbBatch
     /// <summary>The session in which it runs.</summary>
     public new ShardForgeConnection? Connection { get; set; }
 
+    /// <summary>Gives each run a session of its own, where there is no connection.</summary>
+    internal ShardForgeDataSource? Source { get; init; }
+
     /// <inheritdoc/>
     protected override DbConnection? DbConnection
     {
@@ -46,11 +49,18 @@ public sealed class ShardForgeBatch : DbBatch
     /// <inheritdoc/>
     protected override DbBatchCommand CreateDbBatchCommand() => new ShardForgeBatchCommand();
 
-    private Task<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken) =>
-        ShardForgeCommand.RunAsync(
-        Connection ?? throw new InvalidOperationException("The batch has no connection."),
-        [.. BatchCommands.All.Select(static command => (command.CommandText, command.Parameters))], Timeout, behavior, texts =>
-            _running = texts, cancellationToken).AsTask();
+    private Task<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
+    {
+        ShardForgeBatchCommand[] commands = [.. BatchCommands.All];
+        foreach (ShardForgeBatchCommand command in commands)
+            command.ChangedCount = -1;
+        ShardForgeConnection connection =
+            Connection ?? Source?.OpenConnection() ?? throw new InvalidOperationException("The batch has no connection.");
+        if (Connection is null)
+            behavior |= CommandBehavior.CloseConnection;
+        return ShardForgeCommand.RunAsync(connection, Array.ConvertAll(commands, static command => (command.CommandText, command.Parameters)),
+            Timeout, behavior, texts => (_running = texts).Counted = commands, cancellationToken).AsTask();
+    }
 
     /// <inheritdoc/>
     protected override DbDataReader ExecuteDbDataReader(CommandBehavior behavior) =>
@@ -67,7 +77,8 @@ public sealed class ShardForgeBatch : DbBatch
     public override async Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken = default)
     {
         ShardForgeDataReader reader = await ExecuteAsync(CommandBehavior.Default, cancellationToken).ConfigureAwait(false);
-        await reader.CloseAsync().ConfigureAwait(false);
+        await using (reader.ConfigureAwait(false))
+            await reader.RunToEndAsync().ConfigureAwait(false);
         return reader.RecordsAffected;
     }
 
@@ -104,8 +115,10 @@ public sealed class ShardForgeBatchCommand : DbBatchCommand
         }
     }
 
-    /// <summary>Only the batch as a whole counts its rows: -1.</summary>
-    public override int RecordsAffected => -1;
+    /// <summary>Rows that its statements changed when the batch last ran; -1: none of them could.</summary>
+    public override int RecordsAffected => (int)Math.Min(ChangedCount, int.MaxValue);
+
+    internal long ChangedCount { get; set; } = -1;
 
     /// <summary>The values for the statement.</summary>
     public new ShardForgeParameterCollection Parameters { get; } = new();

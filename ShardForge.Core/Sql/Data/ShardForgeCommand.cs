@@ -143,7 +143,8 @@ public sealed class ShardForgeCommand : DbCommand
             behavior |= CommandBehavior.CloseConnection;
         }
 
-        if (!cancellationToken.IsCancellationRequested && TryRunNow(connection) is { } result)
+        bool mayRunNow = !cancellationToken.IsCancellationRequested && !behavior.HasFlag(CommandBehavior.SchemaOnly);
+        if (mayRunNow && TryRunNow(connection) is { } result)
             return new(connection.Reader = new ShardForgeDataReader(connection, result, behavior));
         _started ??= texts => _running = texts;
         return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, _started, cancellationToken);
@@ -178,7 +179,10 @@ public sealed class ShardForgeCommand : DbCommand
         {
             if (connection.Reader is not null)
                 throw new InvalidOperationException("A reader of the connection is open. Close it before the next command.");
-            texts = new StatementTexts(connection, commands, timeoutSeconds, cancellationToken);
+            texts = new StatementTexts(connection, commands, timeoutSeconds, cancellationToken)
+            {
+                OnlyDescribes = behavior.HasFlag(CommandBehavior.SchemaOnly),
+            };
             started(texts);
             ShardForgeDataReader reader = new(connection, texts, behavior);
             await reader.StartAsync().ConfigureAwait(false);

@@ -10,6 +10,9 @@ namespace ShardForge.Sql;
 /// <summary>A session: its settings, its transaction, its sequences. Cheap to open. Not for concurrent use.</summary>
 public sealed partial class ShardForgeConnection : DbConnection
 {
+    private static readonly StateChangeEventArgs s_opened = new(ConnectionState.Closed, ConnectionState.Open);
+    private static readonly StateChangeEventArgs s_closed = new(ConnectionState.Open, ConnectionState.Closed);
+
     private readonly ShardForgeDataSource _source;
     private SqlSession? _session;
 
@@ -57,16 +60,20 @@ public sealed partial class ShardForgeConnection : DbConnection
             throw new InvalidOperationException("The connection is open already.");
         _session = new SqlSession(_source.Engine);
         ConnectNotices();
+        OnStateChange(s_opened);
     }
 
     /// <summary>Ends the session. A transaction that is open is rolled back.</summary>
     public override void Close()
     {
+        if (_session is null)
+            return;
         Reader?.Abandon();
         Reader = null;
         Clock.Dispose();
         _session?.Dispose();
         _session = null;
+        OnStateChange(s_closed);
     }
 
     /// <summary>There is one database in a cluster.</summary>

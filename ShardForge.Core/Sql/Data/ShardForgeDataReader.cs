@@ -23,7 +23,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     private long _changedCount = -1;
     private bool _isClosed;
     private bool _hasEnded;
-    private bool _hasRows;
+    private bool _hasRows, _isFetching;
 
     internal ShardForgeDataReader(ShardForgeConnection connection, StatementTexts texts, CommandBehavior behavior)
     {
@@ -135,10 +135,11 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     {
         try
         {
-            _at = -1;
+            (_at, _isFetching) = (-1, true);
             _rows = s_noRows;
             while (_rows.Count == 0 && _batches is not null && await _batches.MoveNextAsync().ConfigureAwait(false))
                 _rows = _batches.Current;
+            _isFetching = false;
         }
         catch (Exception error)
         {
@@ -165,6 +166,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     private async Task<bool> ReadNextBatchAsync(CancellationToken cancellationToken)
     {
+        if (_isClosed)
+            throw new InvalidOperationException("The reader is closed.");
         if (_rows.Count == 0 || _texts is null)
         {
             _rows = s_noRows;
@@ -241,6 +244,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     {
         if (typeof(T) == typeof(string))
             return (T)(object)GetString(ordinal);
+        if (typeof(T) == typeof(double))
+            return (T)(object)GetDouble(ordinal);
         object value = GetValue(ordinal);
         if (value is T wanted)
             return wanted;
@@ -298,7 +303,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     public override float GetFloat(int ordinal) => Get<float>(ordinal);
 
     /// <inheritdoc/>
-    public override double GetDouble(int ordinal) => Get<double>(ordinal);
+    public override double GetDouble(int ordinal) => Value(ordinal) is { IsNull: false } value && Columns[ordinal].Type == SqlTypes.Numeric
+        ? value.Numeric.ToDouble() : Get<double>(ordinal);
 
     /// <inheritdoc/>
     public override decimal GetDecimal(int ordinal) => Get<decimal>(ordinal);
@@ -337,6 +343,11 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     internal void Abandon()
     {
         (_isClosed, _hasEnded) = (true, true);
+        _texts?.Cancel();
+
+        // Scans that read ahead end in the background. Rows that are being waited for end by the cancellation.
+        if (!_isFetching)
+            _connection.Session.Engine.Client.Context.Background.Track(EndRowsAsync().AsTask());
         _texts?.Dispose();
     }
 

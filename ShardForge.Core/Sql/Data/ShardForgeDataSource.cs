@@ -50,4 +50,7 @@ public sealed class ShardForgeDataSource : DbDataSource
 
     /// <inheritdoc/>
     protected override DbCommand CreateDbCommand(string? commandText = null) => CreateCommand(commandText);
+
+    /// <summary>A batch that runs in a session of its own.</summary>
+    protected override DbBatch CreateDbBatch() => new ShardForgeBatch { Source = this };
 }

@@ -7,11 +7,13 @@ namespace ShardForge.Sql;
 public sealed class ShardForgeDbTransaction : DbTransaction
 {
     private readonly ShardForgeConnection _connection;
+    private readonly SqlSession _session;
     private bool _hasEnded;
 
     internal ShardForgeDbTransaction(ShardForgeConnection connection, System.Data.IsolationLevel isolationLevel)
     {
         _connection = connection;
+        _session = connection.Session;
         IsolationLevel = isolationLevel == System.Data.IsolationLevel.Unspecified
             ? System.Data.IsolationLevel.ReadCommitted : isolationLevel;
     }
@@ -47,6 +49,8 @@ public sealed class ShardForgeDbTransaction : DbTransaction
     public override async Task CommitAsync(CancellationToken cancellationToken = default)
     {
         CheckOpen();
+        if (_connection.Reader is not null)
+            throw new InvalidOperationException("A reader of the connection is open. Close it before the commit.");
         _hasEnded = true;
         try
         {
@@ -102,16 +106,19 @@ public sealed class ShardForgeDbTransaction : DbTransaction
             await command.ExecuteNonQueryAsync(cancellationToken).ConfigureAwait(false);
     }
 
+    // A connection that was closed and opened again has another session.
+    private bool IsOpen => !_hasEnded && _connection.State == System.Data.ConnectionState.Open && _connection.Session == _session;
+
     private void CheckOpen()
     {
-        if (_hasEnded || _connection.State != System.Data.ConnectionState.Open)
+        if (!IsOpen)
             throw new InvalidOperationException("The transaction has ended.");
     }
 
     /// <inheritdoc/>
     protected override void Dispose(bool disposing)
     {
-        if (disposing && !_hasEnded && _connection.State == System.Data.ConnectionState.Open)
+        if (disposing && IsOpen)
             Rollback();
         base.Dispose(disposing);
     }

@@ -15,7 +15,8 @@ internal sealed class StatementTexts : IDisposable
     private readonly long _endsAt;
     private readonly CancellationTokenRegistration _caller;
     private readonly ScriptRun[] _scripts;
-    private int _current;
+    private readonly SqlSession _session;
+    private int _current, _describedCount;
     private bool _isCancelledByCaller;
 
     /// <summary><paramref name="timeoutSeconds"/>: for each wait of the caller; 0: none. The session's own limit counts for all.</summary>
@@ -23,7 +24,7 @@ internal sealed class StatementTexts : IDisposable
         ShardForgeConnection connection, ReadOnlySpan<(string Text, ShardForgeParameterCollection Parameters)> commands, int timeoutSeconds,
         CancellationToken cancellationToken)
     {
-        SqlSession session = connection.Session;
+        SqlSession session = _session = connection.Session;
         _scripts = new ScriptRun[commands.Length];
         for (int i = 0; i < _scripts.Length; i++)
             _scripts[i] = Start(session, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
@@ -34,13 +35,19 @@ internal sealed class StatementTexts : IDisposable
             _caller = cancellationToken.UnsafeRegister(static texts => ((StatementTexts)texts!).Cancel(), this);
     }
 
+    /// <summary>Nothing runs: results have their columns and no rows.</summary>
+    public bool OnlyDescribes { get; init; }
+
+    /// <summary>Of a batch: each is told how many rows its text has changed.</summary>
+    public ShardForgeBatchCommand[]? Counted { get; set; }
+
     private ScriptRun Start(SqlSession session, string text, ShardForgeParameterCollection given, bool isFirst, bool isLast)
     {
         if (given.FindPrepared(session.Engine, text) is { } prepared)
             return session.Start(prepared, given.ToStatement(), isFirst, isLast, _cancel.Token);
         bool hasNames = given.All.Any(static parameter => parameter.PlainName is [not (>= '0' and <= '9'), ..]);
         string[]? names = hasNames ? [.. given.All.Select(static parameter => parameter.PlainName)] : null;
-        ScriptRun script = session.Start(text, given.ToStatement(), names, isFirst, isLast, _cancel.Token);
+        ScriptRun script = session.Start(ClrValues.RequireWhole(text), given.ToStatement(), names, isFirst, isLast, _cancel.Token);
         given.KeepPrepared(session.Engine, text, script.Text);
         return script;
     }
@@ -65,8 +72,12 @@ internal sealed class StatementTexts : IDisposable
         {
             for (; _current < _scripts.Length; _current++)
             {
-                if (await _scripts[_current].NextAsync().ConfigureAwait(false) is { } result)
-                    return result;
+                ScriptRun script = _scripts[_current];
+                if (await (OnlyDescribes ? DescribeNextAsync(script) : script.NextAsync()).ConfigureAwait(false) is not { } result)
+                    continue;
+                if (result.ChangedCount >= 0 && Counted?[_current] is { } command)
+                    command.ChangedCount = Math.Max(command.ChangedCount, 0) + result.ChangedCount;
+                return result;
             }
 
             return null;
@@ -78,6 +89,20 @@ internal sealed class StatementTexts : IDisposable
                 ExceptionDispatchInfo.Throw(translated);
             throw;
         }
+    }
+
+    private async ValueTask<StatementResult?> DescribeNextAsync(ScriptRun script)
+    {
+        if (_describedCount == script.Text.Statements.Count)
+        {
+            _describedCount = 0;
+            return null;
+        }
+
+        PreparedText one = new([script.Text.Statements[_describedCount++]], script.Text.ParameterNames);
+        StatementDescription description = await _session
+            .DescribeAsync(one, [.. script.Parameters.Select(static parameter => parameter.Type)], _cancel.Token).ConfigureAwait(false);
+        return new StatementResult { Tag = "", Columns = description.Columns ?? [], HasRows = description.Columns is not null };
     }
 
     /// <summary>For an error that comes while rows are read.</summary>

@@ -13,9 +13,13 @@ internal sealed class Lexer
 
     private static readonly SearchValues<char> s_unusualOperatorChars = SearchValues.Create("~!@#^&|`?%");
 
+    // The tokens of a long INSERT are on the heap of large objects, where each new list brings a full collection nearer.
+    private const int SpareTokensMin = 2_048, SpareTokensMax = 131_072;
+    private static List<Token>? s_spare;
+
     private readonly string _text;
     private readonly IReadOnlySet<string>? _parameterNames;
-    private readonly List<Token> _tokens = [];
+    private readonly List<Token> _tokens = Interlocked.Exchange(ref s_spare, null) ?? [];
     private readonly StringLexer _strings;
     private int _at;
     private int _positionAt;          // _position belongs to this index
@@ -46,6 +50,15 @@ internal sealed class Lexer
         }
 
         return lexer._tokens;
+    }
+
+    /// <summary>Takes back what <see cref="Read"/> gave, once nobody uses it.</summary>
+    public static void Return(List<Token> tokens)
+    {
+        if (tokens.Capacity is < SpareTokensMin or > SpareTokensMax)
+            return;
+        tokens.Clear();
+        Volatile.Write(ref s_spare, tokens);
     }
 
     private void ReadAll()
@@ -287,7 +300,7 @@ internal sealed class Lexer
         int length = (first, second) is (':', ':') or (':', '=') or ('.', '.') ? 2 : 1;
         if (length == 1 && !",()[].;:".Contains(first, StringComparison.Ordinal))
             throw Near("syntax error", _at, _at + 1);
-        Add(TokenKind.Symbol, _text.Substring(_at, length), _at, _at + length);
+        Add(TokenKind.Symbol, _text[_at] switch { ',' => ",", '(' => "(", ')' => ")", _ => _text.Substring(_at, length) }, _at, _at + length);
     }
 
     /// <summary>White space and comments; those in /* */ nest.</summary>

@@ -19,8 +19,13 @@ internal static class SqlParser
     /// signs have another meaning in PostgreSQL.</summary>
     /// <exception cref="SqlException">One of them is wrong, so none counts: 42601 with its position, 54001 when it is nested too deeply,
     /// 0A000 for what is not supported.</exception>
-    public static IReadOnlyList<ParsedStatement> Parse(string text, IReadOnlySet<string>? parameterNames = null) =>
-        new Grammar(text, parameterNames).Statements.ParseAll();
+    public static IReadOnlyList<ParsedStatement> Parse(string text, IReadOnlySet<string>? parameterNames = null)
+    {
+        Grammar grammar = new(text, parameterNames);
+        IReadOnlyList<ParsedStatement> statements = grammar.Statements.ParseAll();
+        grammar.Tokens.Close();
+        return statements;
+    }
 
     /// <summary>An expression alone, as the catalog keeps defaults and conditions.</summary>
     public static Expression ParseExpression(string text)

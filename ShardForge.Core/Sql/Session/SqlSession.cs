@@ -531,5 +531,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         _channels?.Reset();
         _locks?.EndSession();
         _temporary?.Close();
+        _memory?.Dispose();
     }
 }

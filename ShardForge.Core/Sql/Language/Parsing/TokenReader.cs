@@ -26,6 +26,9 @@ internal sealed class TokenReader
     /// <summary>Behind the last token taken.</summary>
     public int EndOfPrevious => _index == 0 ? 0 : _tokens[_index - 1].End;
 
+    /// <summary>Nothing is read from now on.</summary>
+    public void Close() => Lexer.Return(_tokens);
+
     public Token Peek(int distance = 1) => _tokens[Math.Min(_index + distance, _tokens.Count - 1)];
 
     public Token Take()

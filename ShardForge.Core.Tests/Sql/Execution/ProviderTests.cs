@@ -1,0 +1,83 @@
+using System.Data;
+using System.Data.Common;
+using ShardForge.Sql;
+
+namespace ShardForge.Tests.Sql.Execution;
+
+/// <summary>What the documentation of System.Data.Common lets a library expect of any provider.</summary>
+public sealed class ProviderTests
+{
+    private ShardForgeCluster _node = null!;
+
+    [OneTimeSetUp]
+    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+
+    [OneTimeTearDown]
+    public async Task CloseAsync() => await _node.DisposeAsync();
+
+    [Test]
+    public async Task Each_command_of_a_batch_counts_its_own_rows()
+    {
+        await using DbBatch batch = _node.Sql.CreateBatch();
+        foreach (string text in new[] { "create table counted (n int)", "insert into counted values (1), (2)", "delete from counted where n = 3" })
+            batch.BatchCommands.Add(new ShardForgeBatchCommand(text));
+        Assert.That(await batch.ExecuteNonQueryAsync(), Is.EqualTo(2));
+        Assert.That(batch.BatchCommands.Select(static command => command.RecordsAffected), Is.EqualTo(new[] { -1, 2, 0 }));
+    }
+
+    [Test]
+    public async Task Asking_for_the_schema_alone_changes_nothing()
+    {
+        await ScalarAsync("create table described (name varchar(20), price numeric(10, 2)); insert into described values ('a', 1)");
+        await using ShardForgeCommand delete = _node.Sql.CreateCommand("delete from described returning *");
+        await using (DbDataReader reader = await delete.ExecuteReaderAsync(CommandBehavior.SchemaOnly))
+        {
+            IList<DbColumn> columns = await reader.GetColumnSchemaAsync();
+            Assert.That(new[] { columns[0].ColumnSize, columns[1].NumericPrecision, columns[1].NumericScale }, Is.EqualTo(new[] { 20, 10, 2 }));
+            Assert.That(await reader.ReadAsync(), Is.False);
+        }
+
+        await using DbDataReader deleted = await delete.ExecuteReaderAsync();
+        using DataTable table = new();
+        table.Load(deleted);
+        Assert.That(table.Rows[0].ItemArray, Is.EqualTo(new object[] { "a", 1m }));
+    }
+
+    [Test]
+    public async Task Parameters_keep_their_shape_or_are_refused()
+    {
+        Assert.That(await ScalarAsync("select $1::text", Array.CreateInstance(typeof(int), 2, 1)), Is.EqualTo("{{0},{0}}"));
+        Assert.That(await ScalarAsync("select $1::text", "a😀"), Is.EqualTo("a😀"));
+        Assert.That(() => ScalarAsync("select $1", new object[] { 1, 2.5 }), Throws.TypeOf<NotSupportedException>());
+        foreach (string broken in new[] { "a😀"[..2], "a\0" })
+            Assert.That(() => ScalarAsync("select $1", broken), Throws.InstanceOf<DbException>().With.Property("SqlState").EqualTo("22021"));
+    }
+
+    [Test]
+    public async Task A_closed_connection_ends_its_reader_and_its_transaction()
+    {
+        await using ShardForgeConnection connection = _node.Sql.CreateConnection();
+        List<ConnectionState> states = [];
+        connection.StateChange += (_, change) => states.Add(change.CurrentState);
+        await connection.OpenAsync();
+        await using DbTransaction transaction = await connection.BeginTransactionAsync();
+        await using ShardForgeCommand command = new("select array[i], 1e40 from generate_series(1, 5000) i", connection);
+        await using DbDataReader reader = await command.ExecuteReaderAsync();
+        await reader.ReadAsync();
+        Assert.That(await reader.GetFieldValueAsync<int?[]>(0), Is.EqualTo(new int?[] { 1 }));
+        Assert.That(reader.GetDouble(1), Is.EqualTo(1e40));
+        await connection.CloseAsync();
+        await connection.OpenAsync();
+        Assert.That(() => reader.ReadAsync(), Throws.InvalidOperationException);
+        Assert.That(() => transaction.CommitAsync(), Throws.InvalidOperationException);
+        Assert.That(states, Is.EqualTo(new[] { ConnectionState.Open, ConnectionState.Closed, ConnectionState.Open }));
+    }
+
+    private async Task<object?> ScalarAsync(string text, object? value = null)
+    {
+        await using ShardForgeCommand command = _node.Sql.CreateCommand(text);
+        if (value is not null)
+            command.Parameters.Add(new ShardForgeParameter(null, value));
+        return await command.ExecuteScalarAsync();
+    }
+}
