@@ -321,7 +321,8 @@ internal sealed class PessimisticLockTable(
             _queues.Add(key.ToArray(), queue);
         }
 
-        QueuePosition entered = new(queue.Count == 0 ? key.ToArray() : queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
+        QueuePosition entered =
+            new(queue.Count == 0 ? key.ToArray() : queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
 
         // As in PostgreSQL, who can join the holders, or is one of them, passes those who wait.
         bool passes = queue is [{ IsShared: true }, ..]

@@ -5,7 +5,9 @@ using ShardForge.Tests.Cluster.Chaos;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>Clients use SQL on three nodes while their tables are changed. The seed chooses the isolation level and all that happens.</summary>
+/// <summary>
+/// Clients use SQL on three nodes while their tables are changed. The seed chooses the isolation level and all that happens.
+/// </summary>
 /// <remarks>Long form: <c>SHARDFORGE_SEEDS</c> seeds from <c>SHARDFORGE_FIRST_SEED</c> on.</remarks>
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 [Parallelizable(ParallelScope.All)]
@@ -18,7 +20,8 @@ public sealed class HistoryTests
     private volatile bool _isOver;
     private int _done, _changed;
 
-    private static IEnumerable<int> Seeds(int fewest) => Enumerable.Range(Number("SHARDFORGE_FIRST_SEED", 1), Number("SHARDFORGE_SEEDS", fewest));
+    private static IEnumerable<int> Seeds(int fewest) =>
+        Enumerable.Range(Number("SHARDFORGE_FIRST_SEED", 1), Number("SHARDFORGE_SEEDS", fewest));
 
     private static int Number(string name, int otherwise) =>
         int.TryParse(Environment.GetEnvironmentVariable(name), CultureInfo.InvariantCulture, out int given) ? given : otherwise;
@@ -47,8 +50,8 @@ public sealed class HistoryTests
         SqlWorkloads workloads = new(level);
         Random random = new(seed);
         Nemesis nemesis = new(cluster, [], FaultKinds.Ends | FaultKinds.Links, random, calls => GoOnAsync(calls / 2), _events.Enqueue);
-        _clients = [.. Enumerable.Range(0, 4).Select(client => Task.Run(
-            () => ClientAsync(cluster, nemesis, workloads, client, new Random((seed * 10) + client), kinds: hasFaults ? 4 : 2)))];
+        _clients = [.. Enumerable.Range(0, 4).Select(_ => new Random(random.Next()))
+            .Select((own, client) => Task.Run(() => ClientAsync(cluster, nemesis, workloads, client, own, kinds: hasFaults ? 4 : 2)))];
         try
         {
             for (int fault = 0; fault < 2 && hasFaults; fault++)
@@ -91,12 +94,14 @@ public sealed class HistoryTests
     {
         int target = Volatile.Read(ref _done) + calls;
         await SqlCalls.UntilAsync(
-            () => Task.FromResult(Volatile.Read(ref _done) >= target || Array.Exists(_clients, static client => client.IsFaulted)), "calls");
+            () => Task.FromResult(Volatile.Read(ref _done) >= target || Array.Exists(_clients, static client => client.IsFaulted)),
+                "calls");
         await Task.WhenAll(_clients.Where(static client => client.IsFaulted));
     }
 
     /// <summary>Client 0 changes the tables and audits them.</summary>
-    private async Task ClientAsync(ShardForgeTestCluster cluster, Nemesis nemesis, SqlWorkloads workloads, int client, Random random, int kinds)
+    private async Task ClientAsync(ShardForgeTestCluster cluster, Nemesis nemesis, SqlWorkloads workloads, int client, Random random,
+        int kinds)
     {
         // The pace keeps a seed cheap: most of its time is a wait for elections.
         using PeriodicTimer pace = new(TimeSpan.FromMilliseconds(client == 0 ? 150 : 40));

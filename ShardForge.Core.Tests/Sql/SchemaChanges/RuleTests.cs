@@ -187,7 +187,8 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R51_The_delete_of_a_parent_fails_where_a_child_came_after_it_looked([Values("select", "reindex table t")] string change)
+    public async Task R51_The_delete_of_a_parent_fails_where_a_child_came_after_it_looked(
+        [Values("select", "reindex table t")] string change)
     {
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await using ShardForgeConnection parent = await _node.OpenAsync("begin; delete from p where id = 9");

@@ -16,7 +16,8 @@ internal static class SqlCalls
         do
         {
             while (await reader.ReadAsync())
-                rows.Add(string.Join('|', Enumerable.Range(0, reader.FieldCount).Select(i => reader.IsDBNull(i) ? "" : reader.GetString(i))));
+                rows.Add(
+                    string.Join('|', Enumerable.Range(0, reader.FieldCount).Select(i => reader.IsDBNull(i) ? "" : reader.GetString(i))));
         }
         while (await reader.NextResultAsync());
         return string.Join(' ', rows);

@@ -142,7 +142,8 @@ internal sealed class SqlWorkloads(string level)
     {
         foreach (int list in (int[])[random.Next(3), random.Next(3, 6)])
         {
-            string items = await session.RunAsync($"select items from lists where id = {list}{(level == "read committed" ? " for update" : "")}");
+            string items =
+                await session.RunAsync($"select items from lists where id = {list}{(level == "read committed" ? " for update" : "")}");
             recorded.Read($"{list}", ItemsOf(items));
             if (random.Next(3) == 0)
                 continue;
@@ -154,7 +155,8 @@ internal sealed class SqlWorkloads(string level)
     private async Task ChangeDutyAsync(ShardForgeConnection session, Random random)
     {
         int ward = random.Next(2);
-        string seen = await session.RunAsync($"select on_call from doctors where ward = {ward}{(level == "serializable" ? "" : " for share")}");
+        string seen =
+            await session.RunAsync($"select on_call from doctors where ward = {ward}{(level == "serializable" ? "" : " for share")}");
         await session.RunAsync($"update doctors set on_call = {seen != "t t"} where ward = {ward} and id = {random.Next(2)}");
     }
 }

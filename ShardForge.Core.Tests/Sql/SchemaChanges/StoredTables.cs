@@ -50,7 +50,7 @@ internal static class StoredTables
         },
         "the sweep");
 
-    private static bool IsRowOrEntry(byte[] key)
+    public static bool IsRowOrEntry(byte[] key)
     {
         ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(key);
         return KeyEncoding.ReadInteger(ref rest) is < 0 or >= SystemTables.FirstUserId && KeyEncoding.ReadInteger(ref rest) > 0;

@@ -63,7 +63,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tab
 
             (bool isLocked, byte[]? value) =
                 await run.Store
-                .TryLockAsync(row[table.KeySlot].Bytes, table.IsShared, table.Wait == LockWait.Wait, run.Cancellation).ConfigureAwait(false);
+                .TryLockAsync(row[table.KeySlot].Bytes, table.IsShared, table.Wait == LockWait.Wait, run.Cancellation)
+                    .ConfigureAwait(false);
             if (!isLocked && table.Wait == LockWait.NoWait)
                 throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on row in relation \"{table.Table}\"");
             if (!isLocked || (value is null && table.Wait != LockWait.Wait))

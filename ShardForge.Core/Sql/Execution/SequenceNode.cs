@@ -55,7 +55,8 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
     {
         if (!context.Server!.Objects.TryGetRelation(oid, out RelationEntry? relation))
             throw new SqlException(SqlState.UndefinedTable, $"relation with OID {oid} does not exist");
-        Sequence sequence = relation.Sequence ?? throw new SqlException(RuntimeState.WrongObjectType, $"\"{relation.Name}\" is not a sequence");
+        Sequence sequence = relation.Sequence
+            ?? throw new SqlException(RuntimeState.WrongObjectType, $"\"{relation.Name}\" is not a sequence");
         Authorization.Check(context, sequence.Id, function switch
         {
             "nextval" => Privileges.Usage | Privileges.Update,

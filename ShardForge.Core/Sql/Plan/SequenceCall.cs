@@ -13,14 +13,16 @@ internal static class SequenceCall
 {
     private static readonly SqlType[] s_types = [SqlTypes.RegClass, SqlTypes.Int8, SqlTypes.Boolean];
 
-    public static bool IsSequenceFunction(string name) => name is "nextval" or "currval" or "lastval" or "setval" or "pg_sequence_last_value";
+    public static bool IsSequenceFunction(string name) =>
+        name is "nextval" or "currval" or "lastval" or "setval" or "pg_sequence_last_value";
 
     public static SlotValue Bind(PlanContext plan, FunctionCall call, BoundExpression[] arguments, Scope scope)
     {
         string function = call.Name.Name;
         bool fits = function switch { "lastval" => arguments is [], "setval" => arguments.Length is 2 or 3, _ => arguments is [_] };
         BoundExpression[] cast = !fits ? throw Unknown() : [.. arguments.Select((argument, i) => plan.Types.Convert(
-            argument, s_types[i], TypeModifier.None, i == 0 ? CastContext.Explicit : CastContext.Implicit, call.Position) ?? throw Unknown())];
+            argument, s_types[i], TypeModifier.None, i == 0 ? CastContext.Explicit : CastContext.Implicit, call.Position)
+                ?? throw Unknown())];
         int slot = plan.Layout.Allocate();
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, slot);
         QueryPlan query = new(new SequenceNode(function, cast, slot), [new OutputColumn(function, value)], IsCorrelated: true);
@@ -36,8 +38,9 @@ internal static class SequenceCall
     /// <returns>Null: the name is not that of a sequence.</returns>
     public static QueryPlan? TryPlanState(PlanContext plan, ObjectName name)
     {
-        if (plan.FindTable(name) is not null || plan.Evaluation.Server?.Names
-            .FindRelation(name.Schema is null ? [name.Name] : [name.Schema, name.Name], plan.Evaluation) is not { Sequence: not null } entry)
+        string[] parts = name.Schema is null ? [name.Name] : [name.Schema, name.Name];
+        if (plan.FindTable(name) is not null
+            || plan.Evaluation.Server?.Names.FindRelation(parts, plan.Evaluation) is not { Sequence: not null } entry)
             return null;
         SlotValue last = new(SqlTypes.Int8, TypeModifier.None, plan.Layout.Allocate());
         SlotValue isCalled = new(SqlTypes.Boolean, TypeModifier.None, plan.Layout.Allocate());

@@ -89,7 +89,8 @@ internal sealed class SequenceCache(StoreClient client, PeerBroadcast peers) : I
         }
     }
 
-    private Task<SequenceState> ChangeAsync(Sequence sequence, Func<SequenceState, SequenceState> change, CancellationToken cancellationToken) =>
+    private Task<SequenceState> ChangeAsync(Sequence sequence, Func<SequenceState, SequenceState> change,
+        CancellationToken cancellationToken) =>
         client.RunInTransactionAsync(
             async (transaction, cancellation) =>
             {

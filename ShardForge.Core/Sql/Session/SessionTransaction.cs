@@ -44,7 +44,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public static TransactionOptions OptionsFor(TimeSpan timeout) => new()
     {
         Isolation = IsolationLevel.Serializable,
-        Timeout = timeout > TimeSpan.Zero && timeout < TransactionOptions.PatientTimeoutMax ? timeout : TransactionOptions.PatientTimeoutMax,
+        Timeout = timeout > TimeSpan.Zero && timeout < TransactionOptions.PatientTimeoutMax
+            ? timeout : TransactionOptions.PatientTimeoutMax,
         IsPatient = true,
         MaxAttempts = 1_000,
     };

@@ -112,7 +112,8 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
 
         return references;
 
-        Column Find(long owner, int id) => (owner == table.Id ? table : context.Change.GetCurrent(owner)).Columns.First(each => each.Id == id);
+        Column Find(long owner, int id) =>
+            (owner == table.Id ? table : context.Change.GetCurrent(owner)).Columns.First(each => each.Id == id);
     }
 
     private static SqlException CannotCast(Column column, SqlType type, int modifier, SetColumnType set) => set.Using is null

@@ -26,7 +26,8 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             case ForeignKeyConstraint key:
                 Table changed = _references.Add(table, key, columnName);
                 ForeignKey added = changed.ForeignKeys[^1];
-                changed = await change.RebuildAsync(table, changed).ConfigureAwait(false);
+                changed = !added.IsValidated && changed.Indexes.Count == table.Indexes.Count ? change.Announce(table, changed)
+                    : await change.RebuildAsync(table, changed).ConfigureAwait(false);
                 if (added.ReferencedTable != table.Id)
                     _references.AnnounceTo(added.ReferencedTable);
                 return changed;
@@ -213,7 +214,8 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
     {
         if (!ForeignKeyBuilder.NamesOf(table).Contains(rename.Constraint))
         {
-            throw new SqlException(SqlState.UndefinedObject, $"constraint \"{rename.Constraint}\" for table \"{table.Name}\" does not exist",
+            throw new SqlException(SqlState.UndefinedObject,
+                $"constraint \"{rename.Constraint}\" for table \"{table.Name}\" does not exist",
                 rename.Position);
         }
 

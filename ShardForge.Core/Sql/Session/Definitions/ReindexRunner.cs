@@ -6,7 +6,9 @@ using ShardForge.Sql.Plan;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>REINDEX: fills indexes anew from the rows, in other key ranges. A primary key is the rows, and has nothing to rebuild.</summary>
+/// <summary>
+/// REINDEX: fills indexes anew from the rows, in other key ranges. A primary key is the rows, and has nothing to rebuild.
+/// </summary>
 internal sealed class ReindexRunner(DefinitionContext context)
 {
     private const long NoRangeYet = -1;
@@ -16,7 +18,8 @@ internal sealed class ReindexRunner(DefinitionContext context)
         foreach (Table found in FindTables(reindex))
         {
             Table table = context.Change.GetCurrent(found.Id);
-            TableIndex[] old = [.. table.Indexes.Skip(1).Where(index => reindex.Kind != ObjectKind.Index || index.Name == reindex.Name!.Name)];
+            TableIndex[] old =
+                [.. table.Indexes.Skip(1).Where(index => reindex.Kind != ObjectKind.Index || index.Name == reindex.Name!.Name)];
             if (old.Length == 0)
                 continue;
             TableIndex[] indexes = [.. table.Indexes.Select(index => old.Contains(index) ? index with { StorageId = NoRangeYet } : index)];

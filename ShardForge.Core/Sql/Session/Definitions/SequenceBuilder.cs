@@ -8,7 +8,9 @@ namespace ShardForge.Sql.Session.Definitions;
 /// <summary>Applies the options that say which numbers a sequence gives.</summary>
 internal static class SequenceBuilder
 {
-    /// <summary>Bounds follow from type and direction, the start from the bounds. A sequence that is there keeps what is not named.</summary>
+    /// <summary>
+    /// Bounds follow from type and direction, the start from the bounds. A sequence that is there keeps what is not named.
+    /// </summary>
     public static Sequence Apply(Sequence old, IReadOnlyList<SequenceOption> options, bool isNew)
     {
         Dictionary<SequenceOptionKind, SequenceOption> given = [];

@@ -11,7 +11,8 @@ namespace ShardForge.Sql.Session.Definitions;
 internal sealed class SequenceRunner(DefinitionContext context)
 {
     public void Create(string schema, CreateSequence create) => Store(SequenceBuilder.Apply(
-        new Sequence { Id = context.Change.TakeId(), Schema = schema, Name = create.Name.Name }, create.Options, isNew: true), create.Options);
+        new Sequence { Id = context.Change.TakeId(), Schema = schema, Name = create.Name.Name }, create.Options, isNew: true),
+            create.Options);
 
     /// <summary>That of an identity or serial column. Of <paramref name="table"/> only id and names are used.</summary>
     public long CreateFor(Table table, Column column, IReadOnlyList<SequenceOption> options)
@@ -74,7 +75,8 @@ internal sealed class SequenceRunner(DefinitionContext context)
         switch (action)
         {
             case AddIdentity add:
-                return column with { Identity = KindOf(add.Identity.IsAlways), SequenceId = CreateFor(table, column, add.Identity.Options) };
+                long sequence = CreateFor(table, column, add.Identity.Options);
+                return column with { Identity = KindOf(add.Identity.IsAlways), SequenceId = sequence };
             case SetIdentity set:
                 await AlterAsync(context.Change.GetSequence(column.SequenceId!.Value), set.Options).ConfigureAwait(false);
                 return set.IsAlways is { } isAlways ? column with { Identity = KindOf(isAlways) } : column;

@@ -17,7 +17,8 @@ internal static class StorageOptions
             : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter \"{option.Name}\""))];
 
     public static List<string> Change(IReadOnlyList<string> options, SetOptions set) =>
-        set.Options.Any(static option => option.Name == PlacedBy) ? throw SqlException.NotSupported($"A change of {PlacedBy}", set.Position) :
+        set.Options.Any(static option => option.Name == PlacedBy)
+            ? throw SqlException.NotSupported($"A change of {PlacedBy}", set.Position) :
         [
             .. options.Where(old => !set.Options.Any(option => old.StartsWith(option.Name + "=", StringComparison.Ordinal))),
             .. Read(set.Options.Where(static option => option.Value is not null)),

@@ -28,7 +28,8 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
         while (Position < upTo && keys.Count < KeysAtOnce)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            _ahead ??= await _feed.MoveNextAsync().ConfigureAwait(false) ? _feed.Current : throw new InvalidOperationException("The feed ended.");
+            _ahead ??= await _feed.MoveNextAsync().ConfigureAwait(false)
+                ? _feed.Current : throw new InvalidOperationException("The feed ended.");
             Position = Timestamp.Earlier(_ahead.Position.Timestamp, upTo);
             if (_ahead.Position.Timestamp > upTo)
                 break;

@@ -4,7 +4,9 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>A transaction's side of <see cref="TableGates"/>: it passes the gate of a table before it first locks or writes there.</summary>
+/// <summary>
+/// A transaction's side of <see cref="TableGates"/>: it passes the gate of a table before it first locks or writes there.
+/// </summary>
 internal sealed class GatedWriter(SqlSession session, TransactionStore store)
 {
     private static readonly TimeSpan s_look = TimeSpan.FromMilliseconds(100);

@@ -4,7 +4,9 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>The store at a moment of the caller's choice, with a transaction's own writes. What is read is not checked at a commit.</summary>
+/// <summary>
+/// The store at a moment of the caller's choice, with a transaction's own writes. What is read is not checked at a commit.
+/// </summary>
 internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap Own)
 {
     public static PlacedRange RangeOf(byte[] prefix) => new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), SlotRange.All);

@@ -26,7 +26,8 @@ internal static class SchemaFence
         foreach (long id in FindChanged(context).SelectMany(pair => FindDependents(context, pair.Old, pair.Table)).Distinct().ToArray())
             new ForeignKeyBuilder(context).AnnounceTo(id);
         (Table Old, Table Table)[] fenced =
-            [.. FindChanged(context).Where(static pair => pair.Old.Epoch != pair.Table.Epoch || pair.Old.StorageId != pair.Table.StorageId)];
+            [.. FindChanged(context)
+                .Where(static pair => pair.Old.Epoch != pair.Table.Epoch || pair.Old.StorageId != pair.Table.StorageId)];
         foreach ((Table old, Table table) in fenced)
         {
             bool isMoved = old.StorageId != table.StorageId

@@ -64,7 +64,9 @@ internal sealed class SchemaJob(SchemaChangeService service)
         transaction.Put(key, null);
     }
 
-    /// <summary>Comes after the snapshot of each further attempt: the statement must not be applied by two nodes, one after the other.</summary>
+    /// <summary>
+    /// Comes after the snapshot of each further attempt: the statement must not be applied by two nodes, one after the other.
+    /// </summary>
     public async ValueTask CheckOwnAsync(CancellationToken cancellationToken)
     {
         if (IsStarted && await RenewAsync(claimed: null, cancellationToken).ConfigureAwait(false) is null)

@@ -126,12 +126,13 @@ internal sealed class TableCopy(
     {
         if (!_mayHaveEntries || entries.Count == 0 || !Array.Exists(conversion.Indexes, static index => index.IsUnique))
             return null;
-        RowSnapshot now = new(
-            snapshot.Reads, await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false), context.Store.Transaction.Writes.Current);
+        Timestamp written = await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false);
+        RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.Current);
         foreach (ReadOnlyMemory<byte>[] keys in Enumerable.Range(0, entries.Count).Select(entries.KeyAt)
             .Where(key => conversion.IndexOf(key.Span) is { IsUnique: true, IsHidden: false }).Chunk(RowsAtOnce))
         {
-            int found = Array.FindIndex(await now.GetManyAsync(keys, _cancellation).ConfigureAwait(false), static value => value is not null);
+            int found =
+                Array.FindIndex(await now.GetManyAsync(keys, _cancellation).ConfigureAwait(false), static value => value is not null);
             if (found >= 0)
                 return keys[found].ToArray();
         }
@@ -143,7 +144,8 @@ internal sealed class TableCopy(
     private async ValueTask<SqlException> DescribeAsync(byte[] key, RowSnapshot snapshot)
     {
         TableIndex index = conversion.IndexOf(key);
-        await foreach (KeyValuePair<byte[], byte[]> stored in snapshot.ScanAsync(RowSnapshot.RowsOf(old), _cancellation).ConfigureAwait(false))
+        await foreach (KeyValuePair<byte[], byte[]> stored in snapshot.ScanAsync(RowSnapshot.RowsOf(old), _cancellation)
+            .ConfigureAwait(false))
         {
             SqlValue[] row = await conversion.ConvertAsync(stored).ConfigureAwait(false);
             if (key.AsSpan().SequenceEqual(RowConversion.EntryOf(conversion.Table.Storage, index, row, transaction: 0)?.Key))

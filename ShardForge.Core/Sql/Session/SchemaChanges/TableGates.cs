@@ -101,8 +101,9 @@ internal sealed class TableGates
 
             if (request.Step != GateStep.Open)
             {
+                long lastWriter = request.Step == GateStep.Watch ? _writerCount : long.MaxValue;
                 if (!_closures.TryGetValue(request.Id, out closure))
-                    _closures.Add(request.Id, closure = new Closure(request, request.Step == GateStep.Watch ? _writerCount : long.MaxValue));
+                    _closures.Add(request.Id, closure = new Closure(request, lastWriter));
                 closure.RenewedAt = Stopwatch.GetTimestamp();
 
                 // One that waits for the owner will not end first: to wait for it would be a deadlock.

@@ -38,6 +38,9 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
     /// <summary><paramref name="shown"/>: for each row what the statement knows it by.</summary>
     public async ValueTask InsertAsync(Table table, List<SqlValue[]> rows, List<SqlValue[]> shown, StatementRun run)
     {
+        // What is taken back goes first, or it would take these rows along.
+        if (_undoAfter is not null)
+            await SettleAsync(run.Cancellation).ConfigureAwait(false);
         TableStorage storage = table.Storage;
         List<(int Row, TableIndex Index, StoredEntry Entry)> entries = new(rows.Count * table.Indexes.Count);
         List<ReadOnlyMemory<byte>> unique = [];

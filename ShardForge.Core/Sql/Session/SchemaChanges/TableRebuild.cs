@@ -78,7 +78,8 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
         foreach (ReferenceCheck reference in references)
             await reference.CompleteAsync(SnapshotAt(_store.ReadAt)).ConfigureAwait(false);
         foreach (TableIndex index in conversion.Indexes.Where(static index => index.IsDeferrable))
-            await DeferredKeys.CheckAllAsync(table, index, SnapshotAt(_store.ReadAt), context.Evaluation, _cancellation).ConfigureAwait(false);
+            await DeferredKeys.CheckAllAsync(table, index, SnapshotAt(_store.ReadAt), context.Evaluation, _cancellation)
+                .ConfigureAwait(false);
         await EnterAsync(RebuildPhase.Committing).ConfigureAwait(false);
         return table;
     }

@@ -3,7 +3,9 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution.Changes.References;
 
-/// <summary>Makes a new child and the delete of its parent wait for each other, where otherwise the later commit would fail (R52).</summary>
+/// <summary>
+/// Makes a new child and the delete of its parent wait for each other, where otherwise the later commit would fail (R52).
+/// </summary>
 /// <remarks>Both lock the guard key of the parent, the child in shared mode. The checks at the commit stay, so a statement with many keys
 /// can do without locks.</remarks>
 internal static class GuardLocks
