@@ -22,7 +22,9 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
                 ? TableFunctionBinder.BindInSelect(routine, call, scope) : routine.Value;
         if (MissingFeatures.IsFunction(call.Name) && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0)
             throw SqlException.NotSupported($"Function {call.Name.Name}", call.Position);
-        if (call.Name is not ({ Schema: null or "pg_catalog" } or { Schema: "information_schema", Name: "_pg_expandarray" }))
+        if (call.Name is { Schema: "information_schema", Name: "_pg_expandarray" })
+            call = call with { Name = call.Name with { Schema = null } };
+        if (call.Name.Schema is not (null or "pg_catalog"))
             throw new SqlException(SqlState.UndefinedFunction, $"function {call.Name}() does not exist", call.Position);
         call = NamedArguments.Arrange(call);
         FunctionKind kind = FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name) is [var first, ..] ? first.Kind : FunctionKind.Scalar;

@@ -21,6 +21,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationTokenSource _aborted = new();
 
+    public ClientPoll Poll { get; } = new(socket);
+
     public RunningStatement Running { get; } = new(context.TimeProvider);
 
     /// <summary>Ends the wait for the client's next request.</summary>

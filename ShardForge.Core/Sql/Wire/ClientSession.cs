@@ -43,6 +43,8 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 if (_hasEndedBatch || _writer.IsFull || !_reader.HasMessage)
                     await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
                 EndOfWaiting.ThrowIfCancellationRequested();
+                if (_hasEndedBatch && !_reader.HasMore)
+                    connection.Poll.Wait();
                 while (!_reader.TryRead(MessageReader.BytesMax))
                 {
                     if (!_reader.Advance(await ReceiveAsync().ConfigureAwait(false)))
