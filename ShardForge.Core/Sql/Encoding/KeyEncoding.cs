@@ -24,6 +24,7 @@ namespace ShardForge.Sql.Encodings;
 /// 34 01
 /// interval                          16 bytes of microseconds, sign flipped; a month has 30 days
 /// enum                              its place, as an integer
+/// inet, cidr; arrays, jsonb, …      as bytea: see NetworkAddress and ContainerKey
 /// NULL                              FF, above all; where it comes first 00
 /// descending                        every byte complemented                                                         1 = 7E FE   NULL = 00
 /// </code>
@@ -39,7 +40,10 @@ internal static class KeyEncoding
 
     /// <summary>Whether a row must keep the column's value beside its key.</summary>
     public static bool IsLossy(SqlType type) => type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8
-        || type == SqlTypes.Char || type == SqlTypes.Interval || type.Category == TypeCategory.Enum;
+        || type == SqlTypes.Char || type == SqlTypes.Interval || type.Category == TypeCategory.Enum || IsContainer(type);
+
+    private static bool IsContainer(SqlType type) =>
+        type.Format is ArrayFormat or CompositeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
 
     /// <exception cref="SqlException">0A000: values of the type cannot be keys.</exception>
     public static void Append(ArrayBufferWriter<byte> key, KeyColumn column, SqlValue value)
@@ -68,7 +72,7 @@ internal static class KeyEncoding
                 break;
             case KeyKind.Bytes:
                 key.Write([Zero]);
-                AppendEscaped(key, value.Bytes, escapesZero: true);
+                AppendEscaped(key, IsContainer(type) ? ContainerKey.Of(type, value) : value.Bytes, escapesZero: true);
                 break;
             case KeyKind.Uuid:
                 key.Write([Zero]);
@@ -93,12 +97,13 @@ internal static class KeyEncoding
         BooleanFormat or IntegerFormat or OidFormat or DateFormat or MicrosecondsFormat or EnumFormat => KeyKind.Integer,
         JsonFormat => throw NotSupported(type),
         TextFormat => KeyKind.Text,
-        ByteaFormat => KeyKind.Bytes,
+        BitFormat => KeyKind.Text,
+        ByteaFormat or NetworkFormat => KeyKind.Bytes,
         UuidFormat => KeyKind.Uuid,
         FloatFormat => KeyKind.Float,
         NumericFormat => KeyKind.Numeric,
         IntervalFormat => KeyKind.Interval,
-        _ => throw NotSupported(type),
+        _ => IsContainer(type) && type.Format.HasOrder && type.Element?.IsPseudo != true ? KeyKind.Bytes : throw NotSupported(type),
     };
 
     /// <exception cref="SqlException">0A000: values of the type cannot be keys.</exception>

@@ -36,7 +36,7 @@ internal sealed class SubscriptBinder(PlanContext plan)
             : new ArrayBounds(new ConstantValue(SqlTypes.Int4, SqlValue.From(1L)), BindIndex(((ArrayElement)step).Index, scope)))]));
     }
 
-    private BoundExpression? BindIndex(Expression? index, Scope scope)
+    public BoundExpression? BindIndex(Expression? index, Scope scope)
     {
         if (index is null)
             return null;
@@ -45,7 +45,7 @@ internal sealed class SubscriptBinder(PlanContext plan)
             ?? throw new SqlException(SqlState.DatatypeMismatch, "array subscript must have type integer", index.Position);
     }
 
-    private BoundExpression BindKey(Expression step, Scope scope)
+    public BoundExpression BindKey(Expression step, Scope scope)
     {
         if (step is not ArrayElement element)
             throw new SqlException(SqlState.DatatypeMismatch, "jsonb subscript does not support slices", step.Position);

@@ -2,6 +2,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -27,8 +28,7 @@ internal sealed class TypeBinder(PlanContext plan)
     {
         ObjectName name = reference.Name;
         if (reference.IsOfColumn)
-            return new ObjectFinder(plan).Get(ObjectKind.Table, new ObjectName(name.Position, name.Catalog, name.Schema ?? ""))
-                .Relation!.GetColumn(name.Name).Type;
+            return GetColumn(name).Type;
         if (plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is not { } type)
             return null;
         if (type.IsUserDefined)
@@ -37,6 +37,11 @@ internal sealed class TypeBinder(PlanContext plan)
         return type.Base.Element is { IsArray: true }
             ? throw SqlException.NotSupported("An array of a domain over an array", name.Position) : type.Oid == 0 ? null : type;
     }
+
+    /// <summary>Of <c>users.id%type</c>.</summary>
+    public ColumnEntry GetColumn(ObjectName name) =>
+        new ObjectFinder(plan).Get(ObjectKind.Table, new ObjectName(name.Position, name.Catalog, name.Schema ?? ""))
+            .Relation!.GetColumn(name.Name);
 
     /// <summary>As for a value that is stored in a column.</summary>
     public BoundExpression Assign(BoundExpression operand, SqlType type, int modifier, int position) =>

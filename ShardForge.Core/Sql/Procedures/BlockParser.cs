@@ -1,196 +1,284 @@
-using ShardForge.Sql.Execution;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Parsing;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>Reads the part of PL/pgSQL that migrations are written in: IF, PERFORM, EXECUTE, RAISE and EXCEPTION around SQL.</summary>
+/// <summary>Reads the PL/pgSQL of DO: variables, conditions, loops and handlers around SQL.</summary>
 /// <remarks>SQL is not parsed here. A statement ends at its semicolon, a condition at the THEN that belongs to no CASE in it.</remarks>
 internal sealed class BlockParser(string code)
 {
     private const int DepthMax = 100;
+    private const string CaseValue = "case value";
 
-    private static readonly Dictionary<string, string> s_states = new(StringComparer.Ordinal)
-    {
-        ["unique_violation"] = RuntimeState.UniqueViolation,
-        ["check_violation"] = RuntimeState.CheckViolation,
-        ["not_null_violation"] = RuntimeState.NotNullViolation,
-        ["foreign_key_violation"] = "23503",
-        ["division_by_zero"] = SqlState.DivisionByZero,
-        ["insufficient_privilege"] = RuntimeState.InsufficientPrivilege,
-        ["duplicate_object"] = SqlState.DuplicateObject,
-        ["duplicate_table"] = RuntimeState.DuplicateTable,
-        ["duplicate_schema"] = RuntimeState.DuplicateSchema,
-        ["duplicate_column"] = SqlState.DuplicateColumn,
-        ["undefined_object"] = SqlState.UndefinedObject,
-        ["undefined_table"] = SqlState.UndefinedTable,
-        ["undefined_column"] = SqlState.UndefinedColumn,
-        ["undefined_function"] = SqlState.UndefinedFunction,
-        ["invalid_schema_name"] = RuntimeState.UndefinedSchema,
-        ["raise_exception"] = BlockRunner.RaisedError,
-    };
+    private readonly Grammar _grammar = new(code, parameterNames: null);
+    private readonly List<(string? Label, bool IsLoop)> _open = [];
 
-    private readonly TokenReader _tokens = new(code, parameterNames: null);
-    private int _depth;
+    private TokenReader Tokens => _grammar.Tokens;
 
-    /// <exception cref="SqlException">42601; 0A000: for what PL/pgSQL has beyond that.</exception>
+    /// <exception cref="SqlException">42601; 0A000 for cursors.</exception>
     public NestedBlock Parse()
     {
-        if (IsWord("declare"))
-            throw SqlException.NotSupported("DECLARE in a block");
-        NestedBlock block = ParseBlock();
-        return _tokens.Current.Kind == TokenKind.End ? block : throw _tokens.Unexpected();
+        NestedBlock block = ParseBlock(ParseLabel());
+        Tokens.Accept(";");
+        return Tokens.Current.Kind == TokenKind.End ? block : throw Tokens.Unexpected();
     }
 
-    private bool IsWord(string word) => _tokens.Current.Kind is TokenKind.Keyword or TokenKind.Identifier && _tokens.Current.Text == word;
+    private bool Is(params ReadOnlySpan<string> words) =>
+        Tokens.Current.Kind is TokenKind.Keyword or TokenKind.Identifier or TokenKind.Symbol && words.Contains(Tokens.Current.Text);
 
-    private bool AcceptWord(string word)
+    private bool Accept(params ReadOnlySpan<string> words)
     {
-        if (!IsWord(word))
+        if (!Is(words))
             return false;
-        _tokens.Take();
+        Tokens.Take();
         return true;
     }
 
-    private void ExpectWord(string word)
+    private void Expect(params ReadOnlySpan<string> words)
     {
-        if (!AcceptWord(word))
-            throw _tokens.Unexpected();
+        if (!Accept(words))
+            throw Tokens.Unexpected();
     }
 
-    private NestedBlock ParseBlock()
+    private string? ParseLabel()
     {
-        ExpectWord("begin");
-        IReadOnlyList<BlockStep> steps = ParseSteps();
+        if (!Accept("<<"))
+            return null;
+        string label = Tokens.Label();
+        Expect(">>");
+        return label;
+    }
+
+    private NestedBlock ParseBlock(string? label)
+    {
+        List<Declaration> variables = [];
+        while (Accept("declare"))
+        {
+            while (!Is("begin", "declare"))
+                variables.Add(ParseDeclaration());
+        }
+
+        Expect("begin");
+        IReadOnlyList<BlockStep> steps = ParseSteps(label);
         List<ErrorHandler> handlers = [];
-        if (AcceptWord("exception"))
+        if (Accept("exception"))
         {
-            while (AcceptWord("when"))
-                handlers.Add(ParseHandler());
+            while (Accept("when"))
+                handlers.Add(ParseHandler(label));
         }
 
-        ExpectWord("end");
-        _tokens.Accept(";");
-        return new NestedBlock(steps, handlers);
+        Expect("end");
+        Accept(label ?? "");
+        return new NestedBlock(variables, steps, handlers) { Label = label };
     }
 
-    private ErrorHandler ParseHandler()
+    private Declaration ParseDeclaration()
     {
-        List<string> states = [];
-        bool isForAll = false;
+        string name = Tokens.Label();
+        if (Is("cursor", "scroll", "no", "alias"))
+            throw SqlException.NotSupported("A cursor or an alias in a block");
+        bool isConstant = Accept("constant");
+        TypeReference type = _grammar.Routines.ParseType();
+        if (Accept("%"))
+            Expect("rowtype");
+        bool isNotNull = Tokens.Accept("not", "null");
+        string? value = Accept(":=", "=", "default") ? ReadUntil() : null;
+        Expect(";");
+        return new Declaration(name, type.Name.Name == "record" ? null : type, value, isConstant, isNotNull);
+    }
+
+    private ErrorHandler ParseHandler(string? label)
+    {
+        List<string> names = [];
         do
-        {
-            Token name = _tokens.Take();
-            if (name.Text == "others")
-                isForAll = true;
-            else if (name.Text == "sqlstate")
-                states.Add(_tokens.String());
-            else
-                states.Add(s_states.GetValueOrDefault(name.Text) ?? throw SqlException.NotSupported(
-                    $"The condition {name.Text} in a block"));
-        }
-        while (AcceptWord("or"));
-        ExpectWord("then");
-        return new ErrorHandler(isForAll ? [] : states, ParseSteps());
+            names.Add(Accept("sqlstate") ? Tokens.String() : Tokens.Label());
+        while (Accept("or"));
+        Expect("then");
+        return new ErrorHandler(names.Contains("others") ? [] : names.ConvertAll(ConditionNames.StateOf), ParseSteps(label));
     }
 
-    private List<BlockStep> ParseSteps()
+    private List<BlockStep> ParseSteps(string? label = null, bool isLoop = false)
     {
-        if (++_depth > DepthMax)
+        _open.Add((label, isLoop));
+        if (_open.Count > DepthMax)
             throw new SqlException(SqlState.StatementTooComplex, "blocks are nested too deeply");
         List<BlockStep> steps = [];
-        while (!IsWord("end") && !IsWord("else") && !IsWord("elsif") && !IsWord("elseif") && !IsWord("exception") && !IsWord("when"))
+        while (!Is("end", "else", "elsif", "elseif", "exception", "when"))
         {
-            if (ParseStep() is { } step)
-                steps.Add(step);
+            if (!Accept("null"))
+                steps.Add(ParseStep(ParseLabel()));
+            Expect(";");
         }
 
-        _depth--;
+        _open.RemoveAt(_open.Count - 1);
         return steps;
     }
 
-    /// <returns>Null: NULL, which does nothing.</returns>
-    private BlockStep? ParseStep()
+    private BlockStep ParseStep(string? label)
     {
-        if (IsWord("begin"))
-            return ParseBlock();
-        if (AcceptWord("if"))
-            return ParseIf();
-        if (AcceptWord("raise"))
-            return ParseRaise();
-        if (AcceptWord("perform"))
-            return new SqlStep($"select {ReadStatement()}");
-        if (AcceptWord("execute"))
-            return new ExecuteStep(ReadStatement());
-        foreach (string word in (
-            string[])["for", "foreach", "while", "loop", "return", "exit", "continue", "case", "get", "open", "fetch", "close"])
+        if (Tokens.Peek() is { Kind: TokenKind.Symbol, Text: ":=" or "=" or "[" or "." })
+            return new AssignStep(ParseAssigned(), ReadUntil());
+        if (Is("begin", "declare"))
+            return ParseBlock(label);
+        if (Is("loop", "while", "for", "foreach"))
+            return ParseLoop(label) with { Label = label };
+        if (!Is("if", "case", "raise", "assert", "perform", "exit", "continue", "return", "get", "open", "fetch", "move", "close"))
+            return ParseSql(";");
+        return Tokens.Take().Text switch
         {
-            if (IsWord(word))
-                throw SqlException.NotSupported($"{word.ToUpperInvariant()} in a block");
-        }
-
-        string text = ReadStatement();
-        return text.Equals("null", StringComparison.OrdinalIgnoreCase) ? null : new SqlStep(text);
+            "if" => ParseBranches("if", test: "", "elsif", "elseif"),
+            "case" => ParseCase(),
+            "raise" => ParseRaise(),
+            "assert" => ParseAssert(),
+            "perform" => new SqlStep($"select {ReadUntil()}") { IsPerform = true },
+            "exit" => ParseJump(JumpKind.Exit),
+            "continue" => ParseJump(JumpKind.Continue),
+            "return" => new JumpStep(JumpKind.Return, Target: null),
+            "get" => ParseDiagnostics(),
+            var word => throw SqlException.NotSupported($"{word.ToUpperInvariant()} in a block"),
+        };
     }
 
-    private IfStep ParseIf()
+    private Expression ParseTarget() => _grammar.Expressions.ParseParts(new ColumnReference(0, [Tokens.Label()]));
+
+    private Expression ParseAssigned()
+    {
+        Expression target = ParseTarget();
+        Expect(":=", "=");
+        return target;
+    }
+
+    private SqlStep ParseSql(string end)
+    {
+        SqlStep step = Accept("execute")
+            ? new SqlStep(ReadUntil(end, "into", "using"), IsDynamic: true) : new SqlStep(ReadUntil(end, "into"));
+        while (!Is(end, ";"))
+        {
+            step = Accept("into") ? step with { IsStrict = Accept("strict"), Into = Tokens.List(ParseTarget) }
+                : !step.IsDynamic ? step with { Text = $"{step.Text} {ReadUntil(end)}" }
+                : Accept("using") ? step with { Using = Tokens.List(() => ReadUntil(end, ",", "into")) }
+                : throw Tokens.Unexpected();
+        }
+
+        return step;
+    }
+
+    private IfStep ParseBranches(string kind, string test, params ReadOnlySpan<string> next)
     {
         List<(string Condition, IReadOnlyList<BlockStep> Steps)> branches = [];
         do
-            branches.Add((ReadCondition(), ParseSteps()));
-        while (AcceptWord("elsif") || AcceptWord("elseif"));
-        IReadOnlyList<BlockStep> others = AcceptWord("else") ? ParseSteps() : [];
-        ExpectWord("end");
-        ExpectWord("if");
-        _tokens.Expect(";");
+        {
+            string condition = ReadUntil("then");
+            Expect("then");
+            branches.Add((test.Length == 0 ? condition : $"{test} ({condition})", ParseSteps()));
+        }
+        while (Accept(next));
+        IReadOnlyList<BlockStep>? others = Accept("else") ? ParseSteps() : kind == "if" ? [] : null;
+        Expect("end");
+        Expect(kind);
         return new IfStep(branches, others);
+    }
+
+    private NestedBlock ParseCase()
+    {
+        Declaration[] operand = Is("when") ? [] : [new Declaration(CaseValue, Type: null, ReadUntil("when"))];
+        Expect("when");
+        return new NestedBlock(operand, [ParseBranches("case", operand.Length == 0 ? "" : $"\"{CaseValue}\" in", "when")], []);
+    }
+
+    private LoopStep ParseLoop(string? label)
+    {
+        if (!Is("for", "foreach"))
+            return new LoopStep(Accept("while") ? ReadUntil("loop") : null, ParseBody(label));
+        bool isOverArray = Tokens.Take().Text == "foreach";
+        List<Expression> targets = Tokens.List(ParseTarget);
+        if (Is("slice"))
+            throw SqlException.NotSupported("FOREACH with SLICE");
+        Expect("in");
+        if (isOverArray)
+        {
+            Expect("array");
+            return new QueryLoop(new SqlStep($"select * from unnest({ReadUntil("loop")})") { Into = targets }, ParseBody(label));
+        }
+
+        bool isReverse = Accept("reverse");
+        SqlStep first = Is("execute") ? ParseSql("loop") : new SqlStep(ReadUntil("loop", ".."));
+        return targets is [ColumnReference counter] && Accept("..")
+            ? new CountingLoop(counter.Name, isReverse, first.Text, ReadUntil("loop", "by"), Accept("by")
+                ? ReadUntil("loop") : "1", ParseBody(label))
+            : new QueryLoop(first with { Into = targets }, ParseBody(label));
+    }
+
+    private List<BlockStep> ParseBody(string? label)
+    {
+        Expect("loop");
+        List<BlockStep> steps = ParseSteps(label, isLoop: true);
+        Expect("end");
+        Expect("loop");
+        Accept(label ?? "");
+        return steps;
+    }
+
+    private BlockStep ParseJump(JumpKind kind)
+    {
+        JumpStep jump = new(kind, Is("when", ";") ? null : Tokens.Label());
+        if (!_open.Exists(each => jump.Target is null ? each.IsLoop : each.Label == jump.Target && (each.IsLoop || kind == JumpKind.Exit)))
+            throw new SqlException(SqlState.SyntaxError, $"there is no such loop around {kind.ToString().ToUpperInvariant()}");
+        return Accept("when") ? new IfStep([(ReadUntil(), [jump])], []) : jump;
     }
 
     private RaiseStep ParseRaise()
     {
-        bool isNotice = AcceptWord("notice") || AcceptWord("info") || AcceptWord("log") || AcceptWord("debug") || AcceptWord("warning");
-        if (!isNotice)
-            AcceptWord("exception");
-        string message = _tokens.String();
-        List<string> arguments = [];
-        while (_tokens.Accept(","))
-            arguments.Add(Read(static (token, depth) => depth == 0 && (token.Is(",") || token.Is(";"))));
-        _tokens.Expect(";");
-        return new RaiseStep(!isNotice, message, arguments);
-    }
-
-    private string ReadStatement()
-    {
-        string text = Read(static (token, depth) => depth == 0 && token.Is(";"));
-        _tokens.Expect(";");
-        return text;
-    }
-
-    private string ReadCondition()
-    {
-        int openCases = 0;
-        string text = Read((token, _) =>
+        string level = Is("notice", "info", "log", "debug", "warning", "exception") ? Tokens.Take().Text : "exception";
+        string? message = Tokens.Current.Kind == TokenKind.String ? Tokens.String() : null;
+        Dictionary<string, string> options = [];
+        if (message is null && !Is("using", ";"))
+            options["errcode"] = ExpressionText.Write(new StringLiteral(0, Accept("sqlstate") ? Tokens.String() : Tokens.Label()));
+        List<string> arguments = Accept(",") ? Tokens.List(() => ReadUntil(",", "using")) : [];
+        int wanted = message?.Replace("%%", "", StringComparison.Ordinal).Count('%') ?? 0;
+        if (wanted != arguments.Count)
+            throw new SqlException(SqlState.SyntaxError,
+                $"too {(wanted > arguments.Count ? "few" : "many")} parameters specified for RAISE");
+        for (bool hasMore = Accept("using"); hasMore; hasMore = Accept(","))
         {
-            openCases += token.Is("case") ? 1 : token.Is("end") ? -1 : 0;
-            return openCases == 0 && token.Is("then");
-        });
-        ExpectWord("then");
-        return text;
-    }
-
-    /// <summary>The text up to a token that ends it. <paramref name="isEnd"/>: given the token and how many brackets are open.</summary>
-    private string Read(Func<Token, int, bool> isEnd)
-    {
-        int start = _tokens.Current.Start;
-        int depth = 0;
-        while (!isEnd(_tokens.Current, depth))
-        {
-            if (_tokens.Current.Kind is TokenKind.End or TokenKind.Error)
-                throw _tokens.Unexpected();
-            depth += _tokens.Current.Is("(") ? 1 : _tokens.Current.Is(")") ? -1 : 0;
-            _tokens.Take();
+            string name = Tokens.Current.Text;
+            Expect("errcode", "message", "detail", "hint", "column", "constraint", "datatype", "table", "schema");
+            Expect("=", ":=");
+            options[name] = ReadUntil(",");
         }
 
-        return _tokens.Text[start.._tokens.Current.Start].Trim();
+        return new RaiseStep(level, message, arguments, options);
+    }
+
+    private IfStep ParseAssert() => new([(ReadUntil(","), [])],
+        [new RaiseStep("exception", "%", [Accept(",") ? ReadUntil() : "'assertion failed'"], new Dictionary<string,
+            string> { ["errcode"] = "'assert_failure'" })]);
+
+    private NestedBlock ParseDiagnostics()
+    {
+        Accept("current", "stacked");
+        Expect("diagnostics");
+        return new NestedBlock([], Tokens.List(() => new DiagnosticsStep(ParseAssigned(), Tokens.Label())), []);
+    }
+
+    /// <summary>The text up to a semicolon or one of the words, outside of brackets and CASE.</summary>
+    private string ReadUntil(params ReadOnlySpan<string> ends)
+    {
+        int start = Tokens.Current.Start;
+        int depth = 0;
+        Token previous = default;
+        while (depth > 0 || !(Is(";") || Is(ends)) || (Is("into") && (previous.Is("insert") || previous.Is("merge"))))
+        {
+            if (Tokens.Current.Kind == TokenKind.End)
+                throw Tokens.Unexpected();
+            if (!previous.Is("."))
+                depth += Is("(", "[", "case") || Tokens.Is("begin", "atomic") ? 1 : Is(")", "]", "end") ? -1 : 0;
+            previous = Tokens.Take();
+        }
+
+        return start < Tokens.EndOfPrevious ? Tokens.Text[start..Tokens.EndOfPrevious] : throw Tokens.Unexpected();
     }
 }

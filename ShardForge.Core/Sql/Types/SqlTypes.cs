@@ -116,6 +116,18 @@ internal static class SqlTypes
         Format = new BitFormat(),
     };
 
+    public static readonly SqlType Inet = new()
+    {
+        Name = "inet",
+        Oid = 869,
+        ArrayOid = 1041,
+        DisplayName = "inet",
+        Category = TypeCategory.Network,
+        IsPreferred = true,
+        Format = new NetworkFormat(isNetwork: false),
+    };
+
+    public static readonly SqlType Cidr = Of("cidr", 650, 651, TypeCategory.Network, new NetworkFormat(isNetwork: true));
     public static readonly SqlType Numeric = Of("numeric", 1700, 1231, TypeCategory.Numeric, new NumericFormat());
     public static readonly SqlType RegClass = Of(
         "regclass", 2205, 2210, TypeCategory.Numeric, new ObjectNameFormat(NamedKind.Relation), length: 4);
@@ -164,7 +176,7 @@ internal static class SqlTypes
             Time,
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem,
-        Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range,
+        Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr,
         Record, Void, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
     ];
 

@@ -13,7 +13,8 @@ internal static class Casts
     private const CastContext Assignment = CastContext.Assignment;
     private const CastContext Explicit = CastContext.Explicit;
 
-    public static IEnumerable<SqlCast> All() => [.. Numbers(), .. TextTypes(), .. Objects(), .. Times(), .. JsonTypes(), .. Bits()];
+    public static IEnumerable<SqlCast> All() =>
+        [.. Numbers(), .. TextTypes(), .. Objects(), .. Times(), .. JsonTypes(), .. Bits(), .. NetworkFunctions.Casts()];
 
     private static SqlCast Cast(SqlType source, SqlType target, CastContext context, Func<SqlValue, SqlValue>? convert) =>
         new(source, target, context, convert is null ? null : (arguments, _) => convert(arguments[0]));

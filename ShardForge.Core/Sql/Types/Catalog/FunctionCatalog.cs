@@ -26,6 +26,7 @@ internal sealed class FunctionCatalog
         ArrayFunctions.AddTo(this);
         RangeFunctions.AddTo(this);
         EnumFunctions.AddTo(this);
+        NetworkFunctions.AddTo(this);
         JsonFunctions.AddTo(this);
         JsonMakers.AddTo(this);
         JsonRecords.AddTo(this);

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Text;
+using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Json;
 
@@ -102,5 +103,5 @@ internal sealed class JsonbFormat : TypeFormat
 
     public override int Compare(SqlValue left, SqlValue right) => left.Json.CompareTo(right.Json);
 
-    public override int Hash(SqlValue value) => value.Json.GetHashCode();
+    public override int Hash(SqlValue value) => SqlTypes.Bytea.Format.Hash(SqlValue.From(ContainerKey.Of(SqlTypes.Jsonb, value)));
 }

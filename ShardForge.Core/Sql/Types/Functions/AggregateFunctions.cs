@@ -28,7 +28,8 @@ internal static class AggregateFunctions
         {
             bool isInteger = type != "numeric", isNarrow = type is "int2" or "int4";
             catalog.AddAggregate($"sum({type}) {(isNarrow ? "int8" : "numeric")}", _ => () => new ExactSum(isInteger,
-                isNarrow ? static (sum, _) => NumberFunctions.Check((Int128)sum.Digits, SqlTypes.Int8) : static (sum, _) => SqlValue.From(sum)));
+                isNarrow ? static (sum, _) => NumberFunctions.Check((Int128)sum.Digits, SqlTypes.Int8) : static (sum, _) =>
+                    SqlValue.From(sum)));
             catalog.AddAggregate($"avg({type}) numeric",
                 _ => () => new ExactSum(isInteger, static (sum, count) => SqlValue.From(sum / SqlNumeric.From(count))));
         }
@@ -60,7 +61,7 @@ internal static class AggregateFunctions
         [
             "int2", "int4", "int8", "float4", "float8", "numeric", "oid", "text", "bpchar", "date", "time", "timetz", "timestamp",
                 "timestamptz",
-            "interval", "anyarray", "anyenum",
+            "interval", "anyarray", "anyenum", "inet",
         ];
         foreach (string type in types)
         {

@@ -13,7 +13,7 @@ internal static class ComparisonFunctions
             SqlTypes.Boolean, SqlTypes.Bytea, SqlTypes.InternalChar, SqlTypes.Name, SqlTypes.Text, SqlTypes.Char, SqlTypes.Oid,
                 SqlTypes.Numeric, SqlTypes.Uuid,
             SqlTypes.Date, SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz, SqlTypes.Interval, SqlTypes.Jsonb,
-            SqlTypes.Bit, SqlTypes.VarBit,
+            SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Inet,
         ];
         foreach (SqlType type in ordered)
             Add(table, type, type, (left, right, _) => type.Format.Compare(left, right));
@@ -31,6 +31,9 @@ internal static class ComparisonFunctions
                 SqlValue.From((uint)arguments[0].Integer != (uint)arguments[1].Integer));
         }
 
+        foreach ((string symbol, Func<int, bool> holds) in s_symbols[2..])
+            table.AddOperator($"~{symbol}~(text, text) bool",
+                (arguments, _) => SqlValue.From(holds(Texts.Compare(arguments[0].Text, arguments[1].Text))));
         AddTimes(table);
         AddPolymorphic(table);
     }

@@ -1,0 +1,183 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Parsing;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Procedures;
+
+/// <summary>The variables of a running block, and the SQL that sees them. Each statement gets all of them as its parameters.</summary>
+internal sealed class BlockVariables(SqlSession session, CancellationToken cancellationToken)
+{
+    private readonly List<(Declaration Declaration, int Modifier)> _declared = [];
+    private readonly List<StatementParameter> _values = [];
+
+    // What was bound for the present variables, their types and the catalog. An expression that needs the store is null.
+    private readonly Dictionary<string, BoundExpression?> _expressions = [];
+    private readonly Dictionary<string, PreparedText> _statements = [];
+    private EvaluationContext? _context;
+
+    public int Count => _values.Count;
+
+    public IReadOnlyList<StatementParameter> Values => [.. _values];
+
+    /// <summary>After a statement that may have changed definitions or settings, and after a rollback.</summary>
+    public async ValueTask ReloadAsync()
+    {
+        TransactionStore store = await session.Transaction.GetStoreAsync(cancellationToken).ConfigureAwait(false);
+        await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
+        _context = session.CreateContext(await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false));
+        Forget();
+    }
+
+    private void Forget()
+    {
+        _expressions.Clear();
+        _statements.Clear();
+    }
+
+    public void Declare(Declaration declaration, StatementParameter value)
+    {
+        (SqlType type, int modifier) = declaration.Type is null ? (value.Type, TypeModifier.None) : Resolve(declaration.Type);
+        _declared.Add((declaration, modifier));
+        _values.Add(new StatementParameter(type, SqlValue.Null));
+        Forget();
+        Store(Count - 1, value);
+    }
+
+    private (SqlType Type, int Modifier) Resolve(TypeReference reference)
+    {
+        if (reference is { IsOfColumn: true, Name: { Schema: null, Name: var other } })
+            return (_values[IndexOf(other)].Type, _declared[IndexOf(other)].Modifier);
+        PlanContext plan = CreatePlan();
+        SqlType type = plan.Types.Resolve(reference);
+        return (type, reference.IsOfColumn ? plan.Types.GetColumn(reference.Name).Modifier : TypeModifier.Encode(type, reference));
+    }
+
+    /// <summary>Ends the variables that were declared since there were so many.</summary>
+    public void Leave(int count)
+    {
+        if (count < Count)
+            Forget();
+        _declared.RemoveRange(count, Count - count);
+        _values.RemoveRange(count, Count - count);
+    }
+
+    private int IndexOf(string name) => _declared.FindLastIndex(each => each.Declaration.Name == name) is >= 0 and int index
+        ? index
+        : throw new SqlException(SqlState.SyntaxError, $"\"{name}\" is not a known variable");
+
+    public void Store(int index, StatementParameter value)
+    {
+        (Declaration declaration, int modifier) = _declared[index];
+        if (value.Value.IsNull && declaration.IsNotNull)
+            throw new SqlException(SqlState.NullNotAllowed,
+                $"null value cannot be assigned to variable \"{declaration.Name}\" declared NOT NULL");
+        SqlType type = _values[index].Type;
+        if (declaration.Type is null && type.IsRow && value.Type.IsRow && !ReferenceEquals(type, value.Type))
+        {
+            type = value.Type;
+            Forget();
+        }
+
+        _values[index] = new StatementParameter(type, Convert(value, type, modifier));
+    }
+
+    /// <summary>What has no cast for assignments goes by its text.</summary>
+    public SqlValue Convert(StatementParameter value, SqlType type, int modifier = TypeModifier.None)
+    {
+        if (value.Type == type && modifier < 0 && !type.IsUserDefined)
+            return value.Value;
+        TypeBinder types = CreatePlan().Types;
+        BoundExpression converted = (value.Value.IsNull
+            ? null : types.Convert(new ConstantValue(value.Type, value.Value), type, modifier, CastContext.Assignment, 0))
+            ?? types.Assign(new ConstantValue(SqlTypes.Unknown, Cell.Text(Format(value))), type, modifier, 0);
+        return Evaluate(converted);
+    }
+
+    public string? Format(StatementParameter value) => value.Value.IsNull ? null : value.Type.Format.Format(value.Value, _context!);
+
+    public void Assign(Expression target, StatementParameter value)
+    {
+        ColumnReference name = PartAssignment.RootOf(target);
+        int index = IndexOf(name.Name);
+        if (_declared[index].Declaration.IsConstant)
+            throw new SqlException("22005", $"variable \"{name.Name}\" is declared CONSTANT");
+        if (target != name)
+        {
+            PlanContext plan = CreatePlan();
+            Scope scope = new(outer: null);
+            BoundExpression whole = new PartAssignment(plan, scope)
+                .Bind(target, plan.Expressions.Bind(name, scope), new ConstantValue(value.Type, value.Value));
+            value = scope.Subqueries.Count == 0 ? new StatementParameter(whole.Type, Evaluate(whole))
+                : throw SqlException.NotSupported("An inner query in the target of an assignment");
+        }
+
+        Store(index, value);
+    }
+
+    /// <summary>A single target that is a row takes all columns; other targets take one each.</summary>
+    public void Assign(IReadOnlyList<Expression> targets, SqlType shape, SqlValue[] row)
+    {
+        if (targets is [ColumnReference only] && IndexOf(only.Name) is var index && _values[index].Type.IsRow)
+        {
+            SqlType type = _declared[index].Declaration.Type is null ? shape : _values[index].Type.Base;
+            SqlValue[] fields = [.. type.Fields!.Select((field, i) => Convert(ColumnAt(i), field.Type, field.Modifier))];
+            Assign(only, new StatementParameter(type, new CompositeFormat(type.Fields!).Create(fields)));
+            return;
+        }
+
+        for (int i = 0; i < targets.Count; i++)
+            Assign(targets[i], ColumnAt(i));
+
+        StatementParameter ColumnAt(int i) => i < row.Length ? new(shape.Fields![i].Type, row[i]) : new(SqlTypes.Unknown, SqlValue.Null);
+    }
+
+    /// <summary>Computes an expression without a statement; null: it needs one.</summary>
+    public StatementParameter? TryCompute(string text)
+    {
+        if (!_expressions.TryGetValue(text, out BoundExpression? bound))
+            _expressions[text] = bound = TryBind(text);
+        return bound is null ? null : new StatementParameter(bound.Type, Evaluate(bound));
+    }
+
+    private BoundExpression? TryBind(string text)
+    {
+        try
+        {
+            Grammar grammar = new(text, parameterNames: null);
+            Scope scope = new(outer: null);
+            BoundExpression bound = CreatePlan().Expressions.Bind(grammar.Expressions.Parse(), scope);
+            return scope.Subqueries.Count == 0 && grammar.Tokens.Current.Kind == TokenKind.End ? bound : null;
+        }
+        catch (SqlException)
+        {
+            // It may make sense behind SELECT, as "count(*) from t" does. If not, that statement says why.
+            return null;
+        }
+    }
+
+    private SqlValue Evaluate(BoundExpression bound) =>
+        bound.Evaluate([.. _values.Select(static each => each.Value)], StatementRun.For(_context!));
+
+    public PreparedText Prepare(string text) => _statements.TryGetValue(text, out PreparedText? known) ? known
+        : _statements[text] = new PreparedText(SqlParser.Parse(text), CreateNames(areInRow: false));
+
+    private PlanContext CreatePlan() =>
+        new(_context!.Server!.Catalog, _context,
+        new ParameterTable(_values.ConvertAll(static each => each.Type), CreateNames(areInRow: true)));
+
+    private VariableNames CreateNames(bool areInRow)
+    {
+        VariableNames names = new() { RefusesConflicts = true, AreInRow = areInRow };
+        for (int i = 0; i < Count; i++)
+            names[_declared[i].Declaration.Name] = i + 1;
+        return names;
+    }
+}
