@@ -191,10 +191,18 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         Put(CatalogRows.OfSchema(name, oid));
     }
 
+    public void RenameSchema(string old, string name)
+    {
+        FreeSchemaName(old);
+        Put(CatalogRows.OfSchema(name, catalog.GetSchemaOid(old)));
+    }
+
+    private void FreeSchemaName(string name) =>
+        Put(CatalogRows.OfSchema(name, CatalogImage.DroppedOid), isKept: name == CatalogImage.PublicSchema);
+
     public void DeleteSchema(string name)
     {
-        StoredEntry dropped = CatalogRows.OfSchema(name, CatalogImage.DroppedOid);
-        store.Put(dropped.Key, name == CatalogImage.PublicSchema ? dropped.Value : null);
+        FreeSchemaName(name);
         if (TemporarySchemas.IsOne(name))
             store.Put(TemporarySchemas.RowOf(name, Guid.Empty).Key, null);
         Forget(catalog.Objects.FindSchema(name)!.Oid);

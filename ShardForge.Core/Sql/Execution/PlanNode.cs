@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
@@ -18,8 +19,11 @@ internal abstract class PlanNode
     public abstract IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed);
 
     /// <summary>The same for who uses the step: counted where somebody wants to know.</summary>
-    public IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed) =>
-        run.Profile is { } profile ? profile.MeasureAsync(this, RunAsync(run, seed)) : RunAsync(run, seed);
+    public IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
+    {
+        StackGuard.Check();
+        return run.Profile is { } profile ? profile.MeasureAsync(this, RunAsync(run, seed)) : RunAsync(run, seed);
+    }
 
     /// <summary>What EXPLAIN shows, without the steps below.</summary>
     public abstract string Describe();

@@ -13,32 +13,37 @@ internal sealed record Dependent(NamedObject Whole, string Description, IEnumera
 /// <summary>What depends on what, over the whole catalog.</summary>
 internal sealed class DependencyGraph(DefinitionContext context)
 {
+    private static readonly uint[] s_derivedTypes = [CatalogTypes.RowBit | UserTypes.ArrayBit, CatalogTypes.RowBit, UserTypes.ArrayBit, 0];
+
     private readonly CatalogImage _catalog = context.Catalog;
     private readonly StoredTexts _texts = new(context);
 
     /// <summary>Everything that has to go with the targets, each with what it depends on, in the order in which PostgreSQL lists
     /// them.</summary>
-    public List<(Dependent Item, NamedObject Source)> FindDependents(IReadOnlyList<NamedObject> targets)
+    public List<(Dependent Item, string Source)> FindDependents(IReadOnlyList<NamedObject> targets)
     {
         ILookup<uint, Dependent> users = NamedObject.AllOf(_catalog).OrderBy(static each => each.Oid).SelectMany(PartsOf)
             .SelectMany(static part => part.Needs.Distinct(), static (part, needed) => (part, needed))
             .ToLookup(static edge => edge.needed, static edge => edge.part);
         HashSet<uint> gone = [.. targets.Select(static target => target.Oid)];
-        List<(Dependent Item, NamedObject Source)> found = [];
-        Stack<(Dependent Item, NamedObject Source)> open = new(targets.SelectMany(UsersOf).Reverse());
-        while (open.TryPop(out (Dependent Item, NamedObject Source) next))
+        List<(Dependent Item, string Source)> found = [];
+        Stack<(Dependent Item, string Source)> open = new(targets.SelectMany(UsersOf).Reverse());
+        while (open.TryPop(out (Dependent Item, string Source) next))
         {
             if (next.Item.Removal is null && !gone.Add(next.Item.Whole.Oid))
                 continue;
             found.Add(next);
-            foreach ((Dependent, NamedObject) user in next.Item.Removal is null ? UsersOf(next.Item.Whole).Reverse() : [])
+            foreach ((Dependent, string) user in next.Item.Removal is null ? UsersOf(next.Item.Whole).Reverse() : [])
                 open.Push(user);
         }
 
         return [.. found.Where(each => each.Item.Removal is null || !gone.Contains(each.Item.Whole.Oid))
             .DistinctBy(static each => each.Item.Description)];
 
-        IEnumerable<(Dependent, NamedObject)> UsersOf(NamedObject source) => users[source.Oid].Select(user => (user, source));
+        // What needs the array or the row type of an object comes before what needs the object itself.
+        IEnumerable<(Dependent, string)> UsersOf(NamedObject source) =>
+            s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
+            (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"));
     }
 
     public string Describe(NamedObject item) => item switch
@@ -64,7 +69,7 @@ internal sealed class DependencyGraph(DefinitionContext context)
             _ => [],
         };
         Dependent whole =
-            new(item, Describe(item), [_catalog.Objects.FindSchema(item.Schema)!.Oid, .. needs.Select(CatalogTypes.SourceOf)]);
+            new(item, Describe(item), [_catalog.Objects.FindSchema(item.Schema)!.Oid, .. needs]);
         return [whole, .. item.Definition is UserType type ? PartsOf(item, type) : item.Relation?.Table is { } table
             ? PartsOf(item, table) : []];
     }
@@ -89,7 +94,7 @@ internal sealed class DependencyGraph(DefinitionContext context)
 
     private IEnumerable<Dependent> PartsOf(NamedObject item, UserType type) => type.Kind == UserTypeKind.Composite
         ? type.Parts.Reverse()
-            .Select(part => new Dependent(item, $"column {part.Name} of composite {Describe(item)}", [CatalogTypes.SourceOf(part.Type)],
+            .Select(part => new Dependent(item, $"column {part.Name} of composite {Describe(item)}", [part.Type],
             WithoutColumn(item, part.Name)))
         : type.Checks.Select(check => new Dependent(item, $"constraint {check.Name}",
             _texts.Bind(check.Condition, type, isDefault: false).Needs, WithoutConstraint(item, check.Name)));
@@ -100,7 +105,7 @@ internal sealed class DependencyGraph(DefinitionContext context)
         foreach (Column column in table.Columns.Reverse())
         {
             uint type = CatalogTypes.SourceOf(column.DeclaredType.Oid);
-            yield return new Dependent(item, $"column {column.Name} of {name}", [type, .. Needs(column.Generated)],
+            yield return new Dependent(item, $"column {column.Name} of {name}", [column.DeclaredType.Oid, .. Needs(column.Generated)],
                 WithoutColumn(item, column.Name));
             yield return new Dependent(item, $"default value for column {column.Name} of {name}", Needs(column.Default).Except([type]),
                 Change(item, new SetColumnDefault(0, column.Name, Value: null)));

@@ -46,13 +46,13 @@ internal sealed class ObjectDrops(DefinitionContext context)
         if (targets.Count == 0)
             return;
         DependencyGraph graph = new(context);
-        List<(Dependent Item, NamedObject Source)> dependents = graph.FindDependents(targets);
-        (Dependent Item, NamedObject Source)[] listed =
+        List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets);
+        (Dependent Item, string Source)[] listed =
             [.. dependents.Where(static each => each.Item.Whole.Definition is not Routine { Extension: not null })];
         if (listed.Length > 0 && !isCascade)
         {
             throw Dependents.StillNeeded(targets is [var only] ? graph.Describe(only) : "desired object(s)",
-                listed.Select(each => $"{each.Item.Description} depends on {graph.Describe(each.Source)}"));
+                listed.Select(each => $"{each.Item.Description} depends on {each.Source}"));
         }
 
         Statement[] parts = [.. dependents.Select(static each => each.Item.Removal).OfType<Statement>()

@@ -17,6 +17,7 @@ internal sealed class ObjectRunner(DefinitionContext context)
     public static bool CanRun(Statement statement) =>
         statement is ObjectStatement or CreateEnum or AddEnumLabel or RenameEnumLabel or CreateExtension or Comment
             or Alter { Actions: [SetOwner], Kind: not ObjectKind.Database } or CreateTableAs { IsMaterializedView: true }
+            or Alter { Kind: ObjectKind.Schema, Actions: [RenameTo] } or CreateSchema { Elements.Count: > 0 }
             or Alter { Kind: ObjectKind.View, Actions: [RenameColumn or SetOptions] }
         || (statement is Alter alter && IsSchemaObject(alter.Kind)) || (statement is Drop drop && IsSchemaObject(drop.Kind));
 
@@ -37,6 +38,9 @@ internal sealed class ObjectRunner(DefinitionContext context)
                 return "REFRESH MATERIALIZED VIEW";
             case CreateTableAs create:
                 return await new MaterializedViews(context).CreateAsync(create).ConfigureAwait(false);
+            case CreateSchema create:
+                await new SchemaDefinitions(context).CreateAsync(create).ConfigureAwait(false);
+                return "CREATE SCHEMA";
             case DropOwned drop:
                 await new Ownership(context).DropAsync(drop).ConfigureAwait(false);
                 return "DROP OWNED";
@@ -125,6 +129,9 @@ internal sealed class ObjectRunner(DefinitionContext context)
             case ({ } old, SetSchema set):
                 if (set.Schema != old.Schema)
                     await MoveAsync(old with { Schema = context.SchemaOf(alter.Name with { Schema = set.Schema }) }).ConfigureAwait(false);
+                return;
+            case (null, RenameTo rename):
+                await new SchemaDefinitions(context).RenameAsync(target.Name, rename.NewName).ConfigureAwait(false);
                 return;
             case (null, var action):
                 new ViewBuilder(context).Alter(target.Relation!, action);

@@ -18,6 +18,7 @@ internal sealed class StoredTexts(DefinitionContext context)
 {
     private readonly CatalogImage _catalog = context.Catalog;
     private readonly EvaluationContext _evaluation = context.Evaluation.As(Role.Administrator) with { ChecksNothing = true };
+    private (string Old, string New) _renamed;
 
     /// <summary><paramref name="type"/> is that of the value, for a default that is a bare string.</summary>
     public BoundText Bind(string text, IEnumerable<Column> columns, SqlType? type = null)
@@ -90,6 +91,16 @@ internal sealed class StoredTexts(DefinitionContext context)
     public void Follow(uint oid, string schema, string name) =>
         Rewrite(text => text.Needs.Contains(oid) ? text.Rename(oid, schema, name) : text.Text, static (_, value) => value);
 
+    /// <summary>Moves tables, views, types and routines to the new name of their schema, and all texts with them.</summary>
+    public void RenameSchema(string old, string name)
+    {
+        _renamed = (old, name);
+        Rewrite(text => new BoundText(text.Text, [.. text.Objects.Select(used => used with { Schema = Move(used.Schema) })],
+            [.. text.Relations.Select(used => used with { Schema = Move(used.Schema) })]).Qualify(), static (_, value) => value);
+    }
+
+    private string Move(string schema) => schema == _renamed.Old ? _renamed.New : schema;
+
     /// <summary>Spells the constants of a type as its new definition does.</summary>
     public void RewriteValues(UserType changed)
     {
@@ -138,8 +149,8 @@ internal sealed class StoredTexts(DefinitionContext context)
             Rewrite(table, change, changeValue);
         foreach (View view in _catalog.Views)
         {
-            if (change(Bind(view)) is var text && text != view.Text)
-                context.Change.Put(view with { Text = text });
+            if (change(Bind(view)) is var text && (text != view.Text || view.Schema == _renamed.Old))
+                context.Change.Put(view with { Text = text, Schema = Move(view.Schema) });
         }
 
         foreach (SchemaObject old in _catalog.Defined.All)
@@ -160,6 +171,7 @@ internal sealed class StoredTexts(DefinitionContext context)
                 },
                 _ => old,
             };
+            changed = changed with { Schema = Move(old.Schema) };
             if (!ObjectTables.RowOf(changed).Value.AsSpan().SequenceEqual(ObjectTables.RowOf(old).Value))
                 context.Change.Put(changed);
         }
@@ -169,6 +181,7 @@ internal sealed class StoredTexts(DefinitionContext context)
     {
         Table changed = table with
         {
+            Schema = Move(table.Schema),
             Columns = [.. table.Columns.Select(column => column with
             {
                 Default = Change(column.Default, column.Type),

@@ -17,26 +17,31 @@ internal sealed class ChangePlanner(PlanContext plan)
     public QueryPlan PlanUpdate(Update update, Scope? around = null)
     {
         Scope scope = CreateScope(update.With, around);
-        TableItem target = BindTarget(update.Table, scope, Privileges.Update | ToRead(update.Where, update.Returning));
-        List<BoundExpression> conditions = [];
+        ChangeTarget named = BindTarget(update.Table, scope, Privileges.Update);
+        TableItem target = named.Item;
+        List<BoundExpression> conditions = named.BindConditions(scope);
         List<JoinItem> items = [target, .. new FromBinder(plan).Bind(update.From, scope, conditions)];
         PlanNode source = PlanSource(items, update.Where, conditions, scope);
-        BoundExpression?[] values = BindAssignments(target.Table, update.Assignments, scope);
+        BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
+        named.RequireStoredColumns();
         source = SubqueryBinder.Apply(source, scope);
         RowRules rules = BindRules(target.Table, target.Names);
         PlanNode node = new UpdateNode(source, new RowUpdate(target.Table, values, rules, Condition: null), target.KeySlot,
             target.ValueSlot);
-        return AddReturning(node, update.Returning, scope);
+        return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
     }
 
     public QueryPlan PlanDelete(Delete delete, Scope? around = null)
     {
         Scope scope = CreateScope(delete.With, around);
-        TableItem target = BindTarget(delete.Table, scope, Privileges.Delete | ToRead(delete.Where, delete.Returning));
-        List<BoundExpression> conditions = [];
+        ChangeTarget named = BindTarget(delete.Table, scope, Privileges.Delete);
+        TableItem target = named.Item;
+        List<BoundExpression> conditions = named.BindConditions(scope);
         List<JoinItem> items = [target, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
         PlanNode source = PlanSource(items, delete.Where, conditions, scope);
-        return AddReturning(new DeleteNode(source, target.Table, target.KeySlot, target.ValueSlot), delete.Returning, scope);
+        named.RequireStoredColumns();
+        DeleteNode node = new(source, target.Table, target.KeySlot, target.ValueSlot);
+        return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
     }
 
     /// <summary><paramref name="around"/>: of the statement in whose WITH this one stands; null: it stands alone.</summary>
@@ -48,15 +53,11 @@ internal sealed class ChangePlanner(PlanContext plan)
         return scope;
     }
 
-    /// <summary>Who may change rows may not see them for that.</summary>
-    public static Privileges ToRead(Expression? where, IReadOnlyList<SelectItem> returning) =>
-        where is null && returning.Count == 0 ? Privileges.None : Privileges.Select;
-
-    private TableItem BindTarget(NamedTable table, Scope scope, Privileges needed)
+    public ChangeTarget BindTarget(NamedTable table, Scope scope, Privileges needed)
     {
-        TableItem target = new FromBinder(plan).BindTarget(table, needed);
-        target.KeepEntries(plan.Layout);
-        plan.Targets.Add(target.Table.Id);
+        ChangeTarget target = new(plan, table, needed);
+        target.Item.KeepEntries(plan.Layout);
+        plan.Targets.Add(target.Item.Table.Id);
         scope.Tables.Add(target.Names);
         return target;
     }
@@ -81,8 +82,10 @@ internal sealed class ChangePlanner(PlanContext plan)
 
     // ---- columns that are given values
 
-    public BoundExpression?[] BindAssignments(Table table, IReadOnlyList<Assignment> assignments, Scope scope)
+    public BoundExpression?[] BindAssignments(ChangeTarget target, IReadOnlyList<Assignment> assignments, Scope scope)
     {
+        Table table = target.Item.Table;
+        HashSet<int> partial = [];
         BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
         foreach (Assignment assignment in assignments)
         {
@@ -101,9 +104,9 @@ internal sealed class ChangePlanner(PlanContext plan)
                 throw new SqlException(SqlState.SyntaxError, "number of columns does not match number of values", assignment.Position);
             for (int i = 0; i < given.Length; i++)
             {
-                int ordinal = FindTarget(table, assignment.Targets[i]);
-                Authorization.CheckColumn(plan, table.Id, table.Columns[ordinal].Id, Privileges.Update);
-                if (values[ordinal] is not null)
+                int ordinal = target.Find(assignment.Targets[i], Privileges.Update);
+                Expression path = assignment.Targets[i].Path;
+                if ((path is ColumnReference || partial.Add(ordinal)) && values[ordinal] is not null)
                 {
                     throw new SqlException(
                         SqlState.SyntaxError, $"multiple assignments to same column \"{table.Columns[ordinal].Name}\"",
@@ -117,13 +120,17 @@ internal sealed class ChangePlanner(PlanContext plan)
                         $"column \"{table.Columns[ordinal].Name}\" can only be updated to DEFAULT");
                 }
 
-                values[ordinal] = given[i] is DefaultValue
-                    ? BindDefault(table.Columns[ordinal])
-                        ?? throw SqlException.NotSupported("DEFAULT of a sequence in UPDATE", given[i].Position)
-                    : BindStored(table.Columns[ordinal], found?[i] ?? plan.Expressions.Bind(given[i], scope), given[i].Position);
+                BoundExpression value = given[i] is DefaultValue && path is ColumnReference
+                    ? BindAnyDefault(table.Columns[ordinal], scope) : found?[i] ?? plan.Expressions.Bind(given[i], scope);
+                values[ordinal] = path is ColumnReference ? BindStored(table.Columns[ordinal], value, given[i].Position)
+                    : new PartAssignment(plan, scope)
+                        .Bind(path, values[ordinal] ?? target.Item.Names.Columns[ordinal].Read(table: null), value);
             }
         }
 
+        // A domain is checked when all parts have their values.
+        foreach (int ordinal in partial)
+            values[ordinal] = BindStored(table.Columns[ordinal], values[ordinal]!, position: 0);
         return values;
     }
 
@@ -132,17 +139,6 @@ internal sealed class ChangePlanner(PlanContext plan)
         Detail = column.Generated is not null ? $"Column \"{column.Name}\" is a generated column."
             : $"Column \"{column.Name}\" is an identity column defined as GENERATED ALWAYS.",
     };
-
-    public static int FindTarget(Table table, AssignmentTarget target)
-    {
-        if (target.Path is not ColumnReference)
-            throw SqlException.NotSupported("An assignment to a part of a column", target.Position);
-        int ordinal = table.FindColumn(target.Column);
-        return ordinal >= 0
-            ? ordinal
-            : throw new SqlException(SqlState.UndefinedColumn, $"column \"{target.Column}\" of relation \"{table.Name}\" does not exist",
-                target.Position);
-    }
 
     /// <summary>A value in the type of the column that it is stored in.</summary>
     public BoundExpression BindStored(Column column, BoundExpression value, int position) =>
@@ -154,27 +150,46 @@ internal sealed class ChangePlanner(PlanContext plan)
                 Hint = "You will need to rewrite or cast the expression.",
             };
 
+    /// <summary>Also that of a column with a sequence, as a step of the plan.</summary>
+    public BoundExpression BindAnyDefault(Column column, Scope scope) => BindDefault(column, scope)
+        ?? BindStored(column, NextValueNode.Bind(plan, plan.Catalog.GetSequence(column.SequenceId!.Value), scope), position: 0);
+
+    /// <summary><paramref name="steps"/> gets the calls that must run before the value is computed; null: it is only checked.</summary>
     /// <returns>Null: a sequence gives it.</returns>
-    public BoundExpression? BindDefault(Column column)
+    public BoundExpression? BindDefault(Column column, Scope? steps = null)
     {
+        if (steps is not null && column is { SequenceId: { } sequence, Identity: IdentityKind.None })
+            Authorization.Check(plan.Evaluation, sequence, Privileges.Usage | Privileges.Update);
         if (column.SequenceId is not null || column.IsHidden)
             return null;
         if (column.Generated is not null)
             return new ConstantValue(column.Type, SqlValue.Null);
         Expression value = (column.Default ?? column.DeclaredType.Definition?.Default) is { } text
             ? SqlParser.ParseExpression(text) : new NullLiteral(0);
-        return plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, new Scope(outer: null)), position: 0));
+        Scope scope = new(outer: null);
+        BoundExpression bound = plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, scope), position: 0));
+        steps?.Subqueries.AddRange(scope.Subqueries);
+        return bound;
     }
 
-    public RowRules BindRules(Table table, ScopeTable names)
+    public RowRules BindRules(Table table, ScopeTable names) => plan.BindStoredText(() =>
     {
+        // A view may know the columns by other names.
         Scope scope = new(outer: null);
-        scope.Tables.Add(names);
-        return new RowRules(table, names,
+        scope.Tables.Add(new ScopeTable(table.Name, [.. table.Columns.Select((column, i) =>
+            new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { Original = names.Columns[i] })]));
+        (int, BoundExpression)[] generated = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
+            .Select(each => (each.Index,
+                BindStored(each.Item, plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope), position: 0)))];
+        if (scope.Subqueries.Count > 0)
+            throw SqlException.NotSupported("A function that runs statements, in a generated column,");
+        (CheckRule, BoundExpression)[] checks =
             [.. table.Checks.Select(check =>
-                (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))],
-            [.. table.Columns.Select((column, i) => (Column: column, Ordinal: i)).Where(static each => each.Column.Generated is not null)
-                .Select(each => (each.Ordinal, BindStored(each.Column,
-                    plan.Expressions.Bind(SqlParser.ParseExpression(each.Column.Generated!), scope), position: 0)))]);
-    }
+            (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
+        RowRules rules = new(table, names, checks, generated);
+        return scope.Subqueries.Count == 0 ? rules : new RowRules(table, names, [], generated)
+        {
+            Steps = new StepChecks(SubqueryBinder.Apply(new SingleRowNode(), scope), rules),
+        };
+    });
 }

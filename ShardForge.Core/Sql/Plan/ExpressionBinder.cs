@@ -46,7 +46,8 @@ internal sealed class ExpressionBinder
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch
     {
         ColumnReference column => BindName(column, scope) ?? throw scope.Missing(column.Parts, column.Position),
-        AllColumns all => new RowBinder(_plan).TryBindWhole(all.Qualifier, all.Position, scope) ?? BindVariable(all.Qualifier, all.Position)
+        AllColumns all => new RowBinder(_plan).TryBindWhole(all.Qualifier, all.Position, scope, hasStar: true)
+            ?? BindVariable(all.Qualifier, all.Position)
             ?? throw scope.Missing([.. all.Qualifier, "*"], all.Position),
         AllFields all => Bind(all.Operand, scope),
         ParameterReference parameter => BindParameter(parameter.Number, parameter.Position),
@@ -64,12 +65,13 @@ internal sealed class ExpressionBinder
         NullTest test => new NullTestValue(BindValue(test.Operand, scope), test.IsNegated),
         BooleanTest test => new BooleanTestValue(BindCondition(test.Operand, scope, NameOf(test)), test.Value, test.IsNegated),
         DistinctTest test => BindDistinct(test, scope),
-        BetweenExpression between => BindBetween(between, scope),
+        BetweenExpression between => SharedOperand.Bind(Bind(between.Operand, scope), value => BindBetween(between, value, scope)),
         InList list => BindInList(list, scope),
         ArrayComparison comparison => BindArrayComparison(comparison, scope),
-        CaseExpression @case => WithoutSets(scope, () => BindCase(@case, scope)),
+        CaseExpression @case => WithoutSets(scope, () => @case.Operand is null ? BindCase(@case, operand: null, scope)
+            : SharedOperand.Bind(BindValue(@case.Operand, scope), operand => BindCase(@case, operand, scope))),
         CoalesceExpression coalesce => WithoutSets(scope, () => BindCoalesce(coalesce, scope)),
-        NullIfExpression nullIf => BindNullIf(nullIf, scope),
+        NullIfExpression nullIf => SharedOperand.Bind(Bind(nullIf.Left, scope), left => BindNullIf(nullIf, left, scope)),
         ExtremeExpression extreme => BindExtreme(extreme, scope),
         ArrayConstructor array => BindArray(array, scope),
         ArrayElement or ArraySlice => new SubscriptBinder(_plan).Bind(expression, scope),
@@ -177,11 +179,15 @@ internal sealed class ExpressionBinder
     {
         if (operation.Left is RowConstructor left && operation.Right is RowConstructor right)
             return BindRowComparison(operation, left, right, scope);
+        if (operation is { Left: RowConstructor row, Right: ScalarQuery query })
+            return CompareRows(operation, new RowBinder(_plan).BindFields(row, scope), _plan.Subqueries.BindRow(query.Query, scope));
         return Operate(operation.Operator, Bind(operation.Left, scope), Bind(operation.Right, scope));
     }
 
     public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
     {
+        if (name.Schema is not (null or "pg_catalog"))
+            throw new SqlException(SqlState.UndefinedFunction, $"operator does not exist: {name.Schema}.{name.Symbol}", name.Position);
         ResolvedFunction resolved =
             OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, name.Symbol, left?.Type, right.Type, name.Position);
         return Call(resolved, left is null ? [right] : [left, right], name.Position);
@@ -205,12 +211,15 @@ internal sealed class ExpressionBinder
     };
 
     /// <summary><c>(a, b) = (1, 2)</c> field by field, so that each can be looked up in an index.</summary>
-    private BoundExpression BindRowComparison(BinaryOperation operation, RowConstructor left, RowConstructor right, Scope scope)
+    private BoundExpression BindRowComparison(BinaryOperation operation, RowConstructor left, RowConstructor right, Scope scope) =>
+        CompareRows(operation, new RowBinder(_plan).BindFields(left, scope), new RowBinder(_plan).BindFields(right, scope));
+
+    private BoundExpression CompareRows(BinaryOperation operation, BoundExpression[] lefts, BoundExpression[] rights)
     {
-        BoundExpression[] lefts = new RowBinder(_plan).BindFields(left, scope);
-        BoundExpression[] rights = new RowBinder(_plan).BindFields(right, scope);
         if (lefts.Length != rights.Length)
             throw new SqlException(SqlState.SyntaxError, "unequal number of entries in row expressions", operation.Position);
+        if (lefts.Length > SqlParser.NestingMax / 2)
+            throw StackGuard.TooDeep();
         if (lefts.Length == 0)
             throw new SqlException(SqlState.FeatureNotSupported, "cannot compare rows of zero length", operation.Position);
         string symbol = operation.Operator.Symbol;
@@ -233,7 +242,9 @@ internal sealed class ExpressionBinder
     }
 
     private BoundExpression BindLogic(bool isAnd, IReadOnlyList<Expression> operands, Scope scope) =>
-        TypeBinder.Fold(new LogicValue(isAnd, [.. operands.Select(operand => BindCondition(operand, scope, isAnd ? "AND" : "OR"))]));
+        TypeBinder.Fold(new LogicValue(isAnd, isAnd ? [.. operands.Select(operand => BindCondition(operand, scope, "AND"))]
+            : new BranchGuards(scope).BindInTurn(operands, operand => BindCondition(operand, scope, "OR"),
+                static value => new BooleanTestValue(value, expected: true, isNegated: true))));
 
     private BoundExpression BindDistinct(DistinctTest test, Scope scope)
     {
@@ -243,14 +254,19 @@ internal sealed class ExpressionBinder
                 [.. lefts.Select((field, i) => Bind(test with { Left = field, Right = rights[i] }, scope))]);
         BoundExpression left = Bind(test.Left, scope);
         BoundExpression right = Bind(test.Right, scope);
+        return left.Operands.Count > 0 ? SharedOperand.Bind(left, shared => BindDistinct(test, shared, right))
+            : SharedOperand.Bind(right, shared => BindDistinct(test, left, shared));
+    }
+
+    private DistinctTestValue BindDistinct(DistinctTest test, BoundExpression left, BoundExpression right)
+    {
         BoundExpression equality = test.Left is NullLiteral || test.Right is NullLiteral
             ? new ConstantValue(SqlTypes.Boolean, SqlValue.Null) : Equal(left, right, test.Position);
         return new DistinctTestValue(Types.Settle(left), Types.Settle(right), equality, test.IsNegated);
     }
 
-    private BoundExpression BindBetween(BetweenExpression between, Scope scope)
+    private BoundExpression BindBetween(BetweenExpression between, BoundExpression value, Scope scope)
     {
-        BoundExpression value = Bind(between.Operand, scope);
         BoundExpression low = Bind(between.Low, scope);
         BoundExpression high = Bind(between.High, scope);
         BoundExpression within = Within(low, high);
@@ -275,8 +291,8 @@ internal sealed class ExpressionBinder
         }
         else
         {
-            BoundExpression operand = Bind(list.Operand, scope);
-            within = new LogicValue(isAnd: false, [.. list.Values.Select(value => Equal(operand, Bind(value, scope), list.Position))]);
+            within = SharedOperand.Bind(Bind(list.Operand, scope), operand =>
+                new LogicValue(isAnd: false, [.. list.Values.Select(value => Equal(operand, Bind(value, scope), list.Position))]));
         }
 
         return list.IsNegated ? new NotValue(within) : within;
@@ -328,17 +344,22 @@ internal sealed class ExpressionBinder
         return bound;
     }
 
-    private BoundExpression BindCase(CaseExpression @case, Scope scope)
+    private BoundExpression BindCase(CaseExpression @case, BoundExpression? operand, Scope scope)
     {
-        BoundExpression? operand = @case.Operand is null ? null : Types.Settle(Bind(@case.Operand, scope));
-        BoundExpression[] conditions = [.. @case.Branches.Select(branch => operand is null
-            ? BindCondition(branch.When, scope, "CASE/WHEN")
-            : Equal(operand, Bind(branch.When, scope), branch.When.Position))];
+        BranchGuards guards = new(scope);
+        BoundExpression[] conditions = new BoundExpression[@case.Branches.Count];
+        BoundExpression[] values = new BoundExpression[conditions.Length];
+        foreach ((int index, CaseBranch branch) in @case.Branches.Index())
+        {
+            conditions[index] = guards.Bind(() => operand is null
+                ? BindCondition(branch.When, scope, "CASE/WHEN") : Equal(operand, Bind(branch.When, scope), branch.When.Position));
+            values[index] = guards.Bind(() => Bind(branch.Then, scope), conditions[index]);
+            guards.Pass(new BooleanTestValue(conditions[index], expected: true, isNegated: true));
+        }
 
         // As PostgreSQL has it, the last result comes first where a common type is looked for.
-        BoundExpression otherwise = @case.Else is null ? new ConstantValue(SqlTypes.Unknown, SqlValue.Null) : Bind(@case.Else, scope);
-        BoundExpression[] results = ToCommonType(
-            "CASE", [otherwise, .. @case.Branches.Select(branch => Bind(branch.Then, scope))], @case.Position);
+        BoundExpression otherwise = guards.Bind(() => Bind(@case.Else ?? new NullLiteral(0), scope));
+        BoundExpression[] results = ToCommonType("CASE", [otherwise, .. values], @case.Position);
         List<BoundExpression> branches = [];
         for (int i = 0; i < conditions.Length; i++)
         {
@@ -352,13 +373,14 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindCoalesce(CoalesceExpression coalesce, Scope scope)
     {
-        BoundExpression[] values = ToCommonType("COALESCE", BindAll(coalesce.Arguments, scope), coalesce.Position);
+        BoundExpression[] values =
+            ToCommonType("COALESCE", new BranchGuards(scope).BindInTurn(coalesce.Arguments, argument => Bind(argument, scope),
+            static value => new NullTestValue(value, isNegated: false)), coalesce.Position);
         return TypeBinder.Fold(new CoalesceValue(values[0].Type, CommonModifier(values), values));
     }
 
-    private BoundExpression BindNullIf(NullIfExpression nullIf, Scope scope)
+    private BoundExpression BindNullIf(NullIfExpression nullIf, BoundExpression left, Scope scope)
     {
-        BoundExpression left = Bind(nullIf.Left, scope);
         BoundExpression right = Bind(nullIf.Right, scope);
         ResolvedFunction resolved =
             OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, "=", left.Type, right.Type, nullIf.Position);

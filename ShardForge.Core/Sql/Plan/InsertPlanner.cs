@@ -20,52 +20,52 @@ internal sealed class InsertPlanner(PlanContext plan)
     public QueryPlan Plan(Insert insert, Scope? outer = null)
     {
         Scope around = _changes.CreateScope(insert.With, outer);
-        Joins.TableItem target = new FromBinder(plan).BindTarget(insert.Table,
-            Privileges.Insert | ChangePlanner.ToRead(where: null, insert.Returning) | OfConflict(insert.OnConflict));
-        Table table = target.Table;
+        ChangeTarget target = new(plan, insert.Table, Privileges.Insert | (insert.OnConflict?.Assignments is null ? 0 : Privileges.Update));
+        Table table = target.Item.Table;
         plan.Targets.Add(table.Id);
-        int[] ordinals = BindColumns(table, insert);
+        int[] ordinals = BindColumns(target, insert);
         BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
         bool[] isGiven = new bool[values.Length];
         PlanNode source = insert.Source is { Body: ValuesBody body, OrderBy: [], Limit: null, Offset: null, With: null }
             ? BindValues(table, ordinals, body, insert, around, values, isGiven)
             : BindQuery(table, ordinals, insert, around, values, isGiven);
+        Scope defaults = new(outer: null);
         for (int i = 0; i < values.Length; i++)
         {
-            if (!isGiven[i])
-                values[i] = _changes.BindDefault(table.Columns[i]);
+            if (!isGiven[i] || (insert.OverridesSystemValue == false && table.Columns[i].Identity != IdentityKind.None))
+                values[i] = _changes.BindDefault(table.Columns[i], defaults);
         }
 
-        RowRules rules = _changes.BindRules(table, target.Names);
+        RowRules rules = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
         PlanNode node = new InsertNode
         {
-            Source = source,
+            Source = SubqueryBinder.Apply(source, defaults),
             Table = table,
             Values = values,
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
             OnConflict = insert.OnConflict is null ? null : BindConflict(insert.OnConflict, target, scope, rules),
         };
-        return _changes.AddReturning(node, insert.Returning, scope);
+        return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
     }
 
-    private static Privileges OfConflict(ConflictClause? conflict) => conflict switch
-    {
-        null => Privileges.None,
-        { Assignments: null } => conflict.Keys.Count > 0 ? Privileges.Select : Privileges.None,
-        _ => Privileges.Select | Privileges.Update,
-    };
-
-    private static int[] BindColumns(Table table, Insert insert)
+    private int[] BindColumns(ChangeTarget table, Insert insert)
     {
         if (insert.Columns.Count == 0)
-            return [.. Enumerable.Range(0, table.Columns.Count).Where(ordinal => !table.Columns[ordinal].IsHidden)];
+        {
+            int count = insert.Source?.Body is ValuesBody body ? body.Rows[0].Count : insert.Source is null && CopiedRows is null
+                ? 0 : int.MaxValue;
+            return [.. table.Names.Columns.Where(static column => column.IsShown).Take(count)
+                .Select(column => table.Find(column, Privileges.Insert))];
+        }
+
         List<int> ordinals = [];
         foreach (AssignmentTarget target in insert.Columns)
         {
-            int ordinal = ChangePlanner.FindTarget(table, target);
+            int ordinal = target.Path is ColumnReference ? table.Find(target, Privileges.Insert)
+                : throw SqlException.NotSupported("INSERT into a part of a column", target.Position);
             if (ordinals.Contains(ordinal))
                 throw new SqlException(SqlState.DuplicateColumn, $"column \"{target.Column}\" specified more than once", target.Position);
             ordinals.Add(ordinal);
@@ -124,8 +124,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position);
         if (!isGiven)
             return new ConstantValue(column.Type, SqlValue.Null);
-        return _changes.BindDefault(column)
-            ?? throw SqlException.NotSupported("DEFAULT of a sequence in some rows of VALUES and not in others", value.Position);
+        return _changes.BindAnyDefault(column, scope);
     }
 
     private static void CheckIdentity(Column column, Insert insert)
@@ -135,7 +134,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             throw ChangePlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
         }
 
-        if (column.Identity != IdentityKind.Always || insert.OverridesSystemValue == true)
+        if (column.Identity != IdentityKind.Always || insert.OverridesSystemValue is not null)
             return;
         SqlException error = ChangePlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
         throw new SqlException(error.SqlState, error.Message) { Detail = error.Detail, Hint = "Use OVERRIDING SYSTEM VALUE to override." };
@@ -162,8 +161,9 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     // ---- ON CONFLICT
 
-    private ConflictAction BindConflict(ConflictClause clause, Joins.TableItem target, Scope scope, RowRules rules)
+    private ConflictAction BindConflict(ConflictClause clause, ChangeTarget named, Scope scope, RowRules rules)
     {
+        Joins.TableItem target = named.IsView ? throw SqlException.NotSupported("ON CONFLICT through a view", clause.Position) : named.Item;
         Table table = target.Table;
         List<TableIndex>? indexes = FindIndexes(clause, target, scope);
         if ((indexes ?? table.Indexes).FirstOrDefault(static index => index.IsDeferrable) is { } deferrable)
@@ -193,11 +193,16 @@ internal sealed class InsertPlanner(PlanContext plan)
                 new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })]);
         Scope both = new(scope.Outer);
         both.Tables.AddRange([target.Names, excluded]);
-        BoundExpression?[] assigned = _changes.BindAssignments(table, clause.Assignments, both);
+        int firstRead = plan.Relations.Count;
+        BoundExpression?[] assigned = _changes.BindAssignments(named, clause.Assignments, both);
         BoundExpression? where = clause.UpdateWhere is null ? null : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE");
-        if (both.Subqueries.Count > 0)
-            throw SqlException.NotSupported("An inner query in ON CONFLICT", clause.Position);
-        return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, where));
+        // Such a query runs between the writes of the statement, and must not see them.
+        if (plan.Relations.Skip(firstRead).Any(read => read.Id == table.Id || plan.Catalog.TryGetView(read.Schema, read.Name, out _)))
+            throw SqlException.NotSupported("An inner query of the same table or of a view in ON CONFLICT", clause.Position);
+        return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, where)
+        {
+            Steps = both.Subqueries.Count == 0 ? null : SubqueryBinder.Apply(new SingleRowNode(), both),
+        });
     }
 
     /// <returns>Null: the clause names none.</returns>

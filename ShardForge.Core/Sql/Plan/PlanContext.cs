@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
@@ -70,7 +71,7 @@ internal sealed class PlanContext
     public bool CallsVolatileRoutine { get; set; }
 
     /// <summary>Functions that are computed in place, each bound once; null: it runs as a step of the plan.</summary>
-    public Dictionary<string, FunctionBody?> FunctionBodies { get => field ??= []; private init; }
+    public Dictionary<string, BoundExpression?> FunctionBodies { get => field ??= []; private init; }
 
     /// <summary>The view whose text is being bound; null: that of the statement.</summary>
     public View? View { get; private set; }

@@ -18,6 +18,8 @@ internal sealed class QueryPlanner(PlanContext plan)
     /// text.</summary>
     public QueryPlan Plan(Query query, Scope? outer, bool keepsLiterals = false)
     {
+        StackGuard.Check();
+
         // Names of WITH are seen by everything in the query, and see those before them.
         Scope around = new(outer);
         if (query.With is { } with)
@@ -77,6 +79,8 @@ internal sealed class QueryPlanner(PlanContext plan)
 
     private QueryPlan PlanSetOperation(SetOperation operation, Scope around)
     {
+        StackGuard.Check();
+
         // No name of a recursive query may be looked for where a row can take another one away.
         string? forbidden = plan.NoRecursionIn;
         if (operation.Kind == SetOperationKind.Intersect && operation.IsAll)

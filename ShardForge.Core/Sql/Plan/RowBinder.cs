@@ -25,13 +25,13 @@ internal sealed class RowBinder(PlanContext plan)
         : [plan.Expressions.Bind(field, scope)])];
 
     /// <returns>Null: no table has that name.</returns>
-    public BoundExpression? TryBindWhole(IReadOnlyList<string> name, int position, Scope scope)
+    public BoundExpression? TryBindWhole(IReadOnlyList<string> name, int position, Scope scope, bool hasStar = false)
     {
         if (name.Count == 0 || scope.FindOwner(name) is not { } owner)
             return null;
         ScopeTable table = owner.FindTable(name)!;
         ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsShown)];
-        if (table.IsScalar)
+        if (table.IsScalar && !hasStar)
             return Read(columns[0]);
         SqlType? named = table.RelationOid == 0 ? null : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
         SqlType type = named?.Fields!.Count == columns.Length

@@ -17,8 +17,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
 {
     private sealed record Bound(SetCall Call, IReadOnlyList<(string Name, SqlType Type)> Columns)
     {
-        /// <summary>Its one column has no name of its own.</summary>
-        public bool IsScalar => Columns is [var only] && only.Name == Call.Name;
+        /// <summary>It gives single values, and not rows of one field.</summary>
+        public bool IsScalar { get; init; } = Columns.Count == 1;
     }
 
     public DerivedItem Bind(FunctionTable source, Scope scope)
@@ -29,7 +29,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         List<(string Name, SqlType Type)> shown = [.. functions.SelectMany(static function => function.Columns)];
 
         // A function with one column: the name of the table is that of the column, too.
-        if (shown.Count == 1 && source.Alias is not null && functions[0].IsScalar)
+        if (shown.Count == 1 && source.Alias is not null && functions[0].IsScalar && shown[0].Name == functions[0].Call.Name)
             shown[0] = (name, shown[0].Type);
         if (source.WithOrdinality)
             shown.Add(("ordinality", SqlTypes.Int8));
@@ -118,7 +118,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 function.Call.Body(arguments, context).Select(each => each[0].IsNull ? new SqlValue[fields.Count] : each[0].Record.Values),
             ColumnCount = fields.Count,
         };
-        return new Bound(spread, [.. fields.Select(static field => (field.Name, field.Type))]);
+        return new Bound(spread, [.. fields.Select(static field => (field.Name, field.Type))]) { IsScalar = false };
     }
 
     /// <summary><c>json_to_record(…) as x(a int, b text)</c>.</summary>
@@ -142,7 +142,10 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         return new Bound(
             new SetCall(name, (arguments, context) => JsonRecords.Read(name, json, arguments[0], columns, context), [value],
                 columns.Length),
-            [.. columns.Select(static column => (column.Name, column.Type))]);
+            [.. columns.Select(static column => (column.Name, column.Type))])
+        {
+            IsScalar = false,
+        };
     }
 
     private Bound BindCall(Expression call, Scope scope)

@@ -20,7 +20,8 @@ internal static class ConditionNames
         42P07 duplicate_table 42P16 invalid_table_definition 44000 with_check_option_violation 54000 program_limit_exceeded
         55000 object_not_in_prerequisite_state 55006 object_in_use 55P03 lock_not_available 57014 query_canceled P0000 plpgsql_error
         P0001 raise_exception P0002 no_data_found P0003 too_many_rows P0004 assert_failure XX000 internal_error
-        """.Split([' ', '\r', '\n'], StringSplitOptions.RemoveEmptyEntries).Chunk(2).ToDictionary(static pair => pair[1], static pair => pair[0]);
+        """.Split([' ', '\r', '\n'], StringSplitOptions.RemoveEmptyEntries).Chunk(2)
+        .ToDictionary(static pair => pair[1], static pair => pair[0]);
 
     /// <summary>An SQLSTATE stands for itself.</summary>
     public static string StateOf(string name) =>

@@ -61,12 +61,15 @@ internal sealed class RoutineBinder(PlanContext plan)
     private FunctionValue? TryBindInPlace(RoutineInstance instance, BoundExpression[] inputs)
     {
         Routine routine = instance.Routine;
-        FunctionBody? body = routine.Extension is { } extension
-            ? ExtensionFunctions.All[extension].Functions.First(each =>
-                each.Name == routine.Name && each.Arguments.SequenceEqual(instance.Inputs)).Bind(instance.Inputs)
-            : GetExpression(instance);
-        if (body is null)
+        BoundExpression? value = routine.Extension is null ? GetExpression(instance) : null;
+        if (value is null && routine.Extension is null)
             return null;
+        FunctionBody body = value is not null ? Compute
+            : ExtensionFunctions.All[routine.Extension!].Functions.First(each =>
+                each.Name == routine.Name && each.Arguments.SequenceEqual(instance.Inputs)).Bind(instance.Inputs);
+
+        // VOLATILE is the default, and most such bodies are not.
+        bool isStable = routine.Volatility == Volatility.Volatile && value is not null && !VolatilityCheck.IsVolatile(value);
         SqlFunction function = new()
         {
             Name = routine.Name,
@@ -74,26 +77,26 @@ internal sealed class RoutineBinder(PlanContext plan)
             Arguments = instance.Inputs,
             Result = instance.Result,
             IsStrict = routine.IsStrict,
-            Volatility = routine.Volatility,
+            Volatility = isStable ? Volatility.Stable : routine.Volatility,
             Bind = _ => body,
         };
         return new FunctionValue(new ResolvedFunction(function, instance.Inputs, instance.Result), inputs);
+
+        SqlValue Compute(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
+        {
+            StackGuard.Check();
+            return value.Evaluate([.. arguments], StatementRun.For(RoutinePlan.Enter(routine, context)));
+        }
     }
 
-    private FunctionBody? GetExpression(RoutineInstance instance)
+    private BoundExpression? GetExpression(RoutineInstance instance)
     {
         // The entry is null while the body is bound, so a function that calls itself runs as a step.
         string key = RoutinePlan.KeyOf(instance, plan.Evaluation);
         if (!plan.FunctionBodies.TryAdd(key, null))
             return plan.FunctionBodies[key];
-        if (instance.Routine is not { IsProcedure: false, ReturnsSet: false, IsSecurityDefiner: false } || instance.Result.IsPseudo
-            || BindExpression(instance) is not { } value)
-            return null;
-        return plan.FunctionBodies[key] = (arguments, context) =>
-        {
-            StackGuard.Check();
-            return value.Evaluate([.. arguments], StatementRun.For(RoutinePlan.Enter(instance.Routine, context)));
-        };
+        bool isPlain = instance is { Routine: { IsProcedure: false, ReturnsSet: false, IsSecurityDefiner: false }, Result.IsPseudo: false };
+        return plan.FunctionBodies[key] = isPlain ? BindExpression(instance) : null;
     }
 
     private BoundExpression? BindExpression(RoutineInstance instance)

@@ -66,6 +66,8 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
         foreach ((int index, StatementPlan statement) in body.Statements.Index())
         {
             CheckWrites(statement, context);
+            if (statement.Targets.Count > 0 && caller.Store is TransactionStore store)
+                await store.Writer(context.Server.Session).EnterAsync(statement.Targets, caller.Cancellation).ConfigureAwait(false);
             StatementRun run = caller.ForRoutine(statement, values, context);
             await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(statement, run).ConfigureAwait(false))
             {

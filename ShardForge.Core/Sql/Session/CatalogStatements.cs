@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Types;
 
@@ -63,6 +64,14 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             throw new SqlException(RuntimeState.NoActiveTransaction, "LOCK TABLE can only be used in transaction blocks");
         PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null));
         Table[] tables = [.. statement.Tables.Select(table => plan.GetTable(table.Name))];
+        Privileges enough = Privileges.Update | Privileges.Delete | Privileges.Truncate
+            | statement.Mode switch { "access share" => Privileges.Select, "row exclusive" => Privileges.Insert, _ => Privileges.None };
+        foreach (Table table in tables)
+        {
+            Authorization.CheckSchema(evaluation, table.Schema, Privileges.Usage);
+            Authorization.Check(evaluation, table.Id, enough);
+        }
+
         if (statement.Mode is "access share" or "row share" or "row exclusive")
             return;
         foreach (Table table in tables)

@@ -146,7 +146,7 @@ internal sealed class SessionSettings
         string value = values.Count == 0 ? key == "session_authorization" ? Login : _defaults.GetValueOrDefault(key, "")
             : string.Join(", ", values);
         ImmutableSortedDictionary<string, string> before = Values;
-        Values = before.SetItem(key, SettingValues.Normalize(key, value));
+        Values = before.SetItem(key, key == "datestyle" ? DateStyles.Normalize(value, before[key]) : SettingValues.Normalize(key, value));
         try
         {
             _ = View;
@@ -216,6 +216,8 @@ internal sealed record SettingsView(
 
     public string? TemporarySchema { get; init; }
 
+    public DateStyle DateStyle { get; private init; }
+
     /// <summary>A schema that does not exist, or that the user may not use, is left out.</summary>
     private string[] FindPath(Catalog.CatalogImage catalog)
     {
@@ -261,6 +263,7 @@ internal sealed record SettingsView(
             path, ParseTime(values, "statement_timeout"))
         {
             UserName = user,
+            DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
             SessionUserName = values["session_authorization"],
             DefaultLevel = SettingValues.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",

@@ -31,9 +31,10 @@ internal static partial class SettingValues
     /// <exception cref="SqlException">22023: PostgreSQL has no such value; 0A000: the value would not have its effect here.</exception>
     public static string Normalize(string key, string value) => key switch
     {
+        "timezone" when double.TryParse(value, CultureInfo.InvariantCulture, out double hours) && Math.Abs(hours) < 16 =>
+            SqlTimeZone.Fixed((int)(hours * 3_600)).Name,
         "timezone" => SqlTimeZone.Find(value).Name,
         "client_encoding" => NormalizeEncoding(value),
-        "datestyle" => NormalizeDateStyle(value),
         "intervalstyle" => OneOf("IntervalStyle", value, "postgres", "postgres_verbose", "sql_standard", "iso_8601"),
         "client_min_messages" =>
             OneOf(key, value, "debug", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "notice", "warning", "error"),
@@ -105,26 +106,6 @@ internal static partial class SettingValues
         "SQLASCII" => "SQL_ASCII",
         _ => throw SqlException.NotSupported($"Client encoding {value}"),
     };
-
-    private static string NormalizeDateStyle(string value)
-    {
-        string[] words = value.ToUpperInvariant().Split([',', ' '], StringSplitOptions.RemoveEmptyEntries);
-        string order = "MDY";
-        foreach (string word in words)
-        {
-            order = word switch
-            {
-                "ISO" => order,
-                "DMY" or "EURO" or "EUROPEAN" => "DMY",
-                "MDY" or "US" or "NONEURO" or "NONEUROPEAN" => "MDY",
-                "YMD" => "YMD",
-                "SQL" or "GERMAN" or "POSTGRES" => throw SqlException.NotSupported($"DateStyle {value}"),
-                _ => throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"DateStyle\": \"{value}\""),
-            };
-        }
-
-        return $"ISO, {order}";
-    }
 
     private static SqlException Invalid(string key, string value) =>
         new(SqlState.InvalidParameterValue, $"invalid value for parameter \"{key}\": \"{value}\"");

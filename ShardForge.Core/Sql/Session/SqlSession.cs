@@ -454,6 +454,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         {
             TimeZone = view.TimeZone,
             DateOrder = view.DateOrder,
+            DateStyle = view.DateStyle,
             IntervalStyle = view.IntervalStyle,
             SearchPath = view.GetPath(catalog),
             TemporarySchema = view.TemporarySchema,

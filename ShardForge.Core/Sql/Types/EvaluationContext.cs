@@ -31,6 +31,8 @@ internal sealed record EvaluationContext
 
     public DateOrder DateOrder { get; init; }
 
+    public DateStyle DateStyle { get; init; }
+
     public IntervalStyle IntervalStyle { get; init; }
 
     /// <summary>Microseconds since 2000-01-01 UTC, as all times here: <c>now()</c>.</summary>

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.JsonPaths;
 using ShardForge.Sql.Types.Ranges;
@@ -140,6 +141,20 @@ internal sealed record TimeWithZone(long Microseconds, int SecondsWest);
 
 internal sealed record SqlRecord(IReadOnlyList<SqlType> Types, SqlValue[] Values)
 {
+    // A recursive query can put a row into a row again and again, and everything that reads rows recurses.
+    private const int DepthMax = 100;
+
+    private int Depth { get; } = DepthOf(Values) is < DepthMax and int inner ? inner + 1 : throw StackGuard.TooDeep();
+
+    private static int DepthOf(SqlValue[] values)
+    {
+        int deepest = 0;
+        foreach (SqlValue value in values)
+            deepest = Math.Max(deepest, value.Reference is SqlArray { ElementType.IsRow: true } rows
+                ? DepthOf(rows.Elements) : (value.Reference as SqlRecord)?.Depth ?? 0);
+        return deepest;
+    }
+
     /// <summary>Of its fields, where they have some: a row of a table does, <c>row(1, 2)</c> does not.</summary>
     public IReadOnlyList<string>? Names { get; init; }
 }

@@ -24,7 +24,11 @@ internal sealed class UpdateNode(PlanNode source, RowUpdate update, int keySlot,
                 rows.Add(update.Compute(olds[i], shown[i], run));
             await writer.PrepareChangesAsync(olds, rows).ConfigureAwait(false);
             for (int i = 0; i < shown.Count; i++)
+            {
+                await update.Rules.CheckStepsAsync(rows[i], shown[i], run).ConfigureAwait(false);
                 RowUpdate.Write(writer, shown[i][keySlot].Bytes, olds[i], rows[i]);
+            }
+
             yield return shown;
         }
     }
@@ -75,7 +79,8 @@ internal static class FoundRows
             return found;
 
         // Others queue for the row while this statement holds it, and beginning again by an exception takes longer than the statement.
-        if (source is not TableScanNode { IsPureLookup: true } || !await run.Store.TryRenewSnapshotAsync(run.Cancellation).ConfigureAwait(false))
+        if (source is not TableScanNode { IsPureLookup: true }
+            || !await run.Store.TryRenewSnapshotAsync(run.Cancellation).ConfigureAwait(false))
             throw new StatementOutdatedException();
         found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
         await LockRowsNode.LockAsync(found, keySlot, valueSlot, run).ConfigureAwait(false);

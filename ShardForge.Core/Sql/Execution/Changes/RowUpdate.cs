@@ -9,6 +9,9 @@ namespace ShardForge.Sql.Execution.Changes;
 /// <remarks><paramref name="Values"/>: of each column; null: it stays.</remarks>
 internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRules Rules, BoundExpression? Condition)
 {
+    /// <summary>Inner queries and calls that <see cref="ApplyAsync"/> runs for its row; null: there are none.</summary>
+    public PlanNode? Steps { get; init; }
+
     /// <summary>Computes the new row and writes it.</summary>
     /// <param name="writer">Of the table.</param>
     /// <param name="key">Of the row.</param>
@@ -18,9 +21,12 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
     /// <returns>False: the condition does not hold.</returns>
     public async ValueTask<bool> ApplyAsync(TableWriter writer, byte[] key, SqlValue[] old, SqlValue[] shown, StatementRun run)
     {
+        if (Steps is not null)
+            (await Steps.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0].CopyTo(shown, 0);
         if (Condition is not null && !FilterNode.Holds([Condition], shown, run))
             return false;
         SqlValue[] row = Compute(old, shown, run);
+        await Rules.CheckStepsAsync(row, shown, run).ConfigureAwait(false);
         await writer.PrepareChangesAsync([old], [row]).ConfigureAwait(false);
         Write(writer, key, old, row);
         return true;

@@ -66,9 +66,7 @@ internal sealed class TypeParser(Grammar grammar)
         // A type's name cannot be a word that begins an expression of its own, unless a schema stands before it.
         string first = TokenReader.IsFunctionName(_tokens.Current) ? _tokens.Take().Text : throw _tokens.Unexpected();
         ObjectName name = _tokens.QualifiedName(position, first);
-        return _tokens.Is("%")
-            ? throw SqlException.NotSupported("%TYPE", _tokens.Position)
-            : new TypeReference(position, name, ParseModifiers(), 0);
+        return new TypeReference(position, name, ParseModifiers(), 0);
     }
 
     private TypeReference? ParseBuiltIn(int position)

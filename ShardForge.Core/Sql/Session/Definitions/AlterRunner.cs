@@ -193,7 +193,10 @@ internal sealed class AlterRunner(DefinitionContext context)
     private Func<ValueTask<SqlValue>> BindDefault(Column column, out bool differs)
     {
         PlanContext plan = context.CreatePlan();
-        BoundExpression? value = new ChangePlanner(plan).BindDefault(column);
+        Scope steps = new(outer: null);
+        BoundExpression? value = new ChangePlanner(plan).BindDefault(column, steps);
+        if (steps.Subqueries.Count > 0)
+            throw SqlException.NotSupported("A new column whose default runs statements or computes with nextval");
         StatementRun run = context.CreateRun(plan);
         differs = value is null || VolatilityCheck.IsVolatile(value);
         if (value is not null)
@@ -236,7 +239,8 @@ internal sealed class AlterRunner(DefinitionContext context)
             $"column {drop.Column} of table {table.Name}");
         if (gone.Contains(table.PrimaryKey))
             table = await Constraints.DropPrimaryAsync(table).ConfigureAwait(false);
-        foreach (Sequence owned in context.Change.AllSequences.Where(each => (each.OwnerTable, each.OwnerColumn) == (table.Id, id)).ToArray())
+        foreach (Sequence owned in context.Change.AllSequences.Where(each => (each.OwnerTable, each.OwnerColumn) == (table.Id, id))
+            .ToArray())
             context.Change.Delete(owned);
         Table changed = Constraints.WithoutReferences(table, key => key.Columns.Contains(id));
         foreach (TableIndex index in changed.Indexes.Where(gone.Contains))

@@ -114,8 +114,6 @@ internal sealed class DefinitionRunner(DefinitionContext context)
 
     private void Create(CreateSchema create)
     {
-        if (create.Elements.Count > 0)
-            throw SqlException.NotSupported("CREATE SCHEMA with what is in it", create.Position);
         string name = create.Name ?? create.Owner!;
         if (context.Catalog.HasSchema(name))
         {

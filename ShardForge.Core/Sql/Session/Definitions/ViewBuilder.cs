@@ -114,7 +114,9 @@ internal sealed class ViewBuilder(DefinitionContext context)
             });
         }
 
-        return view with { Options = kept };
+        view = view with { Options = kept };
+        return view.CheckOption is null || ChangeTarget.FindSimple(view) is not null ? view
+            : throw new SqlException(SqlState.FeatureNotSupported, "WITH CHECK OPTION is supported only on automatically updatable views");
     }
 
     /// <summary>RENAME COLUMN, SET and RESET.</summary>

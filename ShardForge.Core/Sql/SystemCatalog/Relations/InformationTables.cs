@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Plan;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
@@ -24,9 +25,8 @@ internal static class InformationTables
             ["table_name"] = static table => Text(table.Name),
             ["table_type"] = static table =>
                 Text(table.Kind == 'v' ? "VIEW" : TemporarySchemas.IsOne(table.Schema.Name) ? "LOCAL TEMPORARY" : "BASE TABLE"),
-            ["is_insertable_into"] = static table => Word(table.Kind == 'r'),
             ["is_typed"] = static _ => Word(false),
-        }.InDatabase("table_catalog"),
+        }.InDatabase("table_catalog").With("is_insertable_into", IsUpdatable),
         ["information_schema.columns"] =
             UserTypeRelations.WithTypeFacts(Columns(), TypeOf, static column => column.Type.ModifierOr(column.Modifier)),
         ["information_schema.element_types"] = new SystemRows<ColumnEntry>(
@@ -66,12 +66,10 @@ internal static class InformationTables
             ["table_name"] = static view => Text(view.Name),
             ["view_definition"] = static view => Text(view.View?.Text),
             ["check_option"] = static view => Text(view.View?.CheckOption?.ToUpperInvariant() ?? "NONE"),
-            ["is_updatable"] = static _ => Word(false),
-            ["is_insertable_into"] = static _ => Word(false),
             ["is_trigger_updatable"] = static _ => Word(false),
             ["is_trigger_deletable"] = static _ => Word(false),
             ["is_trigger_insertable_into"] = static _ => Word(false),
-        }.InDatabase("table_catalog"),
+        }.InDatabase("table_catalog").With("is_updatable", IsUpdatable).With("is_insertable_into", IsUpdatable),
     };
 
     public static bool HasRows(RelationEntry relation) => relation.Kind is 'r' or 'v';
@@ -120,4 +118,7 @@ internal static class InformationTables
         column.Column is { Identity: not IdentityKind.None } ? column.Sequence?.Sequence : null;
 
     private static SqlType TypeOf(ColumnEntry column) => column.Type.IsDomain ? column.Type.Parent! : column.Type;
+
+    private static SqlValue IsUpdatable(RelationEntry relation, EvaluationContext context) =>
+        Word(relation.View is { } view ? ChangeTarget.IsUpdatable(view, context) : relation.Kind == 'r');
 }

@@ -34,6 +34,10 @@ internal sealed class FunctionCatalog
         SetFunctions.AddTo(this);
         AggregateFunctions.AddTo(this);
         ServerFunctions.AddTo(this);
+
+        // Drivers that take a question mark for a parameter call these operators by their functions.
+        AddAliases(SqlTypes.Jsonb, ("?", "exists"), ("?|", "exists_any"), ("?&", "exists_all"), ("@>", "contains"), ("<@", "contained"),
+            ("||", "concat"), ("-", "delete"), ("#-", "delete_path"));
     }
 
     public static FunctionCatalog BuiltIn { get; } = new();
@@ -99,5 +103,15 @@ internal sealed class FunctionCatalog
         if (!table.TryGetValue(function.Name, out List<SqlFunction>? same))
             table.Add(function.Name, same = []);
         same.Add(function);
+    }
+
+    private void AddAliases(SqlType type, params (string Symbol, string Name)[] aliases)
+    {
+        foreach ((string symbol, string name) in aliases)
+        {
+            foreach (SqlFunction each in GetOperators(symbol).Where(each => each.Arguments[0] == type))
+                Add(_functions,
+                    new SqlFunction { Name = $"{type.Name}_{name}", Arguments = each.Arguments, Result = each.Result, Bind = each.Bind });
+        }
     }
 }

@@ -58,7 +58,6 @@ internal class RecordFormat : TypeFormat
     {
         SqlRecord first = left.Record;
         SqlRecord second = right.Record;
-        StackGuard.Check();
         int order = CompareAll(first.Values, second.Values, TypeAt);
         return order != 0 || first.Values.Length == second.Values.Length ? order
             : throw new SqlException(SqlState.DatatypeMismatch, "cannot compare record types with different numbers of columns");

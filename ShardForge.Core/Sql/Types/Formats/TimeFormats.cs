@@ -9,7 +9,7 @@ internal sealed class DateFormat : TypeFormat
 {
     public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(DateTimeParser.ParseDate(text, context));
 
-    public override string Format(SqlValue value, EvaluationContext context) => TimeText.FormatDate(value.Integer);
+    public override string Format(SqlValue value, EvaluationContext context) => DateStyles.FormatDate(value.Integer, context);
 
     public override void Write(SqlValue value, IBufferWriter<byte> output)
     {
@@ -61,7 +61,7 @@ internal sealed class TimestampFormat(bool hasZone) : MicrosecondsFormat
         SqlValue.From(DateTimeParser.ParseTimestamp(text, context, _hasZone));
 
     public override string Format(SqlValue value, EvaluationContext context) =>
-        TimeText.FormatTimestamp(value.Integer, _hasZone ? context.TimeZone : null);
+        DateStyles.FormatTimestamp(value.Integer, _hasZone ? context.TimeZone : null, context);
 
     public override SqlValue Read(ReadOnlySpan<byte> bytes)
     {

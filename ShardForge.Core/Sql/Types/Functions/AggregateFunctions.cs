@@ -139,8 +139,12 @@ internal static class AggregateFunctions
 
     private static void AddJson(FunctionCatalog catalog)
     {
-        AddJson(catalog, "agg(anyelement)", "[", "]",
-            static (text, types, arguments, context) => JsonWriter.Write(text, types[0], arguments[0], context));
+        AddJson(catalog, "agg(anyelement)", "[", "]", static (text, types, arguments, context) =>
+        {
+            // Each row or array after the first begins a line.
+            bool breaks = text.Length > 1 && !arguments[0].IsNull && (types[0].IsRow || types[0].IsArray);
+            JsonWriter.Write(text.Append(breaks ? "\n " : ""), types[0], arguments[0], context);
+        });
         AddJson(catalog, "object_agg(any, any)", "{ ", " }", static (text, types, arguments, context) =>
             JsonWriter.WriteMember(text, types[0], arguments[0], types[1], arguments[1], context));
     }

@@ -208,6 +208,7 @@ internal static class ArrayFunctions
                 ? SqlValue.From(kept == 0 ? SqlArray.Empty(array.ElementType) : array with
                 {
                     Lengths = [(int)kept, .. array.Lengths[1..]],
+                    LowerBounds = Array.ConvertAll(array.Lengths, static _ => 1),
                     Elements = array.Elements[..(int)(array.Elements.Length / length * kept)],
                 })
                 : throw new SqlException(SqlState.ArraySubscriptError,

@@ -316,9 +316,11 @@ internal static class JsonFunctions
     private static void AddRows(FunctionCatalog catalog)
     {
         catalog.AddRows("json_array_elements(json) json",
-            static _ => static (arguments, _) => Parts(arguments, isObject: false).Select(part => new[] { SqlValue.From(part.Text) }));
+            static _ => static (arguments, _) =>
+                Parts(arguments, isObject: false).Select(part => new[] { SqlValue.From(part.Text) }), ("value", SqlTypes.Json));
         catalog.AddRows("json_array_elements_text(json) text",
-            static _ => static (arguments, _) => Parts(arguments, isObject: false).Select(part => new[] { ToText(part.Text) }));
+            static _ => static (arguments, _) =>
+                Parts(arguments, isObject: false).Select(part => new[] { ToText(part.Text) }), ("value", SqlTypes.Text));
         catalog.AddRows("json_object_keys(json) text",
             static _ => static (arguments, _) => Parts(arguments, isObject: true).Select(part => new[] { SqlValue.From(part.Key!) }));
         catalog.AddRows("json_each(json) record", static _ => static (arguments, _) =>
@@ -328,9 +330,10 @@ internal static class JsonFunctions
             Parts(arguments, isObject: true).Select(part => new[] { SqlValue.From(part.Key!), ToText(part.Text) }), ("key",
                 SqlTypes.Text), ("value", SqlTypes.Text));
         catalog.AddRows("jsonb_array_elements(jsonb) jsonb",
-            static _ => static (arguments, _) => Items(arguments[0].Json).Select(item => new[] { SqlValue.From(item) }));
+            static _ => static (arguments, _) =>
+                Items(arguments[0].Json).Select(item => new[] { SqlValue.From(item) }), ("value", SqlTypes.Jsonb));
         catalog.AddRows("jsonb_array_elements_text(jsonb) text",
-            static _ => static (arguments, _) => Items(arguments[0].Json).Select(item => new[] { ToText(item) }));
+            static _ => static (arguments, _) => Items(arguments[0].Json).Select(item => new[] { ToText(item) }), ("value", SqlTypes.Text));
         catalog.AddRows("jsonb_object_keys(jsonb) text",
             static _ => static (arguments, _) => Members(arguments[0].Json).Select(member => new[] { SqlValue.From(member.Key) }));
         catalog.AddRows("jsonb_each(jsonb) record", static _ => static (arguments, _) =>

@@ -56,8 +56,15 @@ internal sealed class NumberTemplate
 
     private static string Quoted(string template, int at)
     {
-        int end = template.IndexOf('"', at + 1);
-        return end < 0 ? template[at..] : template[at..(end + 1)];
+        int end = at;
+        TimeTemplate.ReadQuoted(template, ref end);
+        return template[at..end];
+    }
+
+    private static string Unquoted(string piece)
+    {
+        int at = 0;
+        return piece[0] == '"' ? TimeTemplate.ReadQuoted(piece, ref at) : piece;
     }
 
     private static string? Find(ReadOnlySpan<char> rest)
@@ -164,7 +171,7 @@ internal sealed class NumberTemplate
                     text.Append(Ordinal(piece, whole, isNegative));
                     break;
                 default:
-                    text.Append(FormatSign(piece, isNegative) ?? piece.Trim('"'));
+                    text.Append(FormatSign(piece, isNegative) ?? Unquoted(piece));
                     break;
             }
         }

@@ -226,7 +226,7 @@ internal static class TimeFunctions
         catalog.Add("make_timestamptz(year int4, month int4, mday int4, hour int4, min int4, sec float8, timezone text) timestamptz",
             static (arguments, _) =>
             SqlValue.From(
-                SqlTimeZone.Find(arguments[6].Text).ToUtc(
+                SqlTimeZone.FindByOffsetOrName(arguments[6].Text).ToUtc(
                     Calendar.ToTimestamp(MakeDate(arguments), MakeTime(arguments[3..])))), Volatility.Stable);
         catalog.Add("make_interval(years int4 = 0, months int4 = 0, weeks int4 = 0, days int4 = 0, hours int4 = 0, mins int4 = 0, "
             + "secs float8 = 0) interval",
@@ -314,8 +314,8 @@ internal static class TimeFunctions
         catalog.Add("to_char(interval, text) text", static (arguments, _) =>
             SqlValue.From(TimeTemplate.Format(arguments[0].Interval, arguments[1].Text)), Volatility.Stable);
         catalog.Add("to_timestamp(text, text) timestamptz", static (arguments, context) =>
-            SqlValue.From(context.TimeZone.ToUtc(TimeTemplate.Parse(arguments[0].Text, arguments[1].Text))), Volatility.Stable);
+            SqlValue.From(new TimeTemplateReader(arguments[0].Text, arguments[1].Text).ToUtc(context.TimeZone)), Volatility.Stable);
         catalog.Add("to_date(text, text) date", static (arguments, _) =>
-            SqlValue.From(Calendar.Split(TimeTemplate.Parse(arguments[0].Text, arguments[1].Text)).Days), Volatility.Stable);
+            SqlValue.From(Calendar.Split(new TimeTemplateReader(arguments[0].Text, arguments[1].Text).Local).Days), Volatility.Stable);
     }
 }

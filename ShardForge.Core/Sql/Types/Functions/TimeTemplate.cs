@@ -11,12 +11,12 @@ namespace ShardForge.Sql.Types.Functions;
 /// text.</remarks>
 internal static class TimeTemplate
 {
-    private static readonly string[] s_months =
+    public static readonly string[] Months =
         ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
 
-    private static readonly string[] s_days = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+    public static readonly string[] Days = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
-    private static readonly string[] s_romans = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
+    public static readonly string[] Romans = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
     /// <summary>Longer ones first. Where upper and lower case give different texts, all three forms are listed.</summary>
     private static readonly string[] s_pieces =
@@ -28,9 +28,9 @@ internal static class TimeTemplate
         "PM", "RM", "SS", "TZ", "US", "WW", "YY", "ad", "am", "bc", "pm", "rm", "tz", "D", "I", "J", "Q", "W", "Y",
     ];
 
-    private readonly record struct Piece(string Name, string Literal, bool IsUnpadded, string Ordinal);
+    public readonly record struct Piece(string Name, string Literal, bool IsUnpadded, string Ordinal, bool IsQuoted = false);
 
-    private static List<Piece> Split(string template)
+    public static List<Piece> Split(string template)
     {
         List<Piece> pieces = [];
         bool isUnpadded = false;
@@ -55,13 +55,11 @@ internal static class TimeTemplate
             }
             else if (rest[0] == '"')
             {
-                int end = template.IndexOf('"', at + 1);
-                end = end < 0 ? template.Length : end;
-                pieces.Add(new Piece("", template[(at + 1)..end].Replace("\\", "", StringComparison.Ordinal), false, ""));
-                at = end + 1;
+                pieces.Add(new Piece("", ReadQuoted(template, ref at), false, "", IsQuoted: true));
             }
             else
             {
+                at += rest.StartsWith("\\\"") ? 1 : 0;
                 pieces.Add(new Piece("", template[at++].ToString(), false, ""));
             }
         }
@@ -69,18 +67,23 @@ internal static class TimeTemplate
         return pieces;
     }
 
+    /// <summary>From a double quote to behind the next one that has no backslash before it.</summary>
+    public static string ReadQuoted(string template, ref int at)
+    {
+        StringBuilder text = new();
+        for (at++; at < template.Length && template[at] != '"'; at++)
+            text.Append(template[at] == '\\' && at + 1 < template.Length ? template[++at] : template[at]);
+        at = Math.Min(at + 1, template.Length);
+        return text.ToString();
+    }
+
     private static string? Find(ReadOnlySpan<char> rest)
     {
         foreach (string piece in s_pieces)
         {
-            if (rest.StartsWith(piece))
-                return piece;
-        }
-
-        // Pieces that give numbers do not care for their case.
-        foreach (string piece in s_pieces)
-        {
-            if (rest.StartsWith(piece, StringComparison.OrdinalIgnoreCase) && !char.IsAsciiLetterLower(piece[^1]))
+            // Pieces that give numbers may be all in lower case too.
+            if (rest.StartsWith(piece) || (rest.StartsWith(piece, StringComparison.OrdinalIgnoreCase)
+                && !rest[..piece.Length].ContainsAnyInRange('A', 'Z') && !s_pieces.Contains(piece.ToLowerInvariant())))
                 return piece;
         }
 
@@ -103,7 +106,7 @@ internal static class TimeTemplate
                 continue;
             }
 
-            string value = FormatDate(piece, days) ?? FormatTime(piece, time) ?? FormatZone(piece, zone, offset);
+            string value = FormatDate(piece, days) ?? FormatTime(piece, time) ?? FormatZone(piece, zone?.AbbreviationAt(timestamp), offset);
             text.Append(value).Append(piece.Ordinal.Length == 0 ? "" : OrdinalOf(value, piece.Ordinal));
         }
 
@@ -169,6 +172,8 @@ internal static class TimeTemplate
 
     private static string OrdinalOf(string number, string form)
     {
+        if (number is not [.., >= '0' and <= '9'])
+            return "";
         int last = number[^1] - '0';
         bool isTeen = number.Length > 1 && number[^2] == '1';
         string ending = isTeen ? "th" : last switch { 1 => "st", 2 => "nd", 3 => "rd", _ => "th" };
@@ -207,12 +212,12 @@ internal static class TimeTemplate
             "W" => Number(piece, ((day - 1) / 7) + 1, 1),
             "WW" => Number(piece, ((dayOfYear - 1) / 7) + 1, 2),
             "IW" => Number(piece, isoWeek, 2),
-            "CC" => Number(piece, year > 0 ? (year + 99) / 100 : (year / 100) - 1, 2),
+            "CC" => Number(piece, year > 0 ? (year + 99) / 100 : (year / 100) - 1, year > 0 ? 2 : 3),
             "J" => Number(piece, days + 2_451_545, 1),
             "Q" => Number(piece, ((month - 1) / 3) + 1, 1),
-            "RM" => piece.IsUnpadded ? s_romans[month - 1] : s_romans[month - 1].PadRight(4),
-            "rm" => piece.IsUnpadded ? s_romans[month - 1].ToLowerInvariant() : s_romans[month - 1].ToLowerInvariant().PadRight(4),
-            _ => FormatName(piece, s_months[month - 1], s_days[weekday]),
+            "RM" => piece.IsUnpadded ? Romans[month - 1] : Romans[month - 1].PadRight(4),
+            "rm" => piece.IsUnpadded ? Romans[month - 1].ToLowerInvariant() : Romans[month - 1].ToLowerInvariant().PadRight(4),
+            _ => FormatName(piece, Months[month - 1], Days[weekday]),
         };
     }
 
@@ -261,11 +266,11 @@ internal static class TimeTemplate
         };
     }
 
-    private static string FormatZone(Piece piece, SqlTimeZone? zone, int offset) => piece.Name switch
+    private static string FormatZone(Piece piece, string? zone, int offset) => piece.Name switch
     {
-        "TZ" => zone?.Name.ToUpperInvariant() ?? "",
-        "tz" => zone?.Name.ToLowerInvariant() ?? "",
-        "TZH" => TimeText.FormatOffset(offset / 3600 * 3600),
+        "TZ" => zone ?? "",
+        "tz" => zone?.ToLowerInvariant() ?? "",
+        "TZH" => TimeText.FormatOffset(offset)[..3],
         "TZM" => (Math.Abs(offset) / 60 % 60).ToString("D2", CultureInfo.InvariantCulture),
         _ => TimeText.FormatOffset(offset),
     };
@@ -280,143 +285,14 @@ internal static class TimeTemplate
         bool hasTime = Array.Exists(names, static name =>
             name[0] is 'H' or 'S' or 'A' or 'P' || name is "MI" or "MS" or "US" or ['F', 'F', _]);
         bool hasDate = Array.Exists(names, static name => name[0] is 'Y' or 'D' or 'J' || name is "MM" or "MON" or "MONTH");
-        long timestamp = Parse(text, template);
+        TimeTemplateReader read = new(text, template);
+        long timestamp = read.Local;
         (long days, long time) = Calendar.Split(timestamp);
         if (!hasTime)
             return (SqlTypes.Date, SqlValue.From(days));
         if (!hasDate)
             return (SqlTypes.Time, SqlValue.From(time));
         return Array.Exists(names, static name => name is "TZH" or "TZ" or "OF")
-            ? (SqlTypes.TimestampTz, SqlValue.From(context.TimeZone.ToUtc(timestamp))) : (SqlTypes.Timestamp, SqlValue.From(timestamp));
-    }
-
-    /// <summary>What the template does not mention is the first of its kind: 1 January of year 1 BC, midnight.</summary>
-    public static long Parse(string text, string template)
-    {
-        Dictionary<string, long> fields = new(StringComparer.Ordinal);
-        int at = 0;
-        foreach (Piece piece in Split(template))
-        {
-            if (piece.Name.Length == 0)
-            {
-                // Separators match any others; blanks in the text are skipped.
-                bool isSeparator = !char.IsLetterOrDigit(piece.Literal.Length == 0 ? ' ' : piece.Literal[0]);
-                if (isSeparator ? at < text.Length && !char.IsLetterOrDigit(text[at])
-                    && text[at] is not ('-' or '+') | piece.Literal == "-" : at < text.Length)
-                    at += Math.Min(piece.Literal.Length, text.Length - at);
-                continue;
-            }
-
-            while (at < text.Length && text[at] == ' ')
-                at++;
-            if (at < text.Length)
-                ReadPiece(piece.Name, text, ref at, fields);
-        }
-
-        return Combine(fields, text);
-    }
-
-    private static void ReadPiece(string name, string text, ref int at, Dictionary<string, long> fields)
-    {
-        string upper = name.ToUpperInvariant();
-        if (upper is "MONTH" or "MON" or "DAY" or "DY")
-        {
-            string[] names = upper[0] == 'M' ? s_months : s_days;
-            int index = FindName(names, text.AsSpan(at), upper is "MON" or "DY", out int length);
-            if (index < 0)
-                throw InvalidValue(text[at..], name);
-            if (upper[0] == 'M')
-                fields["MM"] = index + 1;
-            at += length;
-        }
-        else if (upper is "AM" or "PM" or "A.M." or "P.M." or "BC" or "AD" or "B.C." or "A.D.")
-        {
-            char first = char.ToUpperInvariant(text[at]);
-            fields[upper[0] is 'P' || (upper[0] == 'A' && upper.Contains('M', StringComparison.Ordinal))
-                ? "PM"
-                : "BC"] = first is 'P' or 'B'
-                ? 1
-                : 0;
-            at = Math.Min(text.Length, at + upper.Length);
-        }
-        else
-        {
-            ReadNumber(upper, text, ref at, fields);
-        }
-    }
-
-    private static void ReadNumber(string name, string text, ref int at, Dictionary<string, long> fields)
-    {
-        int lengthMax = name switch
-        {
-            "YYYY" or "IYYY" or "J" => 9,
-            "US" or "FF6" => 6,
-            "SSSS" or "SSSSS" => 5,
-            "MS" or "DDD" or "FF3" or "YYY" => 3,
-            "Y" or "D" or "Q" or "W" => 1,
-            _ => 2,
-        };
-        int start = at;
-        if (at < text.Length && text[at] is '-' or '+')
-            at++;
-        while (at < text.Length && at - start < lengthMax && char.IsAsciiDigit(text[at]))
-            at++;
-        if (!long.TryParse(text.AsSpan(start, at - start), NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long value))
-            throw InvalidValue(text[start..Math.Min(text.Length, start + lengthMax)], name);
-        int digits = at - start;
-        (string field, long number) = name switch
-        {
-            "YYY" or "YY" or "Y" => ("YYYY", value + (value < 70 ? 2000 : value < 100 ? 1900 : value < 520 ? 2000 : 1000)),
-            "HH" => ("HH12", value),
-            "MS" or "US" or ['F', 'F', _] => ("US", value * (long)Math.Pow(10, 6 - digits)),
-            "SSSSS" => ("SSSS", value),
-            _ => (name, value),
-        };
-        fields[field] = number;
-    }
-
-    private static int FindName(string[] names, ReadOnlySpan<char> text, bool isShort, out int length)
-    {
-        length = 0;
-        for (int i = 0; i < names.Length; i++)
-        {
-            string name = isShort ? names[i][..3] : names[i];
-            if (text.StartsWith(name, StringComparison.OrdinalIgnoreCase))
-            {
-                length = name.Length;
-                return i;
-            }
-        }
-
-        return -1;
-    }
-
-    private static SqlException InvalidValue(string value, string piece) =>
-        new(SqlState.InvalidDateTimeFormat, $"invalid value \"{value}\" for \"{piece}\"") { Detail = "Value must be an integer." };
-
-    private static long Combine(Dictionary<string, long> fields, string text)
-    {
-        long year = fields.GetValueOrDefault("YYYY", fields.ContainsKey("BC") ? 1 : 0);
-        if (fields.GetValueOrDefault("BC") == 1)
-            year = 1 - year;
-        long month = fields.GetValueOrDefault("MM", 1);
-        long day = fields.GetValueOrDefault("DD", 1);
-        long hour = fields.GetValueOrDefault("HH24");
-        if (fields.TryGetValue("HH12", out long half))
-            hour = (half % 12) + (fields.GetValueOrDefault("PM") == 1 ? 12 : 0);
-        long minute = fields.GetValueOrDefault("MI");
-        long second = fields.GetValueOrDefault("SS");
-        bool exists = month is >= 1 and <= 12 && day >= 1 && day <= Calendar.DaysInMonth(year, (int)month) && hour is >= 0 and < 24
-            && minute is >= 0 and < 60 && second is >= 0 and < 60;
-        if (!exists)
-            throw new SqlException(SqlState.DateTimeOverflow, $"date/time field value out of range: \"{text}\"");
-        long days = fields.TryGetValue("J", out long julian) ? julian - 2_451_545
-            : fields.TryGetValue("DDD", out long dayOfYear)
-                ? Calendar.ToDays(year, 1, 1) + dayOfYear - 1
-                : Calendar.ToDays(year, (int)month, (int)day);
-        long time = fields.TryGetValue("SSSS", out long seconds)
-            ? seconds * Calendar.MicrosecondsPerSecond
-            : (hour * Calendar.MicrosecondsPerHour) + (minute * Calendar.MicrosecondsPerMinute) + (second * Calendar.MicrosecondsPerSecond);
-        return Calendar.ToTimestamp(days, time + fields.GetValueOrDefault("US"));
+            ? (SqlTypes.TimestampTz, SqlValue.From(read.ToUtc(context.TimeZone))) : (SqlTypes.Timestamp, SqlValue.From(timestamp));
     }
 }

@@ -22,8 +22,10 @@ internal static class JsonChange
             throw new SqlException(SqlState.InvalidParameterValue, mode == Mode.Remove
                 ? "cannot delete path in scalar"
                 : "cannot set path in scalar");
-        return path.IsEmpty
-            ? value : value is JsonObject members
+        StackGuard.Check();
+        if (path is [{ IsNull: true }, ..])
+            throw new SqlException(SqlState.NullNotAllowed, "path element is null");
+        return path.IsEmpty || (mode == Mode.Remove && value is JsonArray { Items.Count: 0 }) ? value : value is JsonObject members
             ? ChangeMember(members, path, changed, mode)
             : ChangeElement((JsonArray)value, path, changed, mode);
     }

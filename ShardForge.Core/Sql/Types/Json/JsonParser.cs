@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Types.Json;
 internal ref struct JsonParser
 {
     /// <summary>Deeper nesting is refused, since every later walk recurses.</summary>
-    private const int DepthMax = 1000;
+    public const int DepthMax = 1000;
 
     private readonly string _text;
     private int _at;

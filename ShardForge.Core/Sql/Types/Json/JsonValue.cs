@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Text;
+using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Json;
 
@@ -23,6 +24,17 @@ internal abstract class JsonValue : IComparable<JsonValue>
     protected abstract int CompareSame(JsonValue other);
 
     public abstract void Write(StringBuilder text);
+
+    protected virtual int Depth => 0;
+
+    /// <summary>Of an array or object. No function may build a value that could be stored, and then not be parsed again.</summary>
+    protected static int DepthAround(IEnumerable<JsonValue> parts)
+    {
+        int deepest = 0;
+        foreach (JsonValue part in parts)
+            deepest = Math.Max(deepest, part.Depth);
+        return deepest < JsonParser.DepthMax - 1 ? deepest + 1 : throw StackGuard.TooDeep();
+    }
 
     /// <summary>The member of an object, or the element of an array, counted from 0 or from its end.</summary>
     public JsonValue? Step(string key)
@@ -123,6 +135,8 @@ internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
 {
     public IReadOnlyList<JsonValue> Items { get; } = items;
 
+    protected override int Depth { get; } = DepthAround(items);
+
     /// <summary>Below 0: from the end.</summary>
     public JsonValue? ElementAt(long index)
     {
@@ -168,7 +182,10 @@ internal sealed class JsonObject : JsonValue
         _members = new SortedList<string, JsonValue>(KeyOrder.Instance);
         foreach ((string key, JsonValue value) in members)
             _members[key] = value;
+        Depth = DepthAround(_members.Values);
     }
+
+    protected override int Depth { get; }
 
     public IEnumerable<KeyValuePair<string, JsonValue>> Members => _members;
 

@@ -1,5 +1,6 @@
 using System.Text;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Json;
 
@@ -42,7 +43,7 @@ internal static class JsonWriter
     /// <summary>Dates have the T of ISO 8601, and offsets their minutes.</summary>
     private static string FormatText(SqlType type, SqlValue value, EvaluationContext context)
     {
-        string text = type.Format.Format(value, context);
+        string text = type.Format.Format(value, context.DateStyle == DateStyle.Iso ? context : context with { DateStyle = DateStyle.Iso });
         if (type != SqlTypes.Timestamp && type != SqlTypes.TimestampTz)
             return text;
         text = text.Replace(' ', 'T').Replace("TBC", " BC", StringComparison.Ordinal);
@@ -127,7 +128,9 @@ internal static class JsonWriter
     {
         if (key.IsNull)
             throw new SqlException(SqlState.InvalidParameterValue, "null value not allowed for object key");
-        JsonString.WriteQuoted(text, keyType == SqlTypes.Boolean ? key.Boolean ? "true" : "false" : keyType.Format.Format(key, context));
+        if (keyType.IsArray || keyType.IsRow || keyType == SqlTypes.Json || keyType == SqlTypes.Jsonb)
+            throw new SqlException(SqlState.InvalidParameterValue, "key value must be scalar, not array, composite, or json");
+        JsonString.WriteQuoted(text, keyType == SqlTypes.Boolean ? key.Boolean ? "true" : "false" : FormatText(keyType, key, context));
         text.Append(" : ");
         Write(text, type, value, context);
     }

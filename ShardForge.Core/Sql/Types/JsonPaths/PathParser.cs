@@ -32,6 +32,10 @@ internal sealed class PathParser
     public static PathExpression Parse(string text)
     {
         PathParser parser = new(text);
+
+        // Each operator and each step is a level for the evaluator, so the length has a bound as the brackets have.
+        if (parser._tokens.Count > 2 * DepthMax)
+            throw StackGuard.TooDeep();
         if (parser._tokens.Count == 1)
             throw new SqlException(SqlState.InvalidText, $"invalid input syntax for type jsonpath: \"{text}\"");
         bool isStrict = parser.Accept("strict");

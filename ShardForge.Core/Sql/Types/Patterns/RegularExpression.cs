@@ -6,6 +6,8 @@ namespace ShardForge.Sql.Types.Patterns;
 /// <summary>Compiled regular expressions, and texts that stand for what they found.</summary>
 internal static class RegularExpression
 {
+    private const int GroupsMax = 1_000;
+
     /// <summary>A pattern from outside must not hold a thread for long.</summary>
     private static readonly TimeSpan s_timeMax = TimeSpan.FromSeconds(5);
 
@@ -22,6 +24,8 @@ internal static class RegularExpression
 
     private static Regex Create(string pattern, string flags)
     {
+        if (pattern.Count('(') > GroupsMax)
+            throw new SqlException(SqlState.InvalidRegularExpression, "invalid regular expression: regular expression is too complex");
         (string translated, RegexOptions options) = ExpressionTranslator.Translate(pattern, flags);
         try
         {

@@ -26,6 +26,7 @@ internal ref struct DateTimeParser
     private int? _day;
     private int? _dayOfYear;
     private bool _hasShortYear;
+    private bool _hasMonthName;
     private bool _isBeforeChrist;
     private bool? _isAfternoon;
     private long? _time;
@@ -183,7 +184,7 @@ internal ref struct DateTimeParser
             length++;
         }
 
-        if (HasDate || separators == 0)
+        if ((HasDate && !(_hasMonthName && _year is null && _day is null)) || separators == 0)
             throw Invalid();
         ReadOnlySpan<char> date = Take(length);
         if (separators == 1 && CountDigits(date) >= 4 && date.Length - CountDigits(date) == 4 && separator != '/')
@@ -214,6 +215,11 @@ internal ref struct DateTimeParser
         {
             _year = value;
             _hasShortYear = part.Length <= 2;
+        }
+        else if (_hasMonthName && _hasShortYear && _day is null && part.Length >= 3)
+        {
+            // 08-Jan-1999 where the year is expected first.
+            (_day, _year, _hasShortYear) = ((int?)_year, value, false);
         }
         else if (_year is null && _month is null && _day is null && _context.DateOrder == DateOrder.YearMonthDay)
         {
@@ -251,6 +257,11 @@ internal ref struct DateTimeParser
             parts[count++] = ParseNumber(whole[range]);
         }
 
+        // Two parts with a fraction are minutes and seconds.
+        if (count == 2 && point >= 0)
+            (parts[0], parts[1], parts[2]) = (0, parts[0], parts[1]);
+        if (text.Count('.') > 1 || (point >= 0 && text[point..].Contains(':')))
+            throw Invalid();
         SetTime(parts[0], parts[1], parts[2], point < 0 ? 0 : ParseFraction(text[point..]));
     }
 
@@ -261,6 +272,8 @@ internal ref struct DateTimeParser
             throw OutOfRange($"date/time field value out of range: \"{_text}\"");
         _time = (hours * Calendar.MicrosecondsPerHour) + (minutes * Calendar.MicrosecondsPerMinute) + (
             seconds * Calendar.MicrosecondsPerSecond) + microseconds;
+        if (_time > Calendar.MicrosecondsPerDay)
+            throw FieldOutOfRange();
     }
 
     /// <summary>PostgreSQL goes through a double here, and so do halves of a microsecond.</summary>
@@ -280,12 +293,13 @@ internal ref struct DateTimeParser
             _month = (int)ParseNumber(digits[^4..^2]);
             _day = (int)ParseNumber(digits[^2..]);
         }
-        else if (_time is null && digits.Length is 6 or 4 && _time is null && (isClock || (_year is not null && _month is not null)))
+        else if (_time is null && digits.Length is 6 or 4 && (isClock || (_year is not null && _day is not null)))
         {
             long seconds = digits.Length == 6 ? ParseNumber(digits[4..]) : 0;
             SetTime(ParseNumber(digits[..2]), ParseNumber(digits[2..4]), seconds, ParseFraction(fraction));
         }
-        else if (fraction.IsEmpty && (HasDate || digits.Length <= 2) && _typeName != "time")
+        else if (fraction.IsEmpty && (HasDate || digits.Length <= 2 || (digits.Length <= 5 && !_rest.IsWhiteSpace()))
+            && _typeName != "time")
         {
             if (_month is not null && _day is null && digits.Length <= 2)
                 _day = (int)ParseNumber(digits);
@@ -311,7 +325,7 @@ internal ref struct DateTimeParser
         if (length == 0)
             length = _rest.Length;
         ReadOnlySpan<char> offset = Take(length);
-        if (_offset is not null || (_time is null && SqlTimeZone.TryParseOffset(offset, out _)))
+        if (_offset is not null || (_time is null && _day is null && SqlTimeZone.TryParseOffset(offset, out _)))
             throw Invalid();
         _offset = SqlTimeZone.TryParseOffset(offset, out int seconds)
             ? seconds
@@ -412,6 +426,7 @@ internal ref struct DateTimeParser
     private void SetMonth(int month)
     {
         // In 2 Jan the number was taken for a month first.
+        _hasMonthName = true;
         if (_month is not null && _day is null)
             _day = _month;
         else if (_month is not null)
@@ -458,7 +473,7 @@ internal ref struct DateTimeParser
         int day = _day!.Value;
         if (month is < 1 or > 12 || day < 1 || day > Calendar.DaysInMonth(year, month))
             throw FieldOutOfRange();
-        return year is >= Calendar.YearMin and <= Calendar.DateYearMax
+        return year is >= Calendar.YearMin and <= Calendar.DateYearMax && Calendar.ToDays(year, month, day) >= -JulianDayOf2000
             ? Calendar.ToDays(year, month, day)
             : throw OutOfRange($"{_typeName} out of range: \"{_text}\"");
     }

@@ -7,12 +7,15 @@ namespace ShardForge.Sql.Types.Times;
 /// <summary>Reads intervals: <c>1 year 2 mons 3 days 04:05:06</c>, <c>1.5 hours ago</c>, <c>1-2</c>, <c>P1Y2MT3H</c>.</summary>
 internal ref struct IntervalParser
 {
+    // So many hours, and sums of them, still fit a decimal as microseconds.
+    private const decimal CountMax = 1e19m;
+
     private readonly string _text;
     private readonly IntervalFields _fields;
     private ReadOnlySpan<char> _rest;
-    private double _microseconds;
-    private double _days;
-    private double _months;
+    private decimal _microseconds;
+    private decimal _days;
+    private decimal _months;
 
     private IntervalParser(string text, IntervalFields fields)
     {
@@ -35,9 +38,9 @@ internal ref struct IntervalParser
 
     private readonly SqlInterval GetResult() =>
         _months is >= int.MinValue and <= int.MaxValue && _days is >= int.MinValue and <= int.MaxValue
-            && Math.Abs(_microseconds) < long.MaxValue
+            && Math.Round(_microseconds) is >= long.MinValue and <= long.MaxValue
         ? new SqlInterval((long)Math.Round(_microseconds), (int)_days, (int)_months)
-        : throw OutOfRange();
+        : throw FieldOutOfRange();
 
     private void ReadAll()
     {
@@ -56,6 +59,7 @@ internal ref struct IntervalParser
             else
             {
                 ReadPiece();
+                GetResult();
                 pieces++;
             }
         }
@@ -82,10 +86,10 @@ internal ref struct IntervalParser
             int dash = digits.IndexOf('-');
             ReadOnlySpan<char> rest = digits[(dash + 1)..];
             int end = rest.IndexOf('-');
-            double month = ParseNumber(end < 0 ? rest : rest[..end]);
+            decimal month = ParseNumber(end < 0 ? rest : rest[..end]);
             if (month >= 12 || end >= 0)
                 throw month >= 12 ? FieldOutOfRange() : Invalid();
-            double months = (ParseNumber(digits[..dash]) * 12) + month;
+            decimal months = (ParseNumber(digits[..dash]) * 12) + month;
             _months += isNegative ? -months : months;
         }
         else
@@ -94,9 +98,9 @@ internal ref struct IntervalParser
         }
     }
 
-    private readonly double ReadTime(ReadOnlySpan<char> text)
+    private readonly decimal ReadTime(ReadOnlySpan<char> text)
     {
-        Span<double> parts = stackalloc double[3];
+        Span<decimal> parts = stackalloc decimal[3];
         int count = 0;
         foreach (Range range in text.Split(':'))
         {
@@ -107,7 +111,7 @@ internal ref struct IntervalParser
 
         // Two parts are hours and minutes, unless the second one has a fraction or the type says minute to second.
         bool isShort = count == 2 && (text.Contains('.') || _fields == (IntervalFields.Minute | IntervalFields.Second));
-        (double hours, double minutes, double seconds) = isShort ? (0, parts[0], parts[1]) : (parts[0], parts[1], parts[2]);
+        (decimal hours, decimal minutes, decimal seconds) = isShort ? (0, parts[0], parts[1]) : (parts[0], parts[1], parts[2]);
         if (minutes >= 60 && !isShort || seconds > 60)
             throw FieldOutOfRange();
         return (hours * Calendar.MicrosecondsPerHour) + (minutes * Calendar.MicrosecondsPerMinute) + Math.Round(
@@ -129,7 +133,7 @@ internal ref struct IntervalParser
     private readonly bool IsBeforeTime()
     {
         int length = _rest.IndexOfAnyExcept(Texts.NumberSigns);
-        return (length < 0 ? _rest : _rest[..length]).Contains(':');
+        return (length < 0 ? _rest : _rest[..length]).Contains(':') || (!_rest.IsEmpty && length < 0 && UnitOfFields() == "hour");
     }
 
     private readonly string UnitOfFields()
@@ -141,7 +145,7 @@ internal ref struct IntervalParser
     }
 
     /// <summary>The fraction of a unit flows down: half a month is 15 days, half a day 12 hours; but half a year is six months.</summary>
-    private void Add(double count, string unit)
+    private void Add(decimal count, string unit)
     {
         switch (unit)
         {
@@ -187,9 +191,9 @@ internal ref struct IntervalParser
         }
     }
 
-    private void AddYears(double count) => _months += Math.Round(count * 12);
+    private void AddYears(decimal count) => _months += Math.Round(count * 12);
 
-    private void AddDays(double count)
+    private void AddDays(decimal count)
     {
         _days += Math.Truncate(count);
         _microseconds += Math.Round((count - Math.Truncate(count)) * Calendar.MicrosecondsPerDay);
@@ -210,9 +214,15 @@ internal ref struct IntervalParser
             }
 
             int length = _rest.IndexOfAnyExcept(Texts.NumberSigns);
+            if (length < 0 || (length > 0 && _rest[length] == 'T'))
+            {
+                ReadIsoFields(length < 0 ? _rest.Length : length, isTime);
+                continue;
+            }
+
             if (length <= 0)
                 throw Invalid();
-            double count = ParseNumber(_rest[..length]);
+            decimal count = ParseNumber(_rest[..length]);
             string unit = (_rest[length], isTime) switch
             {
                 ('Y', false) => "year",
@@ -225,19 +235,31 @@ internal ref struct IntervalParser
                 _ => throw Invalid(),
             };
             Add(count, unit);
+            GetResult();
             _rest = _rest[(length + 1)..];
         }
     }
 
-    private readonly double ParseNumber(ReadOnlySpan<char> text) =>
-        double.TryParse(text, NumberStyles.AllowDecimalPoint | NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture,
-            out double value)
-            ? value
+    /// <summary>The other form of ISO 8601: <c>P0001-02-03T04:05:06</c>, or the same without signs.</summary>
+    private void ReadIsoFields(int length, bool isTime)
+    {
+        string text = _rest[..length].ToString();
+        string[] parts = text.Split(isTime ? ':' : '-', 3);
+        if (parts.Length == 1 && length == (isTime ? 6 : 8))
+            parts = [text[..^4], text[^4..^2], text[^2..]];
+        foreach ((string part, string unit) in parts.Zip<string, string>(isTime ? ["hour", "minute", "second"] : ["year", "month", "day"]))
+            Add(ParseNumber(part), unit);
+        GetResult();
+        _rest = _rest[length..];
+    }
+
+    private readonly decimal ParseNumber(ReadOnlySpan<char> text) =>
+        decimal.TryParse(text, NumberStyles.AllowDecimalPoint | NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture,
+            out decimal value)
+            ? Math.Abs(value) <= CountMax ? value : throw FieldOutOfRange()
             : throw Invalid();
 
     private readonly SqlException Invalid() => new(SqlState.InvalidDateTimeFormat, $"invalid input syntax for type interval: \"{_text}\"");
-
-    private readonly SqlException OutOfRange() => new(SqlState.DateTimeOverflow, "interval out of range");
 
     private readonly SqlException FieldOutOfRange() => new(SqlState.IntervalOverflow, $"interval field value out of range: \"{_text}\"");
 }

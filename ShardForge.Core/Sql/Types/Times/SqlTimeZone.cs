@@ -58,7 +58,8 @@ internal sealed class SqlTimeZone
         int start = name.StartsWith('<') ? name.IndexOf('>', StringComparison.Ordinal) + 1 : 0;
         while (start < name.Length && char.IsAsciiLetter(name[start]))
             start++;
-        return TryParseOffset(name.AsSpan(start), out seconds);
+        return TryParseOffset(start < name.Length && char.IsAsciiDigit(name[start])
+            ? $"+{name[start..]}" : name.AsSpan(start), out seconds);
     }
 
     /// <summary><c>+02</c>, <c>-0330</c>, <c>+2:30:15</c>.</summary>
@@ -101,12 +102,25 @@ internal sealed class SqlTimeZone
     public long ToLocal(long timestamp) =>
         Calendar.IsFinite(timestamp) ? timestamp + (OffsetAt(timestamp) * Calendar.MicrosecondsPerSecond) : timestamp;
 
-    /// <summary>A time that the clocks skip or show twice is taken as standard time, as PostgreSQL does.</summary>
+    /// <summary>A time that the clocks skip or show twice has the smaller of the two offsets, as in PostgreSQL.</summary>
     public long ToUtc(long local) => Calendar.IsFinite(local) ? local - (OffsetOfLocal(local) * Calendar.MicrosecondsPerSecond) : local;
 
-    public int OffsetOfLocal(long local) => _region is null
-        ? _secondsEast
-        : (int)_region.GetUtcOffset(ToDateTime(local, DateTimeKind.Unspecified)).TotalSeconds;
+    public int OffsetOfLocal(long local)
+    {
+        int after = OffsetAt(local + Calendar.MicrosecondsPerDay);
+        return OffsetAt(local - (after * Calendar.MicrosecondsPerSecond)) == after ? after : OffsetAt(local - Calendar.MicrosecondsPerDay);
+    }
+
+    /// <summary><c>CEST</c>, or the offset where the system knows only a long name.</summary>
+    public string AbbreviationAt(long timestamp)
+    {
+        string name = _region is null ? string.Concat(Name.TakeWhile(char.IsAsciiLetter))
+            : _region.IsDaylightSavingTime(ToDateTime(timestamp, DateTimeKind.Utc)) ? _region.DaylightName : _region.StandardName;
+        return name.Length is > 0 and <= 6 ? name.ToUpperInvariant() : TimeText.FormatOffset(OffsetAt(timestamp));
+    }
+
+    /// <summary>Where a bare number counts to the east: in <c>make_timestamptz</c>.</summary>
+    public static SqlTimeZone FindByOffsetOrName(string name) => TryParseOffset(name, out int seconds) ? Fixed(seconds) : Find(name);
 
     /// <summary>Far from our time the rules of the nearest year that .NET knows count.</summary>
     private static DateTime ToDateTime(long timestamp, DateTimeKind kind)

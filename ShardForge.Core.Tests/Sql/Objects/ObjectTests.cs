@@ -1,0 +1,114 @@
+using Npgsql;
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.Definitions;
+using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.Wire;
+
+namespace ShardForge.Tests.Sql.Objects;
+
+/// <summary>Types, routines, views and rights with the answers of a real PostgreSQL. Each file is one session.</summary>
+/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
+public sealed class ObjectTests
+{
+    private enum Mood
+    {
+        Sad,
+        Fine,
+        Happy,
+    }
+
+    [Test]
+    public async Task Objects_give_what_PostgreSQL_gives(
+        [Values("Blocks", "Domains", "Enums", "Functions", "Rights", "Temporary", "Values", "Views")] string name)
+    {
+        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
+        {
+            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
+            if (postgres is null)
+                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
+            GoldenCases.Check(name + ".txt", postgres!.Answer);
+            return;
+        }
+
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        GoldenCases.Check(name + ".txt", statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
+    }
+
+    [Test]
+    public async Task Npgsql_maps_enums_and_composites_also_with_a_label_that_is_newer_than_the_prepared_statement()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create type mood as enum ('sad', 'happy'); create domain age as int check (value >= 0);"
+            + "create type person as (age age, mood mood); create table t (one mood, many mood[], who person)");
+        NpgsqlDataSourceBuilder builder = new(node.ConnectionString().ToString());
+        builder.MapEnum<Mood>();
+        builder.MapComposite<Person>();
+        await using NpgsqlDataSource source = builder.Build();
+        await using NpgsqlConnection connection = await source.OpenConnectionAsync();
+        await using NpgsqlCommand insert = new("insert into t values ($1, $2, $3) returning *", connection);
+        object[] row = [Mood.Fine, new[] { Mood.Happy, Mood.Sad }, new Person { Age = 3, Mood = Mood.Fine }];
+        insert.Parameters.AddRange(Array.ConvertAll(row, static value => new NpgsqlParameter { Value = value }));
+        await insert.PrepareAsync();
+        await node.ExecuteAsync("alter type mood add value 'fine' after 'sad'");
+
+        await using (NpgsqlDataReader reader = await insert.ExecuteReaderAsync())
+        {
+            await reader.ReadAsync();
+            Assert.That(new[] { reader[0], reader[1], reader[2] }, Is.EqualTo(row));
+        }
+
+        insert.Parameters[2].Value = new Person { Age = -1 };
+        Assert.That(Assert.ThrowsAsync<PostgresException>(() => insert.ExecuteNonQueryAsync())!.SqlState, Is.EqualTo("23514"));
+    }
+
+    [TestCase("update t set open = -1")]
+    [TestCase("update t set open = null")]
+    [TestCase("update t set open = 2 where open = 1")]
+    [TestCase("call spoil()")]
+    [TestCase("do $$ declare d text; begin call spoil(); exception when others then get stacked diagnostics d = pg_exception_detail;"
+        + "raise check_violation using message = d; end $$")]
+    public async Task An_error_shows_no_value_that_the_user_may_not_read(string statement)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await using ShardForgeCommand command = new("""
+            create table t (open int not null check (open > 0), hidden text, unique (open, hidden));
+            insert into t values (1, 'secret'), (2, 'secret');
+            create procedure spoil() language sql as 'update t set open = 0';
+            create role clerk; grant select (open), update (open) on t to clerk; set role clerk
+            """, connection);
+        await command.ExecuteNonQueryAsync();
+        command.CommandText = statement;
+
+        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => command.ExecuteNonQueryAsync())!;
+        Assert.That(error.SqlState, Does.StartWith("23"));
+        Assert.That($"{error} {error.Detail}", Does.Not.Contain("secret"));
+    }
+
+    [Test]
+    public async Task Calls_of_a_writing_function_from_many_sessions_lose_no_change()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await RunAsync("create table t (id int primary key, n int); insert into t values (1, 0);"
+            + "create function bump() returns int language sql as 'update t set n = n + 1 returning n'");
+
+        object?[] seen = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ => Task.Run(() => RunAsync("select bump()"))));
+
+        Assert.That(seen, Is.EquivalentTo(Enumerable.Range(1, 20)));
+        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => RunAsync("update t set n = bump()"))!.SqlState, Is.EqualTo("0A000"));
+
+        async Task<object?> RunAsync(string text)
+        {
+            await using System.Data.Common.DbCommand command = node.Sql.CreateCommand(text);
+            return await command.ExecuteScalarAsync();
+        }
+    }
+
+    private sealed record Person
+    {
+        public int Age { get; set; }
+
+        public Mood Mood { get; set; }
+    }
+}

@@ -1,0 +1,24 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Changes;
+
+/// <summary>WITH CHECK OPTION: fails the statement at a new row that the view would not show.</summary>
+internal sealed class ViewCheckNode(PlanNode input, BoundExpression condition, string view) : PlanNode
+{
+    private const string Violation = "44000";
+
+    public override IReadOnlyList<PlanNode> Inputs => [input];
+
+    public override string Describe() => $"Check Option of {view}";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            yield return rows.TrueForAll(row => condition.Evaluate(row, run) is { IsNull: false, Boolean: true }) ? rows
+                : throw new SqlException(Violation, $"new row violates check option for view \"{view}\"");
+        }
+    }
+}

@@ -1,0 +1,54 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Objects;
+
+/// <summary>ALTER SCHEMA … RENAME, and CREATE SCHEMA with what is in it.</summary>
+internal sealed class SchemaDefinitions(DefinitionContext context)
+{
+    public async ValueTask RenameAsync(string old, string name)
+    {
+        Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
+        if (context.Catalog.Objects.FindSchema(name) is not null)
+            throw new SqlException(RuntimeState.DuplicateSchema, $"schema \"{name}\" already exists");
+        if (name.StartsWith("pg_", StringComparison.Ordinal) || TemporarySchemas.IsOne(old) || !context.Catalog.HasSchema(old))
+            throw new SqlException(RuntimeState.ReservedName, "the names of system schemas are reserved");
+        new StoredTexts(context).RenameSchema(old, name);
+        foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.Schema == old))
+            context.Change.Put(sequence with { Schema = name });
+        context.Change.RenameSchema(old, name);
+        await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
+    }
+
+    public async ValueTask CreateAsync(CreateSchema create)
+    {
+        await new DefinitionRunner(context).RunAsync(create with { Elements = [] }).ConfigureAwait(false);
+        Role owner = context.Evaluation.Server!.GetRole(create.Owner ?? "current_user");
+        foreach (Statement element in create.Elements.GroupBy(RankOf).OrderBy(static kind => kind.Key).SelectMany(static kind => kind))
+        {
+            DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
+            EvaluationContext inside =
+                next.Evaluation.As(owner) with { SearchPath = [create.Name ?? owner.Name, .. next.Evaluation.SearchPath] };
+            await new DefinitionRunner(new DefinitionContext(next.Store, next.Catalog, inside, next.Cancellation)).RunAsync(element)
+                .ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Elements may name those of an earlier kind, wherever these are written.</summary>
+    private static int RankOf(Statement element) => element switch
+    {
+        _ when TemporaryObjects.FindName(element) is not null =>
+            throw new SqlException(RuntimeState.InvalidTableDefinition, "cannot create temporary relation in non-temporary schema"),
+        CreateSequence => 0,
+        CreateTable => 1,
+        CreateView or CreateIndex => 2,
+        Grant => 3,
+        _ => throw new SqlException(SqlState.SyntaxError, "this statement cannot be part of CREATE SCHEMA", element.Position),
+    };
+}

@@ -1,0 +1,145 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Changes;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>What INSERT, UPDATE or DELETE changes: a table, or a table behind simple views, whose conditions then count too.</summary>
+internal sealed class ChangeTarget
+{
+    private readonly PlanContext _plan;
+
+    // Of a view: its definition, and what it reads.
+    private readonly View? _view;
+    private readonly ChangeTarget? _inner;
+
+    public ChangeTarget(PlanContext plan, NamedTable source, Privileges needed)
+    {
+        _plan = plan;
+        _view = plan.FindView(source.Name);
+        if (_view is null)
+        {
+            Item = new RelationBinder(plan).BindTable(source, needed);
+            Names = Item.Names;
+            return;
+        }
+
+        Names = ViewExpander.BindNames(plan, _view, source, needed);
+        SelectBody select = FindSimple(_view) ?? throw NotUpdatable(_view);
+        _inner = Inside(() => new ChangeTarget(plan, (NamedTable)select.From[0], needed));
+        Item = _inner.Item;
+        foreach ((ScopeColumn column, OutputColumn shown) in Names.Columns.Zip(Inside(() => BindItems(select))))
+            column.Original = shown.Value is SlotValue slot
+                ? _inner.Names.Columns.FirstOrDefault(each => each.UsedSlot == slot.Slot) : null;
+    }
+
+    public TableItem Item { get; }
+
+    /// <summary>The columns as the statement sees them.</summary>
+    public ScopeTable Names { get; }
+
+    public bool IsView => _view is not null;
+
+    /// <returns>Null: a row of the view is not one row of one relation.</returns>
+    public static SelectBody? FindSimple(View view) =>
+        view is { IsMaterialized: false, Sources.Count: > 0, Query: { With: null, Limit: null, Offset: null } }
+        && view.Query.Body is SelectBody { From: [NamedTable], IsDistinct: false, DistinctOn: [], GroupBy: [], Having: null } select
+            ? select : null;
+
+    public static bool IsUpdatable(View view, EvaluationContext context)
+    {
+        try
+        {
+            PlanContext plan = new(context.Server!.Catalog, context with { ChecksNothing = true }, new ParameterTable([], names: null));
+            return FindSimple(view) is not null
+                && new ChangeTarget(plan, new NamedTable(0, new ObjectName(0, view.Schema, view.Name)), Privileges.Update).IsView;
+        }
+        catch (SqlException)
+        {
+            return false;
+        }
+    }
+
+    private static SqlException NotUpdatable(View view) => new(RuntimeState.NotInRequiredState, $"cannot change view \"{view.Name}\"")
+    {
+        Hint = "Only views that select from a single table or view, without grouping, DISTINCT, WITH or LIMIT, are updatable.",
+    };
+
+    private T Inside<T>(Func<T> bind) => _plan.BindStoredText(() => _plan.BindInside(_view!, bind));
+
+    private Scope CreateScope() => new(outer: null) { Tables = { _inner!.Names } };
+
+    private List<OutputColumn> BindItems(SelectBody select)
+    {
+        try
+        {
+            return new SelectPlanner(_plan).BindItems(select.Items, CreateScope());
+        }
+        catch (SqlException error) when (error.SqlState is SqlState.GroupingError or RuntimeState.WindowingError
+            or SqlState.FeatureNotSupported)
+        {
+            throw NotUpdatable(_view!);
+        }
+    }
+
+    /// <summary>The column of the table that a name means, if the user and the owners of the views may write it.</summary>
+    public int Find(AssignmentTarget target, Privileges wanted) =>
+        Find(Names.Columns.FirstOrDefault(each => each.IsShown && each.Name == target.Column)
+        ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{target.Column}\" of relation \"{Names.Name}\" does not exist",
+            target.Position), wanted);
+
+    public int Find(ScopeColumn column, Privileges wanted)
+    {
+        int place = Names.Columns.TakeWhile(each => each != column).Count();
+        if (_view is null ? place >= Item.Table.Columns.Count : column.Original is null)
+            throw new SqlException(SqlState.FeatureNotSupported, $"cannot change column \"{column.Name}\", which is not stored");
+        Authorization.CheckColumn(_plan, _view?.Id ?? Item.Table.Id, _view is null ? Item.Table.Columns[place].Id : place + 1, wanted);
+        return _view is null ? place : Inside(() => _inner!.Find(column.Original!, wanted));
+    }
+
+    /// <summary>The conditions of the views, innermost first. Their inner queries go to <paramref name="scope"/>.</summary>
+    public List<BoundExpression> BindConditions(Scope scope) => _view is null ? []
+        : _view.Has("security_barrier") ? throw SqlException.NotSupported("UPDATE or DELETE through a view with security_barrier")
+        : [.. _inner!.BindConditions(scope), .. BindCondition(scope) is { } own ? Conjunction.Split(own) : []];
+
+    private BoundExpression? BindCondition(Scope around)
+    {
+        if (FindSimple(_view!)!.Where is not { } where)
+            return null;
+        Scope scope = CreateScope();
+        BoundExpression condition = Inside(() => _plan.Expressions.BindCondition(where, scope, "WHERE"));
+        around.Subqueries.AddRange(scope.Subqueries);
+        return condition;
+    }
+
+    /// <summary>Rows are found in the table, which has no value for a column that a view computes.</summary>
+    public void RequireStoredColumns()
+    {
+        if (_view is not null && Names.Columns.FirstOrDefault(static each => each.IsNamed && each.Original is null) is { } computed)
+            throw SqlException.NotSupported($"Reading the computed column \"{computed.Name}\" of a view that is changed");
+        _inner?.RequireStoredColumns();
+    }
+
+    /// <summary>Behind the change: WITH CHECK OPTION if <paramref name="hasNewRows"/>, and the computed columns for RETURNING.</summary>
+    public PlanNode Finish(PlanNode node, bool hasNewRows, bool isCascaded = false)
+    {
+        if (_view is null)
+            return node;
+        node = _inner!.Finish(node, hasNewRows, isCascaded || _view.CheckOption == "cascaded");
+        Scope scope = CreateScope();
+        if (hasNewRows && (isCascaded || _view.CheckOption is not null) && BindCondition(scope) is { } condition)
+            node = new ViewCheckNode(SubqueryBinder.Apply(node, scope), condition, _view.Name);
+        int[] computed = [.. Enumerable.Range(0, _view.Columns.Count).Where(i => Names.Columns[i].Original is null)];
+        if (computed.Length == 0)
+            return node;
+        List<OutputColumn> values = Inside(() => new SelectPlanner(_plan).BindItems(FindSimple(_view)!.Items, scope));
+        return new ProjectNode(SubqueryBinder.Apply(node, scope), Array.ConvertAll(computed, i => values[i].Value),
+            Array.ConvertAll(computed, i => Names.Columns[i].Slot));
+    }
+}

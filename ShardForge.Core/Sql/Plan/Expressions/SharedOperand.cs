@@ -1,0 +1,46 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+
+namespace ShardForge.Sql.Plan.Expressions;
+
+/// <summary>Computes the operand of CASE, IN, NULLIF and their kin once, although the expression that they become has it several
+/// times.</summary>
+internal sealed class SharedOperand(BoundExpression operand, BoundExpression body) : BoundExpression(body.DeclaredType, body.Modifier)
+{
+    // Nested sharing doubles the work with each level. A smaller operand stays in place, where the planner can see it.
+    private const int RepeatedNodesMax = 1_000;
+
+    // Expressions are computed without a wait, so the thread can hold the value while the body runs.
+    [ThreadStatic]
+    private static SqlValue s_threadValue;
+
+    public override IReadOnlyList<BoundExpression> Operands { get; } = [operand, body];
+
+    /// <summary><paramref name="bindBody"/> gets what stands for the operand.</summary>
+    public static BoundExpression Bind(BoundExpression operand, Func<BoundExpression, BoundExpression> bindBody)
+    {
+        if (!VolatilityCheck.IsVolatile(operand) && CountNodes(operand) <= RepeatedNodesMax)
+            return bindBody(operand);
+        SqlFunction read = new()
+        {
+            Name = "operand",
+            Arguments = [],
+            Result = operand.Type,
+            Volatility = Volatility.Volatile,
+            Bind = static _ => static (_, _) => s_threadValue,
+        };
+        return new SharedOperand(operand, bindBody(new FunctionValue(new ResolvedFunction(read, [], operand.Type), [])));
+    }
+
+    private static int CountNodes(BoundExpression value) => 1 + value.Operands.Sum(CountNodes);
+
+    public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
+    {
+        SqlValue outer = s_threadValue;
+        s_threadValue = Operands[0].Evaluate(row, run);
+        SqlValue result = Operands[1].Evaluate(row, run);
+        s_threadValue = outer;
+        return result;
+    }
+}
