@@ -32,7 +32,10 @@ internal sealed class CopyLoader
             static name => new OutputColumn(name.Name, new SlotValue(name.Type, name.Modifier, name.Slot)))];
         _lineSlot = plan.Layout.Allocate();
         _filter = copy.Where is null ? [] : [BindFilter(copy.Where, table, names, plan)];
-        _defaults = options.Default is null ? [] : [.. columns.Select(new ChangePlanner(plan).BindDefault)];
+        Scope steps = new(outer: null);
+        _defaults = options.Default is null ? [] : [.. columns.Select(column => new ChangePlanner(plan).BindDefault(column, steps))];
+        if (steps.Subqueries.Count > 0)
+            throw SqlException.NotSupported("The option DEFAULT for a default that runs statements");
         AssignmentTarget[] targets = [.. columns.Select(
             static column => new AssignmentTarget(0, column.Name, new ColumnReference(0, [column.Name])))];
         Insert insert = new(0, new NamedTable(0, copy.Table!), targets, Source: null) { OverridesSystemValue = true };

@@ -43,7 +43,7 @@ internal static class KeyEncoding
         || type == SqlTypes.Char || type == SqlTypes.Interval || type.Category == TypeCategory.Enum || IsContainer(type);
 
     private static bool IsContainer(SqlType type) =>
-        type.Format is ArrayFormat or CompositeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
+        type.Format is ArrayFormat or Types.Formats.CompositeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
 
     /// <exception cref="SqlException">0A000: values of the type cannot be keys.</exception>
     public static void Append(ArrayBufferWriter<byte> key, KeyColumn column, SqlValue value)

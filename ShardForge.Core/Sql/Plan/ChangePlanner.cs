@@ -25,8 +25,8 @@ internal sealed class ChangePlanner(PlanContext plan)
         BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
         named.RequireStoredColumns();
         source = SubqueryBinder.Apply(source, scope);
-        RowRules rules = BindRules(target.Table, target.Names);
-        PlanNode node = new UpdateNode(source, new RowUpdate(target.Table, values, rules, Condition: null), target.KeySlot,
+        (RowRules rules, StepChecks? checks) = BindRules(target.Table, target.Names);
+        PlanNode node = new UpdateNode(source, new RowUpdate(target.Table, values, rules, checks, Condition: null), target.KeySlot,
             target.ValueSlot);
         return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
     }
@@ -172,7 +172,8 @@ internal sealed class ChangePlanner(PlanContext plan)
         return bound;
     }
 
-    public RowRules BindRules(Table table, ScopeTable names) => plan.BindStoredText(() =>
+    /// <summary>Whoever writes a row applies both: the rules, and then the checks that have to wait for a function.</summary>
+    public (RowRules Rules, StepChecks? Steps) BindRules(Table table, ScopeTable names) => plan.BindStoredText(() =>
     {
         // A view may know the columns by other names.
         Scope scope = new(outer: null);
@@ -187,9 +188,7 @@ internal sealed class ChangePlanner(PlanContext plan)
             [.. table.Checks.Select(check =>
             (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
         RowRules rules = new(table, names, checks, generated);
-        return scope.Subqueries.Count == 0 ? rules : new RowRules(table, names, [], generated)
-        {
-            Steps = new StepChecks(SubqueryBinder.Apply(new SingleRowNode(), scope), rules),
-        };
+        StepChecks? steps = scope.Subqueries.Count == 0 ? null : new StepChecks(SubqueryBinder.Apply(new SingleRowNode(), scope), rules);
+        return (steps is null ? rules : new RowRules(table, names, [], generated), steps);
     });
 }

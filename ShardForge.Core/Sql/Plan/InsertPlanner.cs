@@ -36,7 +36,7 @@ internal sealed class InsertPlanner(PlanContext plan)
                 values[i] = _changes.BindDefault(table.Columns[i], defaults);
         }
 
-        RowRules rules = _changes.BindRules(table, target.Item.Names);
+        (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
         PlanNode node = new InsertNode
@@ -46,7 +46,8 @@ internal sealed class InsertPlanner(PlanContext plan)
             Values = values,
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
-            OnConflict = insert.OnConflict is null ? null : BindConflict(insert.OnConflict, target, scope, rules),
+            Checks = checks,
+            OnConflict = insert.OnConflict is null ? null : BindConflict(insert.OnConflict, target, scope, rules, checks),
         };
         return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
     }
@@ -161,7 +162,7 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     // ---- ON CONFLICT
 
-    private ConflictAction BindConflict(ConflictClause clause, ChangeTarget named, Scope scope, RowRules rules)
+    private ConflictAction BindConflict(ConflictClause clause, ChangeTarget named, Scope scope, RowRules rules, StepChecks? checks)
     {
         Joins.TableItem target = named.IsView ? throw SqlException.NotSupported("ON CONFLICT through a view", clause.Position) : named.Item;
         Table table = target.Table;
@@ -199,7 +200,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         // Such a query runs between the writes of the statement, and must not see them.
         if (plan.Relations.Skip(firstRead).Any(read => read.Id == table.Id || plan.Catalog.TryGetView(read.Schema, read.Name, out _)))
             throw SqlException.NotSupported("An inner query of the same table or of a view in ON CONFLICT", clause.Position);
-        return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, where)
+        return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, checks, where)
         {
             Steps = both.Subqueries.Count == 0 ? null : SubqueryBinder.Apply(new SingleRowNode(), both),
         });

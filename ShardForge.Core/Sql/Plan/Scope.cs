@@ -71,7 +71,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public bool IsMerged { get; set; }
 
     /// <summary>Another name for a column; null: it is one itself.</summary>
-    public ScopeColumn? Original { get; init; }
+    public ScopeColumn? Original { get; set; }
 
     /// <summary>-1: nobody has asked.</summary>
     public int UsedSlot => Original?.UsedSlot ?? _slot;

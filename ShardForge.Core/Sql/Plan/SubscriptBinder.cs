@@ -1,13 +1,19 @@
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
 /// <summary>Parts of values: <c>a[1][2]</c>, <c>a[2:3]</c>, <c>json['key']</c>.</summary>
 internal sealed class SubscriptBinder(PlanContext plan)
 {
+    // A name can be read as an array of its letters, counted from 0.
+    private static readonly SqlCast s_lettersOfName = new(SqlTypes.Name, SqlTypes.InternalChar.Array, CastContext.Explicit,
+        static (arguments, _) => Cell.Vector(SqlTypes.InternalChar, arguments[0].Text.Select(Cell.Letter)));
+
     public BoundExpression Bind(Expression expression, Scope scope)
     {
         List<Expression> steps = [];
@@ -21,6 +27,8 @@ internal sealed class SubscriptBinder(PlanContext plan)
         BoundExpression whole = plan.Expressions.Bind(operand, scope);
         if (whole.Type == SqlTypes.Jsonb)
             return TypeBinder.Fold(new JsonElementValue(whole, [.. steps.Select(step => BindKey(step, scope))]));
+        if (whole.Type == SqlTypes.Name)
+            whole = new CastValue(whole, s_lettersOfName, TypeModifier.None, isExplicit: true);
         if (!whole.Type.IsArray)
         {
             throw new SqlException(SqlState.DatatypeMismatch,

@@ -88,7 +88,7 @@ internal sealed class SqlType : IEquatable<SqlType>
         || (seen.Add(Oid) && ((Element ?? Parent)?.Contains(oid, seen) ?? Fields?.Any(each => each.Type.Contains(oid, seen)) ?? false));
 
     /// <summary>With its schema, unless that is in the search path.</summary>
-    public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName
+    public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName.Replace("\"bit\"", "bit", StringComparison.Ordinal)
         : Element is { } element ? element.NameIn(context) + "[]"
         : (context.SearchPath.Contains(Schema) ? "" : Identifiers.Quote(Schema) + ".") + Identifiers.Quote(Name);
 

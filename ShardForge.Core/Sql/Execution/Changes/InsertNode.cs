@@ -23,6 +23,8 @@ internal sealed class InsertNode : PlanNode
 
     public required RowRules Rules { get; init; }
 
+    public required StepChecks? Checks { get; init; }
+
     /// <summary>Null: a row that is in the way is an error.</summary>
     public ConflictAction? OnConflict { get; init; }
 
@@ -31,7 +33,8 @@ internal sealed class InsertNode : PlanNode
     public override string Describe() => $"Insert on {Table.Name}";
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
-        OnConflict is null && TableLoad.Find(run.Store, Table) is { } load ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
+        Checks is null && OnConflict is null && TableLoad.Find(run.Store, Table) is { } load
+            ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
 
     /// <summary>Any number of rows, a batch at a time, into a table that only this transaction knows.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LoadAsync(TableLoad load, StatementRun run, SqlValue[] seed)
@@ -116,6 +119,8 @@ internal sealed class InsertNode : PlanNode
         run.InsertedRow = shown;
         Rules.Show(row, shown);
         Rules.Check(row, shown, run);
+        if (Checks is not null)
+            await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
 
         // A conflict that the clause names comes before any other.
         RowConflict? named = OnConflict?.Indexes is { } indexes ? writer.FindConflict(row, ownKey: null, indexes) : null;

@@ -25,7 +25,8 @@ internal sealed class UpdateNode(PlanNode source, RowUpdate update, int keySlot,
             await writer.PrepareChangesAsync(olds, rows).ConfigureAwait(false);
             for (int i = 0; i < shown.Count; i++)
             {
-                await update.Rules.CheckStepsAsync(rows[i], shown[i], run).ConfigureAwait(false);
+                if (update.Checks is { } checks)
+                    await checks.CheckAsync(rows[i], shown[i], run).ConfigureAwait(false);
                 RowUpdate.Write(writer, shown[i][keySlot].Bytes, olds[i], rows[i]);
             }
 

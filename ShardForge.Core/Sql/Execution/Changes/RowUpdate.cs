@@ -7,7 +7,7 @@ namespace ShardForge.Sql.Execution.Changes;
 
 /// <summary>SET and WHERE of an update, for one row that was found.</summary>
 /// <remarks><paramref name="Values"/>: of each column; null: it stays.</remarks>
-internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRules Rules, BoundExpression? Condition)
+internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRules Rules, StepChecks? Checks, BoundExpression? Condition)
 {
     /// <summary>Inner queries and calls that <see cref="ApplyAsync"/> runs for its row; null: there are none.</summary>
     public PlanNode? Steps { get; init; }
@@ -26,7 +26,8 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
         if (Condition is not null && !FilterNode.Holds([Condition], shown, run))
             return false;
         SqlValue[] row = Compute(old, shown, run);
-        await Rules.CheckStepsAsync(row, shown, run).ConfigureAwait(false);
+        if (Checks is not null)
+            await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
         await writer.PrepareChangesAsync([old], [row]).ConfigureAwait(false);
         Write(writer, key, old, row);
         return true;

@@ -73,7 +73,13 @@ internal sealed class CallParser(Grammar grammar)
         return _grammar.Expressions.ParseParts(new ColumnReference(first.Position, parts) { IsStored = _grammar.IsStored });
     }
 
-    private CastExpression ParseTypedLiteral(int position) => ParseLiteralOf(_grammar.Types.ParseElement(position));
+    private CastExpression ParseTypedLiteral(int position)
+    {
+        // In char 'abc' and bit '101' a missing length means any length, and not 1 as elsewhere.
+        bool hasNoLength = _tokens.Peek().Kind == TokenKind.String;
+        TypeReference type = _grammar.Types.ParseElement(position);
+        return ParseLiteralOf(hasNoLength ? type with { Modifiers = [] } : type);
+    }
 
     private CastExpression ParseLiteralOf(TypeReference type)
     {

@@ -95,7 +95,7 @@ internal sealed class TypeParser(Grammar grammar)
                 return ParseFloat(position);
             case "bit":
                 _tokens.Take();
-                return ParseLength(position, _tokens.Accept("varying") ? "varbit" : "bit", _tokens.Is("(") ? null : 1);
+                return _tokens.Accept("varying") ? ParseLength(position, "varbit", null) : ParseLength(position, "bit", 1);
             case "varchar":
                 _tokens.Take();
                 return ParseLength(position, "varchar", null);

@@ -23,6 +23,7 @@ internal sealed class RowConversion : IScanProgram
     private readonly Table _old;
     private readonly RowRewrite? _rewrite;
     private readonly RowRules? _rules;
+    private readonly StepChecks? _checks;
     private readonly StatementRun _run;
     private readonly RowDecoder _all;
     private readonly RowDecoder _indexed;
@@ -38,7 +39,7 @@ internal sealed class RowConversion : IScanProgram
         if (rewrite is not null || checks.Length > 0
             || table.Columns.Any(column => column.IsNotNull && !old.Columns.Any(other => other.Id == column.Id && other.IsNotNull)))
         {
-            _rules = new ChangePlanner(plan).BindRules(table with { Checks = checks }, new ScopeTable(table.Name,
+            (_rules, _checks) = new ChangePlanner(plan).BindRules(table with { Checks = checks }, new ScopeTable(table.Name,
                 [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
         }
 
@@ -80,7 +81,8 @@ internal sealed class RowConversion : IScanProgram
         try
         {
             _rules.Check(row, shown, _run);
-            await _rules.CheckStepsAsync(row, shown, _run).ConfigureAwait(false);
+            if (_checks is not null)
+                await _checks.CheckAsync(row, shown, _run).ConfigureAwait(false);
             return row;
         }
         catch (SqlException error) when (error is { SqlState: RuntimeState.NotNullViolation or RuntimeState.CheckViolation,

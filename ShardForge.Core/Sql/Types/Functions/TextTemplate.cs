@@ -28,11 +28,12 @@ internal static class TextTemplate
                 continue;
             }
 
-            int index = ReadPosition(template, ref at) ?? next;
+            int? position = ReadPosition(template, ref at);
             bool isLeft = at < template.Length && template[at] == '-';
             if (isLeft)
                 at++;
-            int width = ReadWidth(template, ref at, arguments, ref index);
+            int width = ReadWidth(template, ref at, arguments, ref next);
+            int index = position ?? next;
             if (at >= template.Length)
                 throw Unterminated();
             if (index >= arguments.Length)
@@ -53,7 +54,7 @@ internal static class TextTemplate
             end++;
         if (end == at || end == template.Length || template[end] != '$')
             return null;
-        int position = int.Parse(template.AsSpan(at, end - at), NumberStyles.None, CultureInfo.InvariantCulture);
+        int position = ParseNumber(template.AsSpan(at, end - at));
         at = end + 1;
         return position > 0
             ? position
@@ -66,6 +67,7 @@ internal static class TextTemplate
         if (at < template.Length && template[at] == '*')
         {
             at++;
+            index = ReadPosition(template, ref at) ?? index;
             if (index >= arguments.Length)
                 throw new SqlException(SqlState.InvalidParameterValue, "too few arguments for format()");
             return arguments[index++] is { IsNull: false } width ? (int)width.Integer : 0;
@@ -74,7 +76,7 @@ internal static class TextTemplate
         int start = at;
         while (at < template.Length && char.IsAsciiDigit(template[at]))
             at++;
-        return start == at ? 0 : int.Parse(template.AsSpan(start, at - start), NumberStyles.None, CultureInfo.InvariantCulture);
+        return start == at ? 0 : ParseNumber(template.AsSpan(start, at - start));
     }
 
     private static string Convert(char conversion, SqlType type, SqlValue value, EvaluationContext context)
@@ -105,4 +107,7 @@ internal static class TextTemplate
     {
         Hint = "For a single \"%\" use \"%%\".",
     };
+
+    private static int ParseNumber(ReadOnlySpan<char> digits) => int.TryParse(digits, CultureInfo.InvariantCulture, out int number) ? number
+        : throw new SqlException(SqlState.NumberOutOfRange, "number is out of range");
 }
