@@ -13,6 +13,8 @@ namespace ShardForge.Sql.Plan;
 /// <summary>What INSERT, UPDATE or DELETE changes: a table, or a table behind simple views, whose conditions then count too.</summary>
 internal sealed class ChangeTarget
 {
+    private const string NotStored = "View columns that are not columns of their base relation are not updatable.";
+
     private readonly PlanContext _plan;
 
     // Of a view: its definition, and what it reads.
@@ -98,7 +100,8 @@ internal sealed class ChangeTarget
     {
         int place = Names.Columns.TakeWhile(each => each != column).Count();
         if (_view is null ? place >= Item.Table.Columns.Count : column.Original is null)
-            throw new SqlException(SqlState.FeatureNotSupported, $"cannot change column \"{column.Name}\", which is not stored");
+            throw new SqlException(SqlState.FeatureNotSupported,
+                $"cannot change column \"{column.Name}\", which is not stored") { Detail = NotStored };
         Authorization.CheckColumn(_plan, _view?.Id ?? Item.Table.Id, _view is null ? Item.Table.Columns[place].Id : place + 1, wanted);
         return _view is null ? place : Inside(() => _inner!.Find(column.Original!, wanted));
     }

@@ -47,7 +47,7 @@ internal sealed class RelationBinder(PlanContext plan)
     /// <summary>Inside a view, a relation has the columns and the names that it had when the view was created.</summary>
     public ScopeColumn[] BindColumns(NamedTable source, long relation, string schema, IReadOnlyList<Column> columns, Privileges needed)
     {
-        ViewSource[]? known = plan.View?.Reads.Where(each => each.Relation == relation).ToArray();
+        ViewSource[]? known = relation == plan.RefreshedView ? null : plan.View?.Reads.Where(each => each.Relation == relation).ToArray();
         IReadOnlyList<string> aliases = source.Alias?.Columns ?? [];
         FromBinder.CheckAliases(source.Alias, known?.Length ?? columns.Count(static column => !column.IsHidden), source.Alias?.Name
             ?? source.Name.Name);

@@ -169,6 +169,12 @@ internal static class Casts
             yield return Cast(SqlTypes.Oid, type, Implicit, null);
         }
 
+        foreach (SqlType text in (SqlType[])[SqlTypes.Text, SqlTypes.VarChar])
+        {
+            yield return new SqlCast(text, SqlTypes.RegClass, Implicit,
+                static (arguments, context) => SqlTypes.RegClass.Format.Parse(arguments[0].Text, context), Volatility.Stable);
+        }
+
         foreach (SqlType type in names.Append(SqlTypes.Oid))
         {
             yield return Cast(SqlTypes.Int2, type, Implicit, static value => SqlValue.From((long)(uint)value.Integer));

@@ -151,7 +151,8 @@ internal static class OverloadResolver
         if (known.Length != 1)
             return candidates;
         List<Candidate> alike = candidates.FindAll(candidate =>
-            candidate.Declared.All(declared => CastTable.CanCast(known[0], declared, CastContext.Implicit)));
+            candidate.Declared.All(declared => CastTable.CanCast(known[0], declared, CastContext.Implicit))
+            && PolymorphicTypes.Resolve(candidate.Declared, [.. arguments.Select(_ => known[0])], SqlTypes.Void, out _) is not null);
         return alike.Count == 1 ? alike : candidates;
     }
 }
