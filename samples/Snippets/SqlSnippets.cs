@@ -29,6 +29,22 @@ public static class SqlSnippets
         return name;
     }
 
+    public static async Task<(long, string)> CopyAndHearAsync(ShardForgeCluster db, CancellationToken cancellationToken)
+    {
+        // snippet: sql-copy
+        await using ShardForgeConnection connection = await db.Sql.OpenConnectionAsync(cancellationToken);
+        await using FileStream file = File.OpenRead("users.csv");
+        long rows = await connection.CopyFromAsync("copy users from stdin (format csv, header match)", file, cancellationToken);
+        // end
+
+        // snippet: sql-listen
+        await using (ShardForgeCommand listen = new("listen jobs", connection))
+            await listen.ExecuteNonQueryAsync(cancellationToken);
+        ShardForgeNotification job = await connection.WaitForNotificationAsync(cancellationToken);
+        // end
+        return (rows, job.Payload);
+    }
+
     public static async Task ListenAsync(string password)
     {
         // snippet: postgres-listener

@@ -76,6 +76,11 @@ public sealed class CopyTests
     }
 
     [Test]
+    public void A_header_with_the_columns_in_another_order_is_named_as_the_cause() => Assert.That(
+        Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync("name,id,price\na,1,1\n", "format csv, header"))!.Hint,
+        Does.Contain("the header differs"));
+
+    [Test]
     public async Task A_duplicate_in_a_later_batch_names_its_line_and_no_row_stays()
     {
         string file = string.Concat(Enumerable.Range(1, 2_500).Select(static line => $"{(line == 2_222 ? 5 : line)},a,1\n"));

@@ -20,7 +20,10 @@ public sealed class NotificationTests
         await sender.AskAsync("select pg_notify('c', 'query')");
         await sender.AskAsync("insert into t values (1) returning pg_notify('c', 'insert')");
         Assert.That(await sender.AskAsync("select pg_notify('c', 'failed'), 1 / (id - 1) from t").StateAsync(), Is.EqualTo("22012"));
-        await sender.AskAsync("notify c, 'last'");
+        await sender.AskAsync("create function f(t text) returns int language sql as $$ select pg_notify('c', t); select 0 $$");
+        Assert.That(await sender.AskAsync("select 1 / f('failed')").StateAsync(), Is.EqualTo("22012"));
+        await sender.AskAsync("do $$ begin notify c, 'caught'; raise exception 'x'; exception when others then null; end $$");
+        await sender.AskAsync("select f('last')");
         foreach (string expected in (string[])["own", "b", "a", "query", "insert", "last"])
             Assert.That(await NextAsync(listener), Is.EqualTo(expected));
 
@@ -35,7 +38,7 @@ public sealed class NotificationTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection slow = await node.Sql.OpenConnectionAsync(), sender = await node.Sql.OpenConnectionAsync();
         await slow.AskAsync("listen c");
-        await sender.AskAsync("listen done; select count(pg_notify('c', lpad(n::text, 7999))) from generate_series(1, 1100) n; notify done");
+        await sender.AskAsync("listen done; select count(pg_notify('c', lpad(n::text, 7999))) from generate_series(1,1100) n; notify done");
         await NextAsync(sender);
         int count = 0;
         string? state;

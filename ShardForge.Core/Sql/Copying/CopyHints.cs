@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Copying;
 /// read.</summary>
 internal static class CopyHints
 {
-    private const int LookedAtBytesMax = 64 * 1024;
+    public const int LookedAtBytesMax = 64 * 1024;
 
     /// <summary><paramref name="rowNumber"/>: from 1, the header included.</summary>
     public static string? ForLine(ReadOnlySpan<byte> line, long rowNumber, Column[] columns, CopyOptions options)
@@ -44,13 +44,24 @@ internal static class CopyHints
         return fields.Length > columns.Length && fields[^1].Length == 0 ? "The line ends with a delimiter. Remove the empty column." : null;
     }
 
+    /// <summary>For an error in a later line, where the header names some of the columns and is not their list.</summary>
+    public static string? ForHeader(string header, Column[] columns, CopyOptions options)
+    {
+        string[] given = Array.ConvertAll(header.Split((char)options.Delimiter), static name => name.Trim(' ', '"'));
+        string[] names = Array.ConvertAll(columns, static column => column.Name);
+        return given.Intersect(names, StringComparer.OrdinalIgnoreCase).Any()
+            && !given.SequenceEqual(names, StringComparer.OrdinalIgnoreCase)
+            ? $"Fields are read by position as ({string.Join(", ", names)}), and the header differs. List the file's columns in COPY."
+            : null;
+    }
+
     public static string? ForValue(string text, Column column, CopyOptions options)
     {
         if (column.Type.IsString)
             return null;
         if (text.Length == 0 && options.IsCsv && options.Null.Length == 0)
             return $"To read a quoted empty value as NULL, use FORCE_NULL ({column.Name}).";
-        if (text.ToUpperInvariant() is "" or "NULL" or "NA" or "N/A" or "#N/A" or "NONE" or "-")
+        if (text.Trim().ToUpperInvariant() is "" or "NULL" or "NA" or "N/A" or "#N/A" or "NONE" or "-")
             return $"If this stands for a missing value, use NULL '{text}'.";
         return column.Type.Category == TypeCategory.Numeric && text.Any(char.IsAsciiDigit)
             && text.AsSpan().ContainsAny(",'$€£%(\u00A0\u202F")

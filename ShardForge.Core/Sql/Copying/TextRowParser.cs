@@ -16,6 +16,7 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
 
     private readonly LineSplitter _lines = new(options);
     private readonly FieldSplitter _fields = new(options);
+    private string? _headerHint;
     private long _rowCount;
     private bool _hasEnded;
 
@@ -61,16 +62,20 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
             SqlException reported = error.Where is not null && _fields.Count(line) > columns.Length ? ExtraData() : error;
             bool isText = reported.SqlState != SqlState.CharacterNotInRepertoire;
             reported.Where ??= isText ? $"{Describe(Line)}: \"{Show(line)}\"" : Describe(Line);
-            reported.Hint = CopyHints.ForLine(line, _rowCount, columns, options) ?? reported.Hint;
+            reported.Hint = CopyHints.ForLine(line, _rowCount, columns, options) ?? reported.Hint ?? _headerHint;
             throw reported;
         }
     }
 
     private void CheckHeader(ReadOnlySpan<byte> line)
     {
-        TextFormat.ReadText(line);
+        string header = TextFormat.ReadText(line);
         if (options.Header != CopyHeader.Match)
+        {
+            _headerHint = CopyHints.ForHeader(header[..Math.Min(header.Length, CopyHints.LookedAtBytesMax)], columns, options);
             return;
+        }
+
         int count = _fields.Count(line);
         if (count != columns.Length)
             throw BadFormat($"wrong number of fields in header line: got {count}, expected {columns.Length}");

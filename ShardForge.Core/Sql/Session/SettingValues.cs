@@ -48,6 +48,8 @@ internal static partial class SettingValues
         "standard_conforming_strings" => RequireDefault(key, ToFlag(key, value)),
         "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),
         "default_table_access_method" or "default_tablespace" or "password_encryption" => RequireDefault(key, value),
+        "lc_messages" when value.StartsWith("en_", StringComparison.Ordinal) => value,
+        "lc_messages" or "lc_monetary" or "lc_numeric" or "lc_time" => value is "C.UTF-8" or "POSIX" ? value : RequireDefault(key, value),
         "extra_float_digits" => Parse(key, value, [], min: -15, max: 3) > 0 ? value : RequireDefault(key, value),
         "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout"
             or "transaction_timeout" or "schema_change_wait" =>

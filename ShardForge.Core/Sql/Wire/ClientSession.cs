@@ -12,6 +12,9 @@ namespace ShardForge.Sql.Wire;
 /// one before is done.</remarks>
 internal sealed class ClientSession(ClientConnection connection, ClientChannel channel, SqlSession session, ListenerContext context)
 {
+    // A statement cannot wait for the client in the middle of raising a notice.
+    private const int UnsentNoticeBytesMax = 16 * 1024 * 1024;
+
     private const string MessageTypes = "QPBDECHSdcfF";
 
     private readonly MessageReader _reader = channel.Reader;
@@ -86,7 +89,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private void Greet()
     {
         session.CopyChannel = new WireCopyChannel(_reader, _writer, connection.Aborted);
-        session.Notices.Receiver = _writer.WriteNotice;
+        session.Notices.Receiver = WriteNotice;
         _reports.WriteChanges(_writer);
         _writer.Begin('K');
         _writer.WriteInt32(session.ProcessId);
@@ -141,6 +144,15 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             _ => 'I',
         }));
         _writer.End();
+    }
+
+    private void WriteNotice(ShardForgeNotice notice)
+    {
+        if (_writer.UnsentBytes > UnsentNoticeBytesMax)
+            return;
+        _writer.WriteNotice(notice);
+        if (_writer.UnsentBytes > UnsentNoticeBytesMax)
+            _writer.WriteNotice(new ShardForgeNotice("WARNING", SqlState.LimitExceeded, "too many notices; further ones are dropped"));
     }
 
     private void WriteNotifications()

@@ -65,6 +65,15 @@ execute p (3);
 select state, usename, datname, application_name, query from pg_stat_activity where pid = pg_backend_pid();
 select pg_cancel_backend(1);
 select pg_cancel_backend(pg_backend_pid());
+-- xmin changes with the row, and is no part of *.
+create index on t (v);
+update t set v = 'd' where id = 3 returning xmin as version \gset
+select *, xmin = :'version' from t where v >= 'a' order by v;
+select a.id, b.xmin is null, b from t a left join t b on a.xmin = b.xmin and b.id > 1 order by 1;
+insert into t values (3, 'e') on conflict (id) do update set v = 'e' where t.xmin = :'version' returning xmin = :'version';
+delete from t where xmin = :'version';
+select count(distinct xmin::text) from t;
+select oidvectortypes('23 25');
 selec 1;
 select missing from t;
 drop database shardforge;

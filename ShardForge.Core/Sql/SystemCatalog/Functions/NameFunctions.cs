@@ -19,6 +19,8 @@ internal static class NameFunctions
             ? SqlValue.Null
             : Text(FormatType(OidOf(arguments[0]), arguments[1].IsNull ? TypeModifier.None : (int)arguments[1].Integer, context)),
                 Volatility.Stable);
+        Add(catalog, "oidvectortypes(oidvector) text", static (arguments, _, context) =>
+            Text(string.Join(", ", arguments[0].Array.Elements.Select(type => FormatType(OidOf(type), TypeModifier.None, context)))));
         Add(catalog, "pg_get_userbyid(oid) name", static (arguments, server, _) =>
             Text(server.Catalog.Security.Find(OidOf(arguments[0]))?.Name ?? $"unknown (OID={arguments[0].Integer})"));
         catalog.Add("pg_encoding_to_char(int4) name", static (arguments, _) => Text(arguments[0].Integer switch

@@ -106,9 +106,11 @@ internal static class InformationTables
             ["identity_maximum"] = static column => Text(IdentityOf(column) is { } sequence ? $"{sequence.Max}" : null),
             ["identity_minimum"] = static column => Text(IdentityOf(column) is { } sequence ? $"{sequence.Min}" : null),
             ["identity_cycle"] = static column => Word(IdentityOf(column)?.IsCycle == true),
-            ["is_generated"] = static _ => Text("NEVER"),
+            ["is_generated"] = static column => Text(column.Column?.Generated is null ? "NEVER" : "ALWAYS"),
             ["is_updatable"] = static column => Word(column.Relation.Kind == 'r'),
         }.InDatabase("table_catalog", "udt_catalog")
+            .With("generation_expression", static (column, context) => Text(column.Column?.Generated is { } text
+                ? DefinitionText.OfExpression(text, column.Relation, isPretty: false, context) : null))
             .With("column_default", static (column, context) =>
                 Text(column.Default is null ? null
                     : DefinitionText.OfExpression(column.Default, column.Relation, isPretty: false, context)))

@@ -19,6 +19,8 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
     private bool _isTorn;
     private int _messageStart = None;
 
+    public int UnsentBytes => _count;
+
     public bool IsFull => _count >= FullBytes;
 
     /// <summary>A message that was not ended is dropped: its writer has failed.</summary>
