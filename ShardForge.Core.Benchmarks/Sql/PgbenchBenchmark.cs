@@ -102,8 +102,12 @@ internal static class PgbenchBenchmark
     /// <returns>The lines of its output, then those of its errors and progress.</returns>
     private static async Task<string[]> PgbenchAsync(params string[] arguments)
     {
-        using Process process = Process.Start(
-            new ProcessStartInfo("pgbench", arguments) { RedirectStandardOutput = true, RedirectStandardError = true })!;
+        using Process process = Process.Start(new ProcessStartInfo("pgbench", arguments)
+        {
+            UseShellExecute = false,
+            RedirectStandardOutput = true,
+            RedirectStandardError = true,
+        })!;
         string output = string.Concat(await Task.WhenAll(process.StandardOutput.ReadToEndAsync(), process.StandardError.ReadToEndAsync()));
         await process.WaitForExitAsync();
         return process.ExitCode == 0

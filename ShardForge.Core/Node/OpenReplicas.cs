@@ -59,7 +59,10 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         }
 
         NewChild? child = children.Take(log.Replica);
-        ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children);
+        ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children) with
+        {
+            HurryDecision = primary => FindServing(primary)?.HurryDecision(primary),
+        };
         ShardReplica replica = child?.Engine is { } engine
             ? await ShardReplica.OpenAsync(options, engine).ConfigureAwait(false)
             : await ShardReplica.OpenAsync(options, cancellationToken).ConfigureAwait(false);

@@ -47,15 +47,14 @@ internal sealed class LockWaits(
             {
                 Task changed = held.Changed;
                 if (hints.Contains(met.Transaction))
+                {
                     lockEnds.Hurry();
-                try
-                {
-                    await changed.WaitAsync(left, Options.TimeProvider, cancellationToken).ConfigureAwait(false);
+                    if (held.ResolvedAt.IsZero)
+                        Options.HurryDecision?.Invoke(met.Primary);
                 }
-                catch (Exception error) when (error is TimeoutException or OperationCanceledException)
-                {
+
+                if (!await TryWaitAsync(changed, left, cancellationToken).ConfigureAwait(false))
                     break;
-                }
             }
 
             response = await execute(call, cancellationToken).ConfigureAwait(false);

@@ -64,11 +64,8 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         long begun = Options.TimeProvider.GetTimestamp();
         try
         {
-            return await position.Granted.WaitAsync(wait, Options.TimeProvider, cancellationToken).ConfigureAwait(false);
-        }
-        catch (Exception error) when (error is TimeoutException or OperationCanceledException)
-        {
-            return false;
+            return await TryWaitAsync(position.Granted, wait, cancellationToken).ConfigureAwait(false)
+                && await position.Granted.ConfigureAwait(false);
         }
         finally
         {

@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
@@ -79,6 +80,15 @@ internal abstract class ReplicaPart(ReplicaCore core)
         if (!Rules.R08NeedsLease || Core.Group!.HasLease(leader.Term))
             return new(result: true);
         return ConfirmAsync(leader, cancellationToken);
+    }
+
+    /// <summary>Waits for a task that never fails. False: the time was over first, or the token; under contention that is too common
+    /// for an exception.</summary>
+    protected async ValueTask<bool> TryWaitAsync(Task task, TimeSpan longest, CancellationToken cancellationToken)
+    {
+        using Deadline deadline = new(longest, Options.TimeProvider, cancellationToken);
+        await task.WaitAsync(deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return task.IsCompleted;
     }
 
     protected ShardResponse NotLeader() => Core.Fault is { } fault ? Responses.Faulted(fault) : Responses.NotLeader(Core.Group?.Status);

@@ -215,6 +215,14 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public bool TryOpenRange(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
         _scanReads.TryOpen(range, prefixHash, epoch, readAt, reverse, out reader);
 
+    /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
+    public void HurryDecision(byte[] primary)
+    {
+        // A decision that has not come yet finds its lock awaited.
+        if (_locks.TryGet(primary, out HeldLock? held) && !held.Changed.IsCompleted)
+            _lockEnds.Hurry();
+    }
+
     public ShardResponse? ReadClosed(ShardCall read) => _closedReads.Read(read);
 
     public void NoteClosed(ShardResponse promise) => _closedReads.Note(promise);

@@ -64,6 +64,9 @@ internal sealed record ShardReplicaOptions
     /// </summary>
     public TimeSpan Linger { get; init; } = TimeSpan.FromMilliseconds(2);
 
+    /// <summary>Somebody waits for the decision at a primary key: where this node leads its shard, it lingers no longer.</summary>
+    public Action<byte[]>? HurryDecision { get; init; }
+
     /// <summary>
     /// How long a request waits here for a pessimistic lock before its sender is told for whom it waits. It keeps its place, and its sender
     /// asks again.

@@ -85,14 +85,8 @@ internal sealed class TransactionQuestions(
         ShardResponse response = AnswerStatus(leader, shape, request);
         if (changed is null || response is not { Status: ShardStatus.Live, Timestamp.IsZero: true })
             return response;
-        try
-        {
-            await changed.WaitAsync(Options.LockWait, Options.TimeProvider, cancellationToken).ConfigureAwait(false);
-        }
-        catch (Exception error) when (error is TimeoutException or OperationCanceledException)
-        {
+        if (!await TryWaitAsync(changed, Options.LockWait, cancellationToken).ConfigureAwait(false))
             return response;
-        }
 
         // It is a read, and time has passed.
         return await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) ? AnswerStatus(leader, shape, request) : NotLeader();

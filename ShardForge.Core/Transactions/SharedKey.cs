@@ -19,7 +19,8 @@ internal sealed class SharedKey(byte[] key)
     private async ValueTask<byte[]?> JoinAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken)
     {
         Question? question = Volatile.Read(ref _last);
-        if (question is null || question.At < readAt || question.Answer is { IsCompletedSuccessfully: true, Result.Error: not null })
+        if (question is null || question.At < readAt
+            || (question.Answer.IsCompleted && (await question.Answer.ConfigureAwait(false)).Error is not null))
         {
             Timestamp at = Timestamp.Later(readAt, context.Timestamps.LastKnown);
             question = new Question(at, AskAsync(context, at));

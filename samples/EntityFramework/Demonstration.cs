@@ -17,6 +17,7 @@ internal static class Demonstration
         Process[] copies = [.. ports.Select((_, number) => Process.Start(
             new ProcessStartInfo("dotnet", [typeof(Demonstration).Assembly.Location, $"{number}", folder, .. ports])
             {
+                UseShellExecute = false,
                 RedirectStandardInput = true,
                 RedirectStandardOutput = true,
             })!)];

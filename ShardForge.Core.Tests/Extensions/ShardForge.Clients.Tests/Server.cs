@@ -16,6 +16,7 @@ internal sealed record Server(int Port)
     {
         ProcessStartInfo start = new("/bin/sh", ["-c", "exec \"$@\" 2>&1", "sh", .. command])
         {
+            UseShellExecute = false,
             RedirectStandardOutput = true,
             WorkingDirectory = Path.Combine(AppContext.BaseDirectory, "Scripts"),
         };

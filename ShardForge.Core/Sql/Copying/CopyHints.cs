@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Text;
 using System.Text.Unicode;
 using ShardForge.Sql.Catalog;
@@ -10,6 +11,8 @@ namespace ShardForge.Sql.Copying;
 internal static class CopyHints
 {
     public const int LookedAtBytesMax = 64 * 1024;
+
+    private static readonly SearchValues<char> s_numberMarks = SearchValues.Create(",'$€£%(\u00A0\u202F");
 
     /// <summary><paramref name="rowNumber"/>: from 1, the header included.</summary>
     public static string? ForLine(ReadOnlySpan<byte> line, long rowNumber, Column[] columns, CopyOptions options)
@@ -64,7 +67,7 @@ internal static class CopyHints
         if (text.Trim().ToUpperInvariant() is "" or "NULL" or "NA" or "N/A" or "#N/A" or "NONE" or "-")
             return $"If this stands for a missing value, use NULL '{text}'.";
         return column.Type.Category == TypeCategory.Numeric && text.Any(char.IsAsciiDigit)
-            && text.AsSpan().ContainsAny(",'$€£%(\u00A0\u202F")
+            && text.AsSpan().ContainsAny(s_numberMarks)
             ? "Write numbers with a decimal point, and without thousands separators or units." : null;
     }
 }

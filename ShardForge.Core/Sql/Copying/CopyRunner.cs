@@ -44,7 +44,8 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         }
 
         Table? table = copy.Table is null ? null : plan.GetTable(copy.Table with { Position = 0 });
-        long count = await (copy.IsFrom ? LoadAsync(table!, cancellationToken) : SendAsync(table, cancellationToken)).ConfigureAwait(false);
+        long count = copy.IsFrom ? await LoadAsync(table!, cancellationToken).ConfigureAwait(false)
+            : await SendAsync(table, cancellationToken).ConfigureAwait(false);
         return new StatementResult { Tag = "COPY", ChangedCount = count };
     }
 

@@ -73,7 +73,9 @@ internal sealed class StatementTexts : IDisposable
             for (; _current < _scripts.Length; _current++)
             {
                 ScriptRun script = _scripts[_current];
-                if (await (OnlyDescribes ? DescribeNextAsync(script) : script.NextAsync()).ConfigureAwait(false) is not { } result)
+                StatementResult? result = OnlyDescribes
+                    ? await DescribeNextAsync(script).ConfigureAwait(false) : await script.NextAsync().ConfigureAwait(false);
+                if (result is null)
                     continue;
                 if (result.ChangedCount >= 0 && Counted?[_current] is { } command)
                     command.ChangedCount = Math.Max(command.ChangedCount, 0) + result.ChangedCount;

@@ -101,7 +101,8 @@ internal sealed class DatabaseRunner(
         if (name == session.DatabaseName || name == CommonName)
             throw new SqlException(RuntimeState.ObjectInUse, "cannot drop the currently open database");
         await WaitForClientsAsync(name, isForced).ConfigureAwait(false);
-        foreach (string schema in evaluation.Server.Catalog.Schemas.Where(static schema => !schema.StartsWith("pg_")))
+        foreach (string schema in evaluation.Server.Catalog.Schemas
+            .Where(static schema => !schema.StartsWith("pg_", StringComparison.Ordinal)))
             await DefineAsync($"drop schema if exists {Identifiers.Quote(schema)} cascade").ConfigureAwait(false);
 
         // Without a row of its own, the schema "public" is that of a new database.

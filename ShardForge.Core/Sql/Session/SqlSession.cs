@@ -363,8 +363,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         if (Transaction.Status != TransactionStatus.Idle || context.Store.LocksRows)
             await context.Schema.LockCatalogAsync(context.Cancellation).ConfigureAwait(false);
-        return await (TemporaryObjects.FindName(statement) is null ? RunInAsync(statement, context.Catalog)
-            : Temporary.CreateAsync(statement, context, RunInAsync)).ConfigureAwait(false);
+        return TemporaryObjects.FindName(statement) is null ? await RunInAsync(statement, context.Catalog).ConfigureAwait(false)
+            : await Temporary.CreateAsync(statement, context, RunInAsync).ConfigureAwait(false);
 
         async ValueTask<StatementResult> RunInAsync(Statement placed, CatalogImage catalog)
         {

@@ -59,7 +59,8 @@ internal sealed class InsertNode : PlanNode
                 }
 
                 await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
-                await (run.References?.CompleteAsync(run) ?? default).ConfigureAwait(false);
+                if (run.References is { } references)
+                    await references.CompleteAsync(run).ConfigureAwait(false);
                 yield return shown;
             }
         }

@@ -56,6 +56,7 @@ internal sealed class TableGates
     /// <param name="stays">Counts as a writer of the table from now on.</param>
     /// <param name="changedAt">The commit of the last change that had closed the table.</param>
     /// <returns>Null: it may go on. Else it asks again when the task ends, or after <see cref="Life"/>.</returns>
+    [System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "MA0022", Justification = "No task is an answer of its own.")]
     public Task? TryEnter(Writer writer, long table, bool stays, out Timestamp changedAt)
     {
         lock (_gate)
