@@ -78,7 +78,7 @@ public sealed class ChangeFeedFaultTests
         for (int split = 1; split <= 3; split++)
             await cluster[split % 3].SplitShardAsync(1);
         int before = written;
-        await UntilAsync(() => written > before + 20, "writes go on");
+        await UntilAsync(() => written > before + 20 || writing.IsFaulted, "writes go on");
         await done.CancelAsync();
         await writing;
         FeedPosition end = await cluster[0].GetFeedPositionAsync();

@@ -19,6 +19,9 @@ internal static class AdminDialer
             Policy = new AnyNode(),
             Security = new TlsConnectionSecurity(tls, TimeProvider.System),
             Seed = RandomNumberGenerator.GetInt32(int.MaxValue),
+
+            // Nodes dial each other again and again. A command dials once, with code that has not run yet.
+            ConnectTimeout = TimeSpan.FromSeconds(10),
         }, CancellationToken.None);
         try
         {

@@ -3,7 +3,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Admin;
 
-/// <summary>Carries the progress of a backup or restore to the program that asked for it. Only the latest report waits to be sent.</summary>
+/// <summary>Carries the progress of a backup or restore to the program that asked for it. Only the latest report waits.</summary>
 internal sealed class ProgressRelay : IProgress<BackupProgress>
 {
     private readonly Channel<BackupProgress> _latest =

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.ObjectStores;
 public sealed class CommandLineTests
 {
     [Test]
-    public async Task A_backup_goes_to_a_store_and_comes_back([Values("s3", "azure")] string scheme)
+    public async Task A_backup_and_its_archive_go_to_a_store_and_come_back([Values("s3", "azure")] string scheme)
     {
         string account = $"{Servers.Azure}{Servers.AzureAccount}";
         string connection = $"DefaultEndpointsProtocol=http;AccountName={Servers.AzureAccount};AccountKey={Servers.AzureKey};"
@@ -21,10 +21,17 @@ public sealed class CommandLineTests
             {
                 await db.PutAsync("a"u8.ToArray(), "1"u8.ToArray());
                 await RunAsync("backup", "create", store, "--chain", "nightly", "--data", data.FullName);
-                await db.DeleteAsync("a"u8.ToArray());
+                Task<string> archive = RunAsync(
+                    "archive", "start", store, "--chain", "nightly", "--timeout", "120", "--data", data.FullName);
+                await db.PutAsync("b", "2");
+                while (!archive.IsCompleted && !db.GetStatus().Holds.Any(static hold => hold.Name == "archive/nightly"))
+                    await Task.WhenAny(archive, Task.Delay(50));
+                await Task.WhenAll(archive, RunAsync("archive", "stop", "--chain", "nightly", "--data", data.FullName));
+                await db.DeleteRangeAsync(KeyRange.All);
                 Assert.That(await RunAsync("backup", "list", store), Does.StartWith("nightly\t"));
                 await RunAsync("restore", store, "--chain", "nightly", "--data", data.FullName);
                 Assert.That(await db.GetAsync("a"u8.ToArray()), Is.EqualTo("1"u8.ToArray()));
+                Assert.That(await db.GetStringAsync("b"), Is.EqualTo("2"));
             }
         }
         finally

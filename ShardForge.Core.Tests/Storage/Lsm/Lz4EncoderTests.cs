@@ -14,7 +14,8 @@ internal sealed class Lz4EncoderTests
         long ours = 0, theirs = 0;
         foreach (int length in Enumerable.Range(1, 600).Concat(Enumerable.Repeat(4_096, 100)).Concat([65_534, 65_535, 65_536]))
         {
-            foreach (byte[] block in new[] { new byte[length], Make(random, length, 0), Make(random, length, 20), Make(random, length, 600) })
+            byte[][] blocks = [new byte[length], Make(random, length, 0), Make(random, length, 20), Make(random, length, 600)];
+            foreach (byte[] block in blocks)
             {
                 byte[] encoded = new byte[LZ4Codec.MaximumOutputSize(length)], decoded = new byte[length];
                 int bytes = Lz4Encoder.Encode(block, encoded);

@@ -137,8 +137,8 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 
     private static void RequireEmpty(CatalogImage target)
     {
-        string? found =
-            NamedObject.AllOf(target).LastOrDefault(static item => item is not { Schema: null, Name: CatalogImage.PublicSchema })?.ToString()
+        string? found = NamedObject.AllOf(target)
+            .LastOrDefault(static item => item is not { Schema: null, Name: CatalogImage.PublicSchema })?.ToString()
             ?? target.Security.Roles.Where(static role => SecurityImage.Empty.Find(role.Name) is null)
                 .Select(static role => $"role {role.Name}").FirstOrDefault();
         if (found is not null)
@@ -168,7 +168,8 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
             .OrderByDescending(each => each.Name.Equals(parts[^1], StringComparison.OrdinalIgnoreCase)).Take(10)
             .Select(static each => $"{Identifiers.Quote(each.Schema)}.{Identifiers.Quote(each.Name)}");
         throw new ConfigurationException(
-            "Tables", $"There was no table {name} at that moment. Among those that were: {string.Join(", ", known.DefaultIfEmpty("none"))}. "
+            "Tables",
+            $"There was no table {name} at that moment. Among those that were: {string.Join(", ", known.DefaultIfEmpty("none"))}. "
             + "Nothing was restored.");
     }
 
