@@ -1,4 +1,11 @@
+using ShardForge.Replication.Reads;
 using ShardForge.Sql;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Execution;
@@ -21,6 +28,30 @@ public sealed class ProgramTests
         "select sum(greatest(id, 70)) from @ where grp = any ('{1,5}')",
         "select sum(1 / (id - 9000)) from @",
     ];
+
+    // A program that cannot travel gives the same answers, so those alone do not show that one does.
+    [Test]
+    public void A_program_travels_with_its_parameters_and_comes_back_as_partial_groups()
+    {
+        SqlType number = SqlTypes.Int4;
+        SlotValue column = new(number, TypeModifier.None, 0);
+        SqlFunction above = FunctionCatalog.BuiltIn.GetOperators(">").Single(each => each.Arguments.SequenceEqual([number, number]));
+        SqlFunction sum = FunctionCatalog.BuiltIn.GetFunctions("sum").Single(each => each.Arguments[0] == number);
+        RowProgram program = new(
+            new RowDecoder(0, [], [new StoredField(2, number, 0, SqlValue.Null)]),
+            [new FunctionValue(new(above, above.Arguments, above.Result), [column, new ParameterValue(number, 0)])],
+            new GroupStage([], [new() { Function = sum, Create = sum.BindAggregate!([number]), Arguments = [column], Slot = 1 }]),
+            new SqlValue[2],
+            new StatementRun { Parameters = [SqlValue.From(7L)], Context = EvaluationContext.Default, Store = null!, Width = 2 });
+
+        IScanResult there = ProgramCodec.TryDecode(program.Encoded!, CancellationToken.None)!.Begin();
+        for (long value = 1; value <= 10; value++)
+            there.Add([], RowEncoding.Encode(0, [2], [number], [SqlValue.From(value)]));
+        SqlValue[] partial = ((RowProgram.Page)program.Decode(there.TryEncode())).Finish().Single().Single();
+        Assert.That((partial[2].Integer, partial[3].Numeric.ToString()), Is.EqualTo((3L, "27")));
+        for (int length = 0; length < program.Encoded!.Length; length++)
+            Assert.That(ProgramCodec.TryDecode(program.Encoded[..length], CancellationToken.None), Is.Null);
+    }
 
     [Test]
     public async Task A_table_answers_as_the_same_rows_do_without_shards()

@@ -73,6 +73,21 @@ public sealed class ProviderTests
         Assert.That(states, Is.EqualTo(new[] { ConnectionState.Open, ConnectionState.Closed, ConnectionState.Open }));
     }
 
+    [TestCase(System.Data.IsolationLevel.RepeatableRead)]
+    [TestCase(System.Data.IsolationLevel.Serializable)]
+    public async Task The_snapshot_of_a_transaction_is_that_of_its_first_statement(System.Data.IsolationLevel level)
+    {
+        await ScalarAsync($"create table t{level} (n int primary key)");
+        await using ShardForgeConnection connection = await _node.Sql.OpenConnectionAsync();
+        await using DbTransaction transaction = await connection.BeginTransactionAsync(level);
+        for (int n = 1; n <= 3; n++)
+        {
+            await ScalarAsync($"insert into t{level} values ({n})");
+            await ScalarAsync($"select n from t{level}");
+            Assert.That(await SqlAnswers.AnswerAsync(connection, $"select n from t{level}"), Is.EqualTo("n integer\n1"));
+        }
+    }
+
     private async Task<object?> ScalarAsync(string text, object? value = null)
     {
         await using ShardForgeCommand command = _node.Sql.CreateCommand(text);

@@ -98,6 +98,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         TransactionStore store = await OpenAsync(cancellationToken).ConfigureAwait(false);
         if (isNew && store is CommittedStore committed)
             committed.IsFresh = true;
+        if (!isNew && !IsUsed && store is SnapshotStore)
+            store.Transaction.MoveTo(await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
         if (store.Schema is { } schema)
             await schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         IsUsed = true;
