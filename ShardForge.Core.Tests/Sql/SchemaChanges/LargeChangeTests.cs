@@ -50,6 +50,17 @@ public sealed class LargeChangeTests
     }
 
     [Test]
+    public async Task A_function_sees_the_rows_that_it_has_loaded()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
+        Assert.That(await node.RunAsync($"""
+            create table t (id int primary key, a int, b text);
+            create function fill() returns bigint language sql as $$ insert into t {Rows}(1, 1000) i; select count(*) from t $$;
+            select fill()
+            """), Is.EqualTo("1000"));
+    }
+
+    [Test]
     public async Task A_duplicate_is_found_although_its_twin_was_sorted_and_written_before()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(

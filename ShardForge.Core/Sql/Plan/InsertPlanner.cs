@@ -43,6 +43,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         {
             Source = SubqueryBinder.Apply(source, defaults),
             Table = table,
+            SourceOnlyReads = plan.Targets.Count == 1 && !plan.CallsVolatileRoutine,
+            IsOfCopy = CopiedRows is not null,
             Values = values,
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,

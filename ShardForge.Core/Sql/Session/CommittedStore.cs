@@ -70,6 +70,9 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public override async ValueTask BeginStatementAsync(CancellationToken cancellationToken)
     {
+        // A statement that begins again must not see what it had loaded.
+        if (Schema is not null)
+            await Schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         if (!IsFresh && use == SnapshotUse.Statement)
         {
             _readAt = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);

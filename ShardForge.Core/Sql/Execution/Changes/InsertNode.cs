@@ -28,6 +28,12 @@ internal sealed class InsertNode : PlanNode
     /// <summary>Null: a row that is in the way is an error.</summary>
     public ConflictAction? OnConflict { get; init; }
 
+    /// <summary>The source neither writes nor locks, so it can be read from a frozen view while rows are inserted.</summary>
+    public bool SourceOnlyReads { get; init; }
+
+    /// <summary>It runs for each batch of a COPY, and nothing reads the table in between.</summary>
+    public bool IsOfCopy { get; init; }
+
     public override IReadOnlyList<PlanNode> Inputs => [Source];
 
     public override string Describe() => $"Insert on {Table.Name}";
@@ -40,7 +46,7 @@ internal sealed class InsertNode : PlanNode
     private async IAsyncEnumerable<List<SqlValue[]>> LoadAsync(TableLoad load, StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();
-        IRowStore? frozen = ((TransactionStore)run.Store).Freeze();
+        IRowStore? frozen = SourceOnlyReads ? ((TransactionStore)run.Store).Freeze() : null;
         StatementRun reading = run.With(frozen ?? run.Store);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = reading.ConfigureAwait(false);
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
@@ -64,6 +70,9 @@ internal sealed class InsertNode : PlanNode
                 yield return shown;
             }
         }
+
+        if (!IsOfCopy)
+            await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
     }
 
     private async IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)

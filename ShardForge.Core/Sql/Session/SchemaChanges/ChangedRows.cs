@@ -12,7 +12,7 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
     // A mark after every round, so that it never waits for news.
     private readonly IAsyncEnumerator<ChangeSet> _feed = client
         .WatchAsync(RowSnapshot.RowsOf(table), new FeedPosition(from), new WatchOptions { ProgressInterval = TimeSpan.Zero },
-            client.Context.Stopping)
+            CancellationToken.None)
         .GetAsyncEnumerator(CancellationToken.None);
 
     private ChangeSet? _ahead;

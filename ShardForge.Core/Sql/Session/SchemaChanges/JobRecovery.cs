@@ -65,9 +65,9 @@ internal sealed partial class JobRecovery(SqlEngine engine, ILogger logger)
         }
     }
 
-    [LoggerMessage(EventId = 8101, Level = LogLevel.Warning, Message = "Schema change {Job}: its node is silent, so it is {Outcome}")]
+    [LoggerMessage(EventId = 10101, Level = LogLevel.Warning, Message = "Schema change {Job}: its node is silent, so it is {Outcome}")]
     private static partial void LogTakenOver(ILogger logger, Guid job, string outcome);
 
-    [LoggerMessage(EventId = 8102, Level = LogLevel.Warning, Message = "Schema change {Job}: the new run ended with SQLSTATE {State}")]
+    [LoggerMessage(EventId = 10102, Level = LogLevel.Warning, Message = "Schema change {Job}: the new run ended with SQLSTATE {State}")]
     private static partial void LogNotApplied(ILogger logger, Guid job, string state);
 }

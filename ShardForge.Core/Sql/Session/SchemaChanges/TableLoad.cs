@@ -58,10 +58,10 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
             }
         }
 
-        // Few rows are cheaper in the buffer.
-        bool isBulk = Position.IsUnsettled
-            || store.Transaction.Writes.Bytes + entries.Sum(static each => (long)each.Entry.Key.Length + each.Entry.Value!.Length)
-                > Math.Min(rows.Count < RowsMin ? int.MaxValue : BufferedBytesMin, _client.Context.Limits.TransactionBytesMax / 4);
+        // A bulk write costs each statement a flush, so one with few rows uses the buffer for as long as it can.
+        long quarter = _client.Context.Limits.TransactionBytesMax / 4;
+        long bytes = store.Transaction.Writes.Bytes + entries.Sum(static each => (long)each.Entry.Key.Length + each.Entry.Value!.Length);
+        bool isBulk = Position.IsUnsettled || bytes > (rows.Count < RowsMin ? 3 * quarter : Math.Min(BufferedBytesMin, quarter));
         if (isBulk)
         {
             // Its source may be of this session only, so no other node runs the statement.
