@@ -83,9 +83,7 @@ public sealed class ProgramTests
             await File.WriteAllTextAsync(file, await DumpAsync(server));
             Server target = ReferenceServer.CreateEmpty();
             await RunAsync(target, file);
-            const string Views =
-                "select table_name, column_name from information_schema.columns where table_schema = 'public' order by 1, 2";
-            return await DumpAsync(target, "-T", "a_outer", "-T", "b_all") + await target.RunAsync("psql", "-Xc", Views);
+            return await RunAsync(target, "meanings.sql");
         }
 
         try

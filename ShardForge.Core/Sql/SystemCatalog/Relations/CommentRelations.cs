@@ -12,6 +12,9 @@ internal static class CommentRelations
 {
     private sealed record Entry(CommentKey Key, int? Column, string Comment);
 
+    // pg_dump takes the lack of this comment for a change that it has to write down.
+    private static readonly KeyValuePair<CommentKey, string> s_public = new(new("pg_namespace", 2_200), "standard public schema");
+
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
         ["pg_description"] = CreateRows(areShared: false).With("objsubid", static (entry, _) => Number(entry.Column!.Value)),
@@ -19,6 +22,7 @@ internal static class CommentRelations
     };
 
     private static SystemRows<Entry> CreateRows(bool areShared) => new(server => server.Catalog.Defined.Comments
+        .UnionBy(server.Objects.Schemas.Any(static schema => schema.Oid == s_public.Key.Oid) ? [s_public] : [], static each => each.Key)
         .Where(each => (each.Key.Class is "pg_database" or "pg_authid") == areShared)
         .Select(each => new Entry(each.Key, NumberOf(each.Key, server.Catalog), each.Value))
             .Where(static entry => entry.Column is not null))
@@ -56,5 +60,5 @@ internal static class CommentRelations
 
     private static SqlValue Find(CommentKey? key, ServerView server) =>
         Text(key is not null && server.Catalog.Defined.Comments.TryGetValue(key, out string? text)
-            && NumberOf(key, server.Catalog) is not null ? text : null);
+            && NumberOf(key, server.Catalog) is not null ? text : key == s_public.Key ? s_public.Value : null);
 }

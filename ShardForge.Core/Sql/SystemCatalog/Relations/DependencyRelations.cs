@@ -51,7 +51,7 @@ internal static class DependencyRelations
         foreach (NamedObject item in objects.SelectMany(static same => same))
         {
             IEnumerable<uint> needs = graph.PartsOf(item).Where(static part => !IsCreatedLater(part)).SelectMany(static part => part.Needs);
-            foreach (NamedObject needed in needs.Except([item.Oid]).SelectMany(oid => objects[oid]))
+            foreach (NamedObject needed in needs.Select(CatalogTypes.SourceOf).Except([item.Oid]).SelectMany(oid => objects[oid]))
                 yield return new Edge(item, needed);
         }
     }
