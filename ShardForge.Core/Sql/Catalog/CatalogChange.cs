@@ -55,6 +55,9 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
             Forget(CatalogObjects.OidOf(old!.Id));
         else
             table = WithOids(WithSchemas(Check(table)));
+        foreach (int column in old is null || table is null
+            ? [] : old.Columns.Select(static each => each.Id).Except(table.Columns.Select(static each => each.Id)))
+            SetAccess(CatalogObjects.OidOf(old!.Id), column, grants: null);
         if (catalog.FindMaterialized((table ?? old!).Id) is { } view && (view.Schema, view.Name) != (table?.Schema, table?.Name))
             store.Put(CatalogRows.Of(view).Key, table is null
                 ? null : CatalogRows.Of(view with { Schema = table.Schema, Name = table.Name }).Value);

@@ -28,6 +28,15 @@ internal sealed class ObjectRunner(DefinitionContext context)
     /// <returns>The tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)
     {
+        string tag = await ApplyAsync(statement).ConfigureAwait(false);
+        if (context.Catalog.Defined.Routines.Count > 0
+            && context.Catalog.Tables.Any(static table => table.Indexes.Any(static index => index.Expressions.Any())))
+            StoredTexts.VerifyIndexes(await context.ReloadAsync().ConfigureAwait(false));
+        return tag;
+    }
+
+    private async ValueTask<string> ApplyAsync(Statement statement)
+    {
         switch (statement)
         {
             case Drop drop:
@@ -137,8 +146,8 @@ internal sealed class ObjectRunner(DefinitionContext context)
                 new ViewBuilder(context).Alter(target.Relation!, action);
                 break;
             case (Routine routine, SetOptions set):
-                await new RoutineDefinitions(context).AlterAsync(routine, set.Options).ConfigureAwait(false);
-                return;
+                new RoutineDefinitions(context).Alter(routine, set.Options);
+                break;
             case (UserType { Kind: UserTypeKind.Domain } domain, var action) when alter.Kind == ObjectKind.Domain:
                 await new DomainDefinitions(context).AlterAsync(domain, action).ConfigureAwait(false);
                 break;

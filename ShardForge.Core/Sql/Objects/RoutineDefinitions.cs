@@ -51,8 +51,6 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         DefinitionContext after = await context.ReloadAsync().ConfigureAwait(false);
         if (context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(routine, isPolymorphic ? null : inputs, after);
-        if (old is not null)
-            StoredTexts.VerifyIndexes(after);
     }
 
     private static void CheckBody(Routine routine, SqlType[]? inputs, DefinitionContext after)
@@ -149,12 +147,7 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
             : throw Invalid("cannot determine result data type");
     }
 
-    public async ValueTask AlterAsync(Routine routine, IReadOnlyList<OptionItem> options)
-    {
-        context.Change.Put(options.Aggregate(routine, Apply));
-        context.Change.Finish();
-        StoredTexts.VerifyIndexes(await context.ReloadAsync().ConfigureAwait(false));
-    }
+    public void Alter(Routine routine, IReadOnlyList<OptionItem> options) => context.Change.Put(options.Aggregate(routine, Apply));
 
     private Routine Apply(Routine routine, OptionItem option) => option.Name switch
     {

@@ -133,7 +133,8 @@ internal sealed class StoredTexts(DefinitionContext context)
         return texts.Faults;
     }
 
-    /// <summary>Indexes must still be computable after a function has changed, or their tables could not be read any more.</summary>
+    /// <summary>A function in an index may name anything in its body, and nothing records that. The index must stay computable, or its
+    /// table could not be used any more.</summary>
     public static void VerifyIndexes(DefinitionContext after)
     {
         foreach (Table table in after.Catalog.Tables)

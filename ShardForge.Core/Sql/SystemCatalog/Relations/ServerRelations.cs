@@ -2,6 +2,7 @@ using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Times;
 using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
@@ -47,6 +48,12 @@ internal static class ServerRelations
             ["spcname"] = static space => Text(space.Name),
             ["spcowner"] = static _ => Number(Role.Administrator.Oid),
         },
+        ["pg_timezone_names"] = new SystemRows<SqlTimeZone>(static _ => SqlTimeZone.Regions.Values)
+            .With("name", static (zone, _) => Text(zone.Name))
+            .With("abbrev", static (zone, context) => Text(zone.AbbreviationAt(context.TransactionStart)))
+            .With("utc_offset", static (zone, context) =>
+                SqlValue.From(new SqlInterval(zone.OffsetAt(context.TransactionStart) * TimeSpan.MicrosecondsPerSecond, 0, 0)))
+            .With("is_dst", static (zone, context) => Flag(zone.IsDaylightTime(context.TransactionStart))),
         ["pg_authid"] = Roles(static role => role.Password),
         ["pg_auth_members"] = new SystemRows<Membership>(static server => server.Catalog.Security.Members)
         {

@@ -145,7 +145,8 @@ internal ref struct DateTimeParser
         {
             ReadTime();
         }
-        else if (next is '-' or '/' || (next == '.' && _time is null && !HasDate && digits <= 4 && _rest[(digits + 1)..].Contains('.')))
+        else if ((next is '-' or '/' && _day is null && !(digits == 6 && _typeName is "time" or "time with time zone"))
+            || (next == '.' && _time is null && !HasDate && digits <= 4 && _rest[(digits + 1)..].Contains('.')))
         {
             ReadDate(next);
         }

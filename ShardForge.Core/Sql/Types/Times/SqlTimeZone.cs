@@ -24,7 +24,13 @@ internal sealed class SqlTimeZone
 
     public static SqlTimeZone Utc { get; } = new("UTC", null, 0);
 
+    /// <summary>The regions that the system lists, by their names in any case.</summary>
+    public static IReadOnlyDictionary<string, SqlTimeZone> Regions => field ??= TimeZoneInfo.GetSystemTimeZones(skipSorting: true)
+        .ToDictionary(static region => region.Id, static region => new SqlTimeZone(region.Id, region, 0), StringComparer.OrdinalIgnoreCase);
+
     public string Name { get; }
+
+    public bool IsDaylightTime(long timestamp) => _region?.IsDaylightSavingTime(ToDateTime(timestamp, DateTimeKind.Utc)) == true;
 
     public static SqlTimeZone Fixed(int secondsEast)
     {
@@ -49,6 +55,8 @@ internal sealed class SqlTimeZone
             zone = new SqlTimeZone(name, null, -secondsWest);
         else if (name.Length > 2 && char.IsAsciiLetter(name[0]) && TimeZoneInfo.TryFindSystemTimeZoneById(name, out region))
             zone = new SqlTimeZone(region.Id, region, 0);
+        else if (name.Contains('/', StringComparison.Ordinal))
+            zone = Regions.GetValueOrDefault(name);
         return zone is not null;
     }
 
@@ -115,7 +123,7 @@ internal sealed class SqlTimeZone
     public string AbbreviationAt(long timestamp)
     {
         string name = _region is null ? string.Concat(Name.TakeWhile(char.IsAsciiLetter))
-            : _region.IsDaylightSavingTime(ToDateTime(timestamp, DateTimeKind.Utc)) ? _region.DaylightName : _region.StandardName;
+            : IsDaylightTime(timestamp) ? _region.DaylightName : _region.StandardName;
         return name.Length is > 0 and <= 6 ? name.ToUpperInvariant() : TimeText.FormatOffset(OffsetAt(timestamp));
     }
 
