@@ -243,7 +243,14 @@ internal sealed class NodeRuntime
         Client = new StoreClient(Transactions, _replicas, nearest, Config.NodeId);
         SqlPeers peers = new(this);
         PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping);
-        Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast);
+        Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast)
+        {
+            WorkSpace = new(_core.Directory.Files, _core.Directory.TemporaryDirectory, Config.Limits.AllStatementsBytesMax)
+            {
+                IsInMemory = Config.DataDirectory is null,
+                HasRoomFor = bytes => _core.Directory.HasRoom && _core.Directory.HasRoomFor(bytes),
+            },
+        };
         _core.Network.Register(PeerService.SqlClients, peers);
         _core.Network.Register(PeerService.Sequences, Sql.Sequences);
     }

@@ -1,37 +1,90 @@
-using ShardForge.Sql;
+using System.Data.Common;
+using ShardForge.Tests.Sql.Planning;
+using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Generated statements run here and on a real PostgreSQL, and the answers are compared. What is found becomes a case of
-/// <see cref="StatementTests"/>.</summary>
+/// <see cref="StatementTests"/>. Every eighth goes through the listener, the others through ADO.NET in the process.</summary>
 /// <remarks><c>SHARDFORGE_SEED</c> and <c>SHARDFORGE_STATEMENTS</c> repeat a run, or make a long one.</remarks>
 public sealed class DifferentialTests
 {
+    private const int DifferencesMax = 10;
+    private const int ShrinkAttemptsMax = 1_000;
+
     [Test]
     public async Task Generated_statements_give_what_PostgreSQL_gives()
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)
             Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-        int seed = Read("SHARDFORGE_SEED", 1);
-        int count = Read("SHARDFORGE_STATEMENTS", 1_000);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        foreach (string statement in StatementGenerator.Setup)
-            Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Is.EqualTo(postgres!.Answer(statement)), statement);
+        (int seed, int count) = (Read("SHARDFORGE_SEED", 1), Read("SHARDFORGE_STATEMENTS", 1_000));
+        await using WireNode node = await WireNode.OpenAsync();
+        await using DbConnection theirs = postgres!.Connect();
+        await using DbConnection local = await node.Cluster.Sql.OpenConnectionAsync();
+        await using DbConnection remote = await node.Clients.OpenConnectionAsync();
+        foreach (string statement in StatementGenerator.Setup.Concat(JoinGenerator.Setup))
+            Assert.That(await CompareAsync(local, theirs, statement), Is.Null);
 
-        StatementGenerator generator = new(seed);
-        List<string> different = [];
-        for (int i = 0; i < count && different.Count < 20; i++)
+        (StatementGenerator values, JoinGenerator joins) = (new(seed), new(seed));
+        List<Difference> found = [];
+        int done = 0;
+        for (; done < count && found.Count < DifferencesMax; done++)
         {
-            string statement = generator.Next();
-            string expected = postgres!.Answer(statement);
-            string actual = await SqlAnswers.AnswerAsync(connection, statement);
-            if (actual != expected && !StatementGenerator.AreSame(statement, actual, expected))
-                different.Add($"{statement}\nPostgreSQL\n{expected}\nhere\n{actual}\n");
+            DbConnection ours = done % 8 == 0 ? remote : local;
+            string[] statements = done % 3 == 0 ? joins.Next() : [values.Next()];
+            foreach (string statement in statements)
+            {
+                if (await CompareAsync(ours, theirs, statement) is { } difference)
+                    found.Add(statements.Length == 1 ? await ShrinkAsync(ours, theirs, difference) : difference);
+            }
         }
 
-        Assert.That(different, Is.Empty, $"SHARDFORGE_SEED={seed}");
+        TestContext.Out.WriteLine($"seed {seed}: {done} statements, {found.Count} differences");
+        foreach ((string feature, int times) in found.Select(static each => each.Ours.Error)
+            .Where(static error => error?.SqlState == "0A000").CountBy(static error => error!.Message))
+            TestContext.Out.WriteLine($"refused {times} times: {feature}");
+        Assert.That(found, Is.Empty, $"SHARDFORGE_SEED={seed}");
+    }
+
+    private sealed record Difference(string Statement, Outcome Ours, Outcome Theirs)
+    {
+        public override string ToString() => $"\n{Statement}\nPostgreSQL: {Only(Theirs, Ours)}\nhere: {Only(Ours, Theirs)}\n";
+
+        private static string Only(Outcome one, Outcome other) => $"{one.Rows.Count} rows {one.Error?.Message} "
+            + string.Join("; ", one.ToString().Split('\n').Except(other.ToString().Split('\n')).Take(5));
+    }
+
+    private static async Task<Difference?> CompareAsync(DbConnection ours, DbConnection theirs, string statement)
+    {
+        Task<Outcome> asking = Outcome.OfAsync(theirs, statement);
+        (Outcome actual, Outcome expected) = (await Outcome.OfAsync(ours, statement), await asking);
+        return StatementGenerator.AreSame(statement, actual.ToString(), expected.ToString()) ? null : new(statement, actual, expected);
+    }
+
+    /// <summary>Leaves out runs of words for as long as the answers differ in the same way.</summary>
+    private static async Task<Difference> ShrinkAsync(DbConnection ours, DbConnection theirs, Difference found)
+    {
+        // Without its order, a statement may rightly give other rows.
+        string[] words = found.Statement.Replace("(", "( ").Replace(")", " )").Split(' ', StringSplitOptions.RemoveEmptyEntries);
+        int attempts = words.Contains("order") ? ShrinkAttemptsMax : 0;
+        for (int start = 1; start < words.Length; start++)
+        {
+            bool isBoundary = words[start] is "and" or "or" or "where" or "join" or "left" or "having" || words[start - 1].EndsWith(',');
+            for (int end = words.Length; isBoundary && end > start && attempts < ShrinkAttemptsMax; end--)
+            {
+                string[] fewer = [.. words[..start], .. words[end..]];
+                if (fewer.Sum(static word => word.AsSpan().Count('(') - word.AsSpan().Count(')')) != 0)
+                    continue;
+                attempts++;
+                if (await CompareAsync(ours, theirs, string.Join(' ', fewer)) is { } smaller
+                    && smaller.Ours.Error?.SqlState == found.Ours.Error?.SqlState
+                    && smaller.Theirs.Error?.SqlState == found.Theirs.Error?.SqlState)
+                    (found, words, end) = (smaller, fewer, fewer.Length + 1);
+            }
+        }
+
+        return found;
     }
 
     private static int Read(string name, int otherwise) => int.TryParse(Environment.GetEnvironmentVariable(name), out int value)

@@ -13,6 +13,7 @@ internal sealed class PostgresServer : IDisposable
     private readonly string _binaries;
     private readonly Process _client;
     private readonly bool _tellsDetails;
+    private readonly int _port;
     private int _number;
 
     private PostgresServer(string binaries, bool tellsDetails)
@@ -26,7 +27,7 @@ internal sealed class PostgresServer : IDisposable
         string data = Path.Combine(_folder, "data");
         Run(Path.Combine(binaries, "initdb"), "-D", data, "-U", "shardforge", "--auth=trust", "--encoding=UTF8", "--lc-collate=C",
             "--lc-ctype=C.UTF-8");
-        int port = FindPort();
+        int port = _port = FindPort();
         string options = $"-p {port} -c fsync=off -c listen_addresses=127.0.0.1 -c unix_socket_directories={_folder} -c timezone=UTC";
         Run(Path.Combine(binaries, "pg_ctl"), "-D", data, "-l", Path.Combine(_folder, "log"), "-o", options, "-w", "start");
         string verbosity = tellsDetails ? "verbose" : "sqlstate";
@@ -53,6 +54,15 @@ internal sealed class PostgresServer : IDisposable
             ? Directory.GetDirectories(Installed).OrderDescending(StringComparer.Ordinal).FirstOrDefault() : null;
         return newest is not null && File.Exists(Path.Combine(newest, "bin/initdb"))
             ? new PostgresServer(Path.Combine(newest, "bin"), tellsDetails) : null;
+    }
+
+    /// <summary>For long runs: one round trip a statement, where psql takes three.</summary>
+    public Npgsql.NpgsqlConnection Connect()
+    {
+        Npgsql.NpgsqlConnection connection =
+            new($"Host=127.0.0.1;Port={_port};Username=shardforge;Database=postgres;Pooling=false;Options=-c jit=off");
+        connection.Open();
+        return connection;
     }
 
     private static int FindPort()

@@ -36,7 +36,7 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable 
             rows.Add(row);
             if (rows.Count < BatchRowsMax)
                 continue;
-            run.Cancellation.ThrowIfCancellationRequested();
+            await run.YieldIfDue(rows.Count);
             yield return rows;
             rows = [];
         }

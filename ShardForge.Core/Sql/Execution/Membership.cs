@@ -1,56 +1,42 @@
+using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>The values of an inner query behind IN, so that each outer row costs one look instead of a comparison with every row.</summary>
-internal sealed class Membership
+/// <summary>The rows of an uncorrelated query behind IN in a hash table, so that each outer row costs one probe.</summary>
+/// <remarks><paramref name="keys"/>: the outer sides of the equalities.</remarks>
+internal sealed class Membership(JoinTable table, BoundExpression[] keys) : IDisposable
 {
-    private readonly HashSet<SqlValue[]> _values;
-    private readonly FunctionValue _equality;
-    private readonly int _outerSlot;
-    private readonly SqlValue[] _scratch;
-    private readonly bool _isEmpty;
-    private readonly bool _hasNull;
-
-    private Membership(FunctionValue equality, int outerSlot, List<SqlValue[]> rows, StatementRun run)
-    {
-        _equality = equality;
-        _outerSlot = outerSlot;
-        _scratch = new SqlValue[run.Width];
-        _isEmpty = rows.Count == 0;
-        _values = new HashSet<SqlValue[]>(new RowComparer([equality.Operands[1].Type]));
-        foreach (SqlValue[] row in rows)
-        {
-            SqlValue value = equality.Operands[1].Evaluate(row, run);
-            if (value.IsNull)
-                _hasNull = true;
-            else
-                _values.Add([value]);
-        }
-    }
+    private readonly SqlValue[] _key = new SqlValue[keys.Length];
 
     /// <returns>Null: the comparison is of another kind.</returns>
-    public static Membership? TryCreate(Subquery query, List<SqlValue[]> rows, StatementRun run)
+    public static async ValueTask<Membership?> TryBuildAsync(Subquery query, SqlValue[] row, StatementRun run)
     {
-        if (query.Kind != SubqueryKind.Any || query.Outer.Count != 1
-            || query.Comparison is not FunctionValue { Function: { Name: "=", IsStrict: true }, Operands: [var left, var right] } equality
-            || left.Type != right.Type || SlotFinder.Any(right, slot => slot == query.Outer[0].Slot)
-            || SlotFinder.Any(left, slot => slot != query.Outer[0].Slot))
+        List<BoundExpression> parts = Conjunction.Split(query.Comparison!);
+        if (query.Kind != SubqueryKind.Any
+            || !parts.TrueForAll(static part => part is FunctionValue { Operands: [var left, var right] } call
+            && new Comparison(left, call.Function.Name, right).IsHashable))
             return null;
-        return new Membership(equality, query.Outer[0].Slot, rows, run);
+        JoinSide side = new(query.Query.Node, [.. parts.Select(static part => part.Operands[1])], []);
+        return new Membership(await JoinTable.BuildAsync(side, keepsNullKeys: true, run, row).ConfigureAwait(false),
+            [.. parts.Select(static part => part.Operands[0])]);
     }
 
     /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
-    public SqlValue Find(SqlValue outer, StatementRun run)
+    public SqlValue Find(SqlValue[] row, StatementRun run)
     {
-        if (_isEmpty)
-            return SqlValue.From(false);
-        _scratch[_outerSlot] = outer;
-        SqlValue value = _equality.Operands[0].Evaluate(_scratch, run);
-        if (value.IsNull)
-            return SqlValue.Null;
-        return _values.Contains([value]) ? SqlValue.From(true) : _hasNull ? SqlValue.Null : SqlValue.From(false);
+        bool isComplete = JoinTable.TryEvaluate(keys, row, run, _key);
+        if (isComplete && table.Find(_key).MoveNext())
+            return SqlValue.From(true);
+        bool isUnknown = table.Count > 0 && (!isComplete || table.HasNullKey) && (keys.Length == 1 || table.Entries.Any(MayMatch));
+        return isUnknown ? SqlValue.Null : SqlValue.From(false);
     }
+
+    private bool MayMatch(SqlValue[] entry) => Enumerable.Range(0, keys.Length)
+        .All(i => entry[i].IsNull || _key[i].IsNull || keys[i].Type.Format.Compare(entry[i], _key[i]) == 0);
+
+    public void Dispose() => table.Dispose();
 }

@@ -25,6 +25,15 @@ internal abstract class PlanNode
         return run.Profile is { } profile ? profile.MeasureAsync(this, RunAsync(run, seed)) : RunAsync(run, seed);
     }
 
+    /// <summary>What the planner expects of one run; null: it has not said.</summary>
+    public (double Rows, double Cost)? Estimate { get; private set; }
+
+    public PlanNode Expect(double rows, double cost)
+    {
+        Estimate ??= (rows, cost);
+        return this;
+    }
+
     /// <summary>What EXPLAIN shows, without the steps below.</summary>
     public abstract string Describe();
 

@@ -7,7 +7,10 @@ namespace ShardForge.Sql.Execution;
 /// <summary>One execution of a plan: what its steps share, apart from the plan itself, which others run at the same time.</summary>
 internal sealed class StatementRun : IAsyncDisposable
 {
-    private Dictionary<PlanNode, object>? _results;
+    private const int RowsBetweenYields = 32 * 1024;
+
+    private Dictionary<object, object>? _results;
+    private int _rowsSinceYield;
 
     /// <summary>For what depends on nothing.</summary>
     public static StatementRun ForConstants { get; } =
@@ -93,9 +96,21 @@ internal sealed class StatementRun : IAsyncDisposable
     };
 
     /// <summary>What a step has computed once and uses again, as the rows of an inner query that depends on nothing outside.</summary>
-    public T? FindResult<T>(PlanNode node) where T : class => _results?.GetValueOrDefault(node) as T;
+    public T? FindResult<T>(object owner) where T : class => _results?.GetValueOrDefault(owner) as T;
 
-    public void KeepResult(PlanNode node, object result) => (_results ??= new(ReferenceEqualityComparer.Instance))[node] = result;
+    public void KeepResult(object owner, object result) => (_results ??= new(ReferenceEqualityComparer.Instance))[owner] = result;
+
+    /// <summary>Gives the thread up every few milliseconds of work, so that a statement that never waits does not hold its
+    /// caller.</summary>
+    /// <remarks><paramref name="rows"/>: the work since the last call; by default that of starting an operator.</remarks>
+    public System.Runtime.CompilerServices.ConfiguredTaskAwaitable YieldIfDue(int rows = 16)
+    {
+        Cancellation.ThrowIfCancellationRequested();
+        bool isDue = (_rowsSinceYield += rows) >= RowsBetweenYields;
+        if (isDue)
+            _rowsSinceYield = 0;
+        return Task.CompletedTask.ConfigureAwait(isDue ? ConfigureAwaitOptions.ForceYielding : ConfigureAwaitOptions.None);
+    }
 
     /// <summary>Ends what was begun and not read to its end.</summary>
     public async ValueTask DisposeAsync()

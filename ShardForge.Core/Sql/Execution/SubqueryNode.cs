@@ -1,13 +1,18 @@
+using ShardForge.Sql.Execution.CommonTables;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Computes the values of inner queries for each row. One that depends on nothing outside is run once, when the first row
-/// comes.</summary>
+/// <summary>Computes the values of inner queries for each row. One that depends on nothing outside is run once, when the first row needs
+/// it.</summary>
 internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queries) : PlanNode
 {
+    // A reader that stops early must not have caused calls for rows that it never sees, as with a lock in WHERE under a LIMIT.
+    private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node is SessionCallNode);
+
     public override IReadOnlyList<PlanNode> Inputs => [input, .. queries.Select(static query => query.Query.Node)];
 
     public override string Describe() => "Subquery";
@@ -18,85 +23,94 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         {
             foreach (SqlValue[] row in rows)
             {
+                await run.YieldIfDue();
                 foreach (Subquery query in queries)
-                    row[query.Slot] = await EvaluateAsync(query, row, run).ConfigureAwait(false);
+                {
+                    if (FilterNode.Holds(query.Guards, row, run))
+                        row[query.Slot] = await EvaluateAsync(query, row, run).ConfigureAwait(false);
+                }
+
+                if (_isRowByRow)
+                    yield return [row];
             }
 
-            yield return rows;
+            if (!_isRowByRow)
+                yield return rows;
         }
     }
 
     private static async ValueTask<SqlValue> EvaluateAsync(Subquery query, SqlValue[] row, StatementRun run)
     {
-        if (query.Query.IsCorrelated)
-            return await EvaluateAsync(query, query.Query.Node.ReadAsync(run, row), row, run).ConfigureAwait(false);
-
-        // The comparison of ANY and ALL has the outer value in it, so its rows are kept; of the others the value is.
+        foreach ((BoundExpression value, int slot) in query.Outer)
+            row[slot] = value.Evaluate(row, run);
         PlanNode node = query.Query.Node;
-        if (query.Comparison is not null)
-        {
-            if (run.FindResult<Membership>(node) is { } members)
-                return members.Find(query.Outer[0].Value.Evaluate(row, run), run);
-            List<SqlValue[]>? rows = run.FindResult<List<SqlValue[]>>(node);
-            if (rows is null)
-            {
-                using StatementMemory.Share memory = run.Memory.Open();
-                rows = await node.ReadAllAsync(run, row, memory).ConfigureAwait(false);
-                members = Membership.TryCreate(query, rows, run);
-                run.KeepResult(node, (object?)members ?? rows);
-            }
+        if (query.Query.IsCorrelated)
+            return await ReduceAsync(query, node, row, run).ConfigureAwait(false);
 
-            return Compare(query, rows, row, run);
+        // The comparison of ANY and ALL has the outer value in it, so their rows are kept; of the others the value is.
+        if (run.FindResult<object>(query.Query) is not { } kept)
+        {
+            kept = query.Comparison is null ? await ReduceAsync(query, node, row, run).ConfigureAwait(false)
+                : await Membership.TryBuildAsync(query, row, run).ConfigureAwait(false) ?? (object)new SharedRowsNode(node, "subquery");
+            run.KeepResult(query.Query, kept);
         }
 
-        if (run.FindResult<object>(node) is SqlValue known)
-            return known;
-        SqlValue value = await EvaluateAsync(query, node.ReadAsync(run, row), row, run).ConfigureAwait(false);
-        run.KeepResult(node, value);
-        return value;
+        return kept switch
+        {
+            Membership members => members.Find(row, run),
+            PlanNode shared => await ReduceAsync(query, shared, row, run).ConfigureAwait(false),
+            _ => (SqlValue)kept,
+        };
     }
 
-    private static async ValueTask<SqlValue> EvaluateAsync(Subquery query, IAsyncEnumerable<List<SqlValue[]>> batches, SqlValue[] row,
-        StatementRun run)
+    private static async ValueTask<SqlValue> ReduceAsync(Subquery query, PlanNode node, SqlValue[] outer, StatementRun run)
     {
-        List<SqlValue[]> all = [];
-        await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
+        if (query.Comparison is not null)
+            return await CompareAsync(query, node, outer, run).ConfigureAwait(false);
+        using StatementMemory.Share memory = run.Memory.Open();
+        List<SqlValue> values = [];
+        IReadOnlyList<OutputColumn> columns = query.Query.Columns;
+        await foreach (List<SqlValue[]> rows in node.ReadAsync(run, outer).ConfigureAwait(false))
         {
-            if (query.Kind == SubqueryKind.Exists)
-                return SqlValue.From(true);
-            all.AddRange(rows);
-            if (query.Kind is SubqueryKind.Scalar or SubqueryKind.Row && all.Count > 1)
-                throw new SqlException(SqlState.CardinalityViolation, "more than one row returned by a subquery used as an expression");
+            foreach (SqlValue[] row in rows)
+            {
+                if (query.Kind == SubqueryKind.Exists)
+                    return SqlValue.From(true);
+                if (query.Kind != SubqueryKind.Array && values.Count > 0)
+                    throw new SqlException(SqlState.CardinalityViolation, "more than one row returned by a subquery used as an expression");
+                BoundExpression value =
+                    query.Kind == SubqueryKind.Row ? new RowValue([.. columns.Select(static column => column.Value)]) : columns[0].Value;
+                values.Add(value.Evaluate(row, run));
+                memory.Add(16L + values[^1].HeapBytes);
+            }
         }
 
         return query.Kind switch
         {
             SubqueryKind.Exists => SqlValue.From(false),
-            SubqueryKind.Scalar => all.Count == 0 ? SqlValue.Null : query.Query.Columns[0].Value.Evaluate(all[0], run),
-            SubqueryKind.Row => all.Count == 0 ? SqlValue.Null : SqlValue.From(new SqlRecord(
-                [.. query.Query.Columns.Select(static column => column.Value.Type)],
-                [.. query.Query.Columns.Select(column => column.Value.Evaluate(all[0], run))])),
-            SubqueryKind.Array => SqlValue.From(SqlArray.Of(
-                query.Query.Columns[0].Value.Type, [.. all.Select(each => query.Query.Columns[0].Value.Evaluate(each, run))])),
-            _ => Compare(query, all, row, run),
+            SubqueryKind.Array when columns[0].Value.Type is { IsArray: true } type =>
+                new ArrayValue(type, values.ConvertAll(value => new ConstantValue(type, value))).Evaluate(outer, run),
+            SubqueryKind.Array => SqlValue.From(SqlArray.Of(columns[0].Value.Type, [.. values])),
+            _ => values.FirstOrDefault(),
         };
     }
 
     /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
-    private static SqlValue Compare(Subquery query, List<SqlValue[]> rows, SqlValue[] outer, StatementRun run)
+    private static async ValueTask<SqlValue> CompareAsync(Subquery query, PlanNode node, SqlValue[] outer, StatementRun run)
     {
         bool isAll = query.Kind == SubqueryKind.All;
         bool hasNull = false;
-        SqlValue[] values = [.. query.Outer.Select(operand => operand.Value.Evaluate(outer, run))];
-        foreach (SqlValue[] inner in rows)
+        await foreach (List<SqlValue[]> rows in node.ReadAsync(run, outer).ConfigureAwait(false))
         {
-            for (int i = 0; i < values.Length; i++)
-                inner[query.Outer[i].Slot] = values[i];
-            SqlValue holds = query.Comparison!.Evaluate(inner, run);
-            if (holds.IsNull)
-                hasNull = true;
-            else if (holds.Boolean != isAll)
-                return holds;
+            foreach (SqlValue[] inner in rows)
+            {
+                for (int i = 0; i < query.Outer.Count; i++)
+                    inner[query.Outer[i].Slot] = outer[query.Outer[i].Slot];
+                SqlValue holds = query.Comparison!.Evaluate(inner, run);
+                if (!holds.IsNull && holds.Boolean != isAll)
+                    return holds;
+                hasNull |= holds.IsNull;
+            }
         }
 
         return hasNull ? SqlValue.Null : SqlValue.From(isAll);

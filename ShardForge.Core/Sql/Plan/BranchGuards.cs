@@ -6,7 +6,8 @@ using ShardForge.Sql.Procedures;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Calls that are steps of the plan run before their expression. This keeps those in a branch of CASE, COALESCE or OR from running when the branch is not taken, on which a function that calls itself relies to end.</summary>
+/// <summary>Calls that are steps of the plan run before their expression. This keeps those in a branch of CASE, COALESCE or OR
+/// from running when the branch is not taken, on which a function that calls itself relies to end.</summary>
 internal sealed class BranchGuards(Scope scope)
 {
     private readonly List<BoundExpression> _passed = [];
@@ -16,23 +17,18 @@ internal sealed class BranchGuards(Scope scope)
     {
         int first = scope.Subqueries.Count;
         BoundExpression bound = bind();
-        for (int i = first; i < scope.Subqueries.Count && (_passed.Count > 0 || condition is not null); i++)
+        if (scope.Subqueries.Count == first || (_passed.Count == 0 && condition is null))
+            return bound;
+
+        // Steps in the arguments of a window function are not among these: other rows need their values.
+        LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
+        foreach (Subquery step in new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]))
         {
-            Subquery step = scope.Subqueries[i];
-            if ( !Calls(step.Query.Node))
-                continue;
-            LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
-
             // A volatile guard might say something else when the expression itself is computed. A number drawn in vain does no harm.
-            if (VolatilityCheck.IsVolatile(guard))
-            {
-                if (step.Query.Node is SequenceNode)
-                    continue;
+            if (!VolatilityCheck.IsVolatile(guard))
+                scope.Subqueries[scope.Subqueries.IndexOf(step)] = step with { Guards = [guard, .. step.Guards] };
+            else if (step.Query.Node is not SequenceNode && Calls(step.Query.Node))
                 throw SqlException.NotSupported("A function that runs statements or waits, under a volatile condition,");
-            }
-
-            scope.Subqueries[i] =
-                step with { Query = step.Query with { Node = new GuardedNode(guard, step.Query.Node), IsCorrelated = true } };
         }
 
         return bound;

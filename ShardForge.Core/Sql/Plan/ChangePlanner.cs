@@ -66,9 +66,8 @@ internal sealed class ChangePlanner(PlanContext plan)
     {
         if (where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(where, scope, "WHERE")));
-        Subquery[] inner = [.. scope.Subqueries];
-        scope.Subqueries.Clear();
-        return SelectPlanner.PlanRows(items, conditions, inner, []).Node;
+        Unnesting.Apply(plan, scope, items, conditions);
+        return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
     }
 
     /// <summary>Without RETURNING there are no columns, and the rows are only counted.</summary>

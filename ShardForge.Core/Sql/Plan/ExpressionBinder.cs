@@ -40,7 +40,10 @@ internal sealed class ExpressionBinder
     public BoundExpression Bind(Expression expression, Scope scope)
     {
         StackGuard.Check();
-        return scope.Groups is { } groups ? groups.Replace(BindAsWritten(expression, scope)) : BindAsWritten(expression, scope);
+        BoundExpression bound = BindAsWritten(expression, scope);
+        if (expression is FunctionCall && (VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsCall: true }]))
+            _plan.SideEffects++;
+        return scope.Groups?.Replace(bound) ?? bound;
     }
 
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch

@@ -1,6 +1,4 @@
-using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.CommonTables;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
@@ -13,6 +11,9 @@ namespace ShardForge.Sql.Plan;
 /// <summary>Turns what stands behind FROM into items that can be joined in any order, and makes their names known.</summary>
 internal sealed class FromBinder(PlanContext plan)
 {
+    /// <summary>FOR UPDATE and its kin of the query that the items belong to.</summary>
+    public IReadOnlyList<RowLock> Locks { get; init; } = [];
+
     /// <summary>Conditions of inner joins are as good as those of WHERE: <paramref name="conditions"/> gets them.</summary>
     public List<JoinItem> Bind(IReadOnlyList<TableSource> sources, Scope scope, List<BoundExpression> conditions)
     {
@@ -64,9 +65,9 @@ internal sealed class FromBinder(PlanContext plan)
         if (SystemRelationItem.TryBind(plan, source) is { } system)
             return system;
         if (plan.FindView(source.Name) is { } view)
-            return ViewExpander.Bind(plan, view, source);
+            return ViewExpander.Bind(plan, view, source, Locks);
         if (SequenceCall.TryPlanState(plan, source.Name) is { } state)
-            return CreateDerived(state, source.Alias?.Name ?? source.Name.Name, source.Alias, isLateral: false);
+            return CreateDerived(state, source.Alias?.Name ?? source.Name.Name, source.Alias);
         return BindTarget(source, Privileges.Select);
     }
 
@@ -87,28 +88,26 @@ internal sealed class FromBinder(PlanContext plan)
     {
         // Only LATERAL sees the items before it.
         Scope outer = source.IsLateral ? scope : scope.WithoutTables();
-        QueryPlan query = plan.Queries.Plan(source.Query, outer);
-        return CreateDerived(query, source.Alias?.Name ?? "unnamed_subquery", source.Alias, source.IsLateral);
+        int firstReference = scope.InnerReferences.Count;
+        QueryPlan query = plan.Queries.Plan(LockedRows.PushInto(source.Query, source.Alias?.Name, Locks), outer);
+        DerivedItem item = CreateDerived(query, source.Alias?.Name ?? "unnamed_subquery", source.Alias);
+        item.LateralSlots = [.. SlotFinder.All(scope.InnerReferences.Skip(firstReference))];
+        return item;
     }
 
-    public DerivedItem CreateDerived(QueryPlan query, string name, TableAlias? alias, bool isLateral)
+    public DerivedItem CreateDerived(QueryPlan query, string name, TableAlias? alias)
     {
         CheckAliases(alias, query.Columns.Count, name);
         ScopeColumn[] columns = [.. query.Columns.Select((column, i) => new ScopeColumn(
             plan.Layout, alias is not null && i < alias.Columns.Count
                 ? alias.Columns[i] : column.Name, column.Value.DeclaredType, column.Value.Modifier))];
-        ScopeTable table = new(name, columns);
-        return new DerivedItem(new DerivedNode(query.Node, [.. query.Columns.Select(static column => column.Value)], table), table,
-            isLateral)
-        { IsRecursion = query.Node is WorkingRowsNode };
+        return new DerivedItem(query, new ScopeTable(name, columns));
     }
 
     // ---- joins
 
     private List<JoinItem> BindJoin(Join join, Scope scope, List<BoundExpression> conditions)
     {
-        if (join.UsingAlias is not null)
-            throw SqlException.NotSupported("An alias behind USING", join.Position);
         int firstLeft = scope.Tables.Count;
         List<BoundExpression> leftConditions = [];
         string? forbidden = plan.NoRecursionIn;
@@ -120,22 +119,33 @@ internal sealed class FromBinder(PlanContext plan)
         List<BoundExpression> rightConditions = [];
         List<JoinItem> right = Bind(join.Right, scope, rightConditions);
         plan.NoRecursionIn = forbidden;
-        List<BoundExpression> on = BindCondition(join, scope, firstLeft, firstRight);
+        if (join.Kind is JoinKind.Right or JoinKind.Full
+            && right.SelectMany(static item => item.References).Any(JoinedItem.Of(left, []).Owns))
+        {
+            throw new SqlException(RuntimeState.InvalidColumnReference,
+                "The combining JOIN type must be INNER or LEFT for a LATERAL reference.", join.Position);
+        }
+
+        UsingColumns merged = new(plan, join);
+        List<BoundExpression> on = join.On is null ? merged.Bind(scope, firstLeft, firstRight)
+            : Conjunction.Split(plan.Expressions.BindCondition(join.On, scope.From(firstLeft), "JOIN/ON"));
         for (int i = firstLeft; i < scope.Tables.Count; i++)
             scope.Tables[i].IsNullable |= join.Kind == JoinKind.Full || join.Kind == (i < firstRight ? JoinKind.Right : JoinKind.Left);
-        if (scope.Subqueries.Count > 0 && join.Kind is not (JoinKind.Inner or JoinKind.Cross))
-            throw SqlException.NotSupported("An inner query in the condition of an outer join", join.Position);
+        plan.Subqueries.OfConditions.MoveFrom(scope);
+        if (join.Kind == JoinKind.Full && plan.Subqueries.OfConditions.NeededBy(on).Count > 0)
+            throw SqlException.NotSupported("An inner query in the condition of a full join", join.Position);
+        (JoinItem first, JoinItem second) = (JoinedItem.Of(left, leftConditions), JoinedItem.Of(right, rightConditions));
         switch (join.Kind)
         {
             case JoinKind.Cross or JoinKind.Inner:
                 conditions.AddRange([.. leftConditions, .. rightConditions, .. on]);
                 return [.. left, .. right];
             case JoinKind.Left:
-                return [new OuterJoinItem(left, leftConditions, AsOne(right, rightConditions), on)];
+                return [new OuterJoinItem(first, second, on)];
             case JoinKind.Right:
-                return [new OuterJoinItem(right, rightConditions, AsOne(left, leftConditions), on)];
+                return [new OuterJoinItem(second, first, on)];
             default:
-                return [new FullJoinItem(AsOne(left, leftConditions), AsOne(right, rightConditions), on)];
+                return [new FullJoinItem(first, second, on, merged.Computed, merged.Values)];
         }
     }
 
@@ -153,81 +163,5 @@ internal sealed class FromBinder(PlanContext plan)
             throw new SqlException(SqlState.DuplicateAlias, $"table name \"{names.Name}\" specified more than once", join.Position);
         scope.Tables.Add(names);
         return new JoinedItem(items, conditions);
-    }
-
-    private static JoinItem AsOne(List<JoinItem> items, List<BoundExpression> conditions) =>
-        items.Count == 1 && conditions.Count == 0 ? items[0] : new JoinedItem(items, conditions);
-
-    private List<BoundExpression> BindCondition(Join join, Scope scope, int firstLeft, int firstRight)
-    {
-        if (join.On is not null)
-            return Conjunction.Split(plan.Expressions.BindCondition(join.On, scope.From(firstLeft), "JOIN/ON"));
-        List<string> names = join.IsNatural ? FindCommon(scope, firstLeft, firstRight) : [.. join.Using];
-        List<BoundExpression> on = [];
-        foreach (string name in names)
-        {
-            ScopeColumn leftColumn = FindColumn(scope, name, firstLeft, firstRight, "left", join.Position);
-            ScopeColumn rightColumn = FindColumn(scope, name, firstRight, scope.Tables.Count, "right", join.Position);
-            on.AddRange(Conjunction.Split(plan.Expressions.Equal(Read(leftColumn), Read(rightColumn), join.Position)));
-            if (join.Kind == JoinKind.Full)
-                throw SqlException.NotSupported("FULL JOIN with USING", join.Position);
-
-            // The name alone means the side that is never missing.
-            (ScopeColumn shown, ScopeColumn other) = join.Kind == JoinKind.Right ? (rightColumn, leftColumn) : (leftColumn, rightColumn);
-            other.IsMerged = true;
-            scope.Merged.Remove(other);
-            if (!scope.Merged.Contains(shown))
-                scope.Merged.Add(shown);
-        }
-
-        return on;
-    }
-
-    private static SlotValue Read(ScopeColumn column) => column.Read(table: null);
-
-    private static List<string> FindCommon(Scope scope, int firstLeft, int firstRight)
-    {
-        HashSet<string> right = [.. VisibleColumns(scope, firstRight, scope.Tables.Count).Select(static column => column.Name)];
-        return [.. VisibleColumns(scope, firstLeft, firstRight).Select(static column => column.Name).Where(right.Contains)];
-    }
-
-    private static IEnumerable<ScopeColumn> VisibleColumns(Scope scope, int first, int end) =>
-        scope.Tables.GetRange(first, end - first).SelectMany(static table => table.Columns)
-            .Where(static column => !column.IsHidden && !column.IsMerged);
-
-    private static ScopeColumn FindColumn(Scope scope, string name, int first, int end, string side, int position)
-    {
-        ScopeColumn[] found = [.. VisibleColumns(scope, first, end).Where(column => column.Name == name)];
-        return found.Length switch
-        {
-            1 => found[0],
-            0 => throw new SqlException(SqlState.UndefinedColumn,
-                $"column \"{name}\" specified in USING clause does not exist in {side} table", position),
-            _ => throw new SqlException(SqlState.AmbiguousColumn, $"common column name \"{name}\" appears more than once in {side} table",
-                position),
-        };
-    }
-}
-
-/// <summary>A condition as the parts that must all hold.</summary>
-internal static class Conjunction
-{
-    public static List<BoundExpression> Split(BoundExpression condition)
-    {
-        List<BoundExpression> parts = [];
-        Add(condition, parts);
-        return parts;
-    }
-
-    private static void Add(BoundExpression condition, List<BoundExpression> parts)
-    {
-        if (condition is not LogicValue { IsAnd: true })
-        {
-            parts.Add(condition);
-            return;
-        }
-
-        foreach (BoundExpression operand in condition.Operands)
-            Add(operand, parts);
     }
 }

@@ -2,6 +2,8 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Plan;
 
@@ -20,14 +22,25 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
                     "FOR UPDATE is not allowed with DISTINCT, GROUP BY or aggregate functions", rowLock.Position);
             }
 
-            IEnumerable<TableItem> all = items.OfType<TableItem>();
-            if (rowLock.Tables.Count == 0)
-                locked.AddRange(all.Select(item => (item, rowLock)));
-            foreach (ObjectName name in rowLock.Tables)
+            JoinItem[] all = [.. items.SelectMany(Leaves)];
+            if (rowLock.Tables.FirstOrDefault(name => all.All(item => item.Tables[0].Name != name.Name)) is { } missing)
             {
-                TableItem item = all.FirstOrDefault(item => item.Names.Name == name.Name) ?? throw new SqlException(
-                    SqlState.UndefinedTable, $"relation \"{name.Name}\" in FOR UPDATE clause not found in FROM clause", name.Position);
+                throw new SqlException(SqlState.UndefinedTable,
+                    $"relation \"{missing.Name}\" in FOR UPDATE clause not found in FROM clause", missing.Position);
+            }
+
+            foreach (TableItem item in all.OfType<TableItem>().Where(item => Covers(rowLock, item.Names.Name)))
+            {
+                if (item.Names.IsNullable)
+                {
+                    throw new SqlException(SqlState.FeatureNotSupported,
+                        "FOR UPDATE cannot be applied to the nullable side of an outer join", rowLock.Position);
+                }
+
+                Authorization.Check(plan, CatalogObjects.OidOf(item.Table.Id), Privileges.Update);
                 locked.Add((item, rowLock));
+                plan.SideEffects++;
+                plan.LocksRows = true;
             }
         }
 
@@ -36,6 +49,16 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
         plan.Targets.AddRange(locked.Select(static each => each.Item.Table.Id));
         return new LockedRows(locked);
     }
+
+    /// <summary>A clause that covers a view or an inner query behind FROM applies to the tables in it.</summary>
+    public static Query PushInto(Query query, string? name, IReadOnlyList<RowLock> locks) => query.Body is ValuesBody ? query : query with
+    {
+        Locks = [.. query.Locks, .. locks.Where(each => Covers(each, name)).Select(static each => each with { Tables = [] })],
+    };
+
+    private static bool Covers(RowLock clause, string? name) => clause.Tables.Count == 0 || clause.Tables.Any(table => table.Name == name);
+
+    private static IEnumerable<JoinItem> Leaves(JoinItem item) => item.Parts.Count == 0 ? [item] : item.Parts.SelectMany(Leaves);
 
     public PlanNode Apply(PlanNode node) => tables.Count == 0 ? node : new LockRowsNode(node,
         [.. tables.Select(static table => new RowsToLock(table.Item.Names.Name, table.Item.KeySlot, table.Item.ValueSlot, table.Lock.Wait,

@@ -3,10 +3,10 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
@@ -16,10 +16,12 @@ internal sealed class PlanContext
     // A view that reads another one twice doubles the work with each level, so their number has a bound as their depth has.
     private const int StoredDepthMax = 100;
     private const int ViewsMax = 10_000;
+    private const int ReplansMax = 1_000;
 
     private HashSet<long>? _openViews;
     private int _storedDepth;
     private int _viewCount;
+    private int _replanCount;
 
     public PlanContext(CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
     {
@@ -41,6 +43,18 @@ internal sealed class PlanContext
     public ParameterTable Parameters { get; }
 
     public RowLayout Layout { get; } = new();
+
+    public Estimates Estimates => field ??= new Estimates(Evaluation.Server?.Session.Engine.Statistics);
+
+    public long WorkBytes => field > 0 ? field : field = Evaluation.Server?.Session.Memory.WorkBytes ?? long.MaxValue;
+
+    /// <summary>Counts volatile calls and locking clauses as they are bound. A query has some if it grows meanwhile.</summary>
+    public int SideEffects { get; set; }
+
+    public bool LocksRows { get; set; }
+
+    /// <summary>Nested queries multiply the plans that are tried, so conditions are pushed down only a bounded number of times.</summary>
+    public bool TryReplan() => ++_replanCount <= ReplansMax;
 
     public TypeBinder Types { get; }
 

@@ -3,6 +3,8 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.CommonTables;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Plan.Sources;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -22,12 +24,13 @@ internal sealed class QueryPlanner(PlanContext plan)
 
         // Names of WITH are seen by everything in the query, and see those before them.
         Scope around = new(outer);
+        int sideEffects = plan.SideEffects;
         if (query.With is { } with)
             BindCommonTables(with, around);
         QueryPlan planned = query.Body is SelectBody select
             ? _select.Plan(select, query, around, keepsLiterals)
             : AddOrderAndLimit(PlanBody(query.Body, around), query, around);
-        return planned with { IsCorrelated = planned.IsCorrelated || around.IsCorrelated };
+        return planned with { IsCorrelated = planned.IsCorrelated || around.IsCorrelated, HasSideEffects = plan.SideEffects > sideEffects };
     }
 
     public void BindCommonTables(WithClause with, Scope scope) => new CommonTableBinder(plan, scope).Bind(with);
@@ -72,7 +75,7 @@ internal sealed class QueryPlanner(PlanContext plan)
         PlanNode node = Array.TrueForAll(inner, static queries => queries.Length == 0)
             ? new ValuesNode(rows, slots)
             : new AppendNode([.. rows.Select((row, i) => new ProjectNode(new SubqueryNode(new SingleRowNode(), inner[i]), row, slots))]);
-        return new QueryPlan(node, columns, scope.IsCorrelated);
+        return new QueryPlan(node.Expect(rows.Length, rows.Length), columns, scope.IsCorrelated);
     }
 
     // ---- UNION and its kin
@@ -125,16 +128,12 @@ internal sealed class QueryPlanner(PlanContext plan)
             columns[i] = new OutputColumn(left.Columns[i].Name, new SlotValue(type, modifier, slots[i]));
         }
 
-        PlanNode leftNode = new ProjectNode(left.Node, lefts, slots);
-        PlanNode rightNode = new ProjectNode(right.Node, rights, slots);
-        BoundExpression[] values = [.. columns.Select(static column => column.Value)];
-        PlanNode node = (operation.Kind, operation.IsAll) switch
-        {
-            (SetOperationKind.Union, true) => new AppendNode([leftNode, rightNode]),
-            (SetOperationKind.Union, false) => new DistinctNode(new AppendNode([leftNode, rightNode]), values),
-            _ => new SetOperationNode(leftNode, rightNode, values, operation.Kind == SetOperationKind.Intersect, operation.IsAll),
-        };
-        return new QueryPlan(node, columns, left.IsCorrelated || right.IsCorrelated);
+        SetSource source = new(plan, operation, WithValues(left, lefts), WithValues(right, rights),
+            [.. columns.Select(static column => (SlotValue)column.Value)]);
+        return new QueryPlan(source, columns, left.IsCorrelated || right.IsCorrelated);
+
+        static QueryPlan WithValues(QueryPlan side, BoundExpression[] values) =>
+            side with { Columns = [.. side.Columns.Select((column, i) => column with { Value = values[i] })] };
     }
 
     /// <summary>Of a query that is no SELECT: its columns have names and numbers, and nothing else is there to order by.</summary>
@@ -157,24 +156,16 @@ internal sealed class QueryPlanner(PlanContext plan)
             keys.Add(SortKeyBinder.Bind(item, value));
         }
 
-        PlanNode node = keys.Count == 0 ? query.Node : new SortNode(query.Node, keys);
-        return query with { Node = AddLimit(node, syntax, around, keys) };
+        Access sorted = keys.Count == 0 ? query.Access : query.Access.Then(new SortNode(query.Node, keys));
+        return query with { Node = (BindLimit(syntax, around)?.Apply(sorted, keys) ?? sorted).Node };
     }
 
-    public PlanNode AddLimit(PlanNode node, Query syntax, Scope around, IReadOnlyList<SortKey> order)
+    public RowLimit? BindLimit(Query syntax, Scope around)
     {
         if (syntax.Limit is null && syntax.Offset is null)
-            return node;
+            return null;
         Scope scope = new(around);
-        BoundExpression? limit = BindCount(syntax.Limit, scope);
-        BoundExpression? offset = BindCount(syntax.Offset, scope);
-        if (scope.Subqueries.Count > 0)
-            throw SqlException.NotSupported("An inner query in LIMIT", (syntax.Limit ?? syntax.Offset)!.Position);
-        if (!syntax.WithTies && node is TableScanNode scan)
-            node = scan.WithLimit(limit, offset) ?? node;
-        else if (!syntax.WithTies && node is LockRowsNode locking)
-            node = locking.WithLimit(limit, offset);
-        return new LimitNode(node, limit, offset, syntax.WithTies ? order : []);
+        return new RowLimit(BindCount(syntax.Limit, scope), BindCount(syntax.Offset, scope), syntax.WithTies, scope.Subqueries);
     }
 
     private BoundExpression? BindCount(Expression? count, Scope scope)

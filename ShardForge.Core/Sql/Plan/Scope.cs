@@ -100,6 +100,18 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
 
     public IReadOnlyList<ScopeColumn> Columns { get; } = columns;
 
+    /// <summary>The columns of USING of the joins that begin with this table, which <c>*</c> shows before its own.</summary>
+    public List<ScopeColumn> Leading { get; } = [];
+
+    /// <returns>The number of the column in that place; -1: none.</returns>
+    public int FindSlot(int slot)
+    {
+        int i = Columns.Count - 1;
+        while (i >= 0 && Columns[i].UsedSlot != slot)
+            i--;
+        return i;
+    }
+
     /// <summary>Where <c>xmin</c> goes; -1: nobody has asked.</summary>
     public int TransactionSlot => Columns is [.., { IsSystem: true, Name: "xmin" } last] ? last.UsedSlot : -1;
 }
@@ -113,11 +125,11 @@ internal sealed class Scope(Scope? outer)
 
     public Scope? Outer { get; } = outer;
 
-    /// <summary>Columns of USING, which <c>*</c> shows first.</summary>
-    public List<ScopeColumn> Merged { get; } = [];
+    /// <summary>How often something in it has looked at a query around it.</summary>
+    public int OuterUses { get; private set; }
 
     /// <summary>Something in it looked at the row of a query around it, so it must run for each of them.</summary>
-    public bool IsCorrelated { get; private set; }
+    public bool IsCorrelated => OuterUses > 0;
 
     /// <summary>Where aggregates of this query are collected; null: they are not allowed here.</summary>
     public AggregateList? Aggregates { get; set; }
@@ -213,7 +225,7 @@ internal sealed class Scope(Scope? outer)
     private void MarkCorrelated()
     {
         for (Scope? scope = this; scope is not null; scope = scope._whole)
-            scope.IsCorrelated = true;
+            scope.OuterUses++;
     }
 
     private SlotValue? Find(IReadOnlyList<string> parts, int position, bool isStored)
@@ -244,8 +256,11 @@ internal sealed class Scope(Scope? outer)
     };
 
     /// <summary>What <c>*</c> stands for: columns of USING first, and once.</summary>
-    public IEnumerable<ScopeColumn> ShownColumns => Merged.Concat(
-        Tables.SelectMany(static table => table.Columns).Where(column => !column.IsHidden && !column.IsMerged && !Merged.Contains(column)));
+    public IEnumerable<ScopeColumn> ShownColumns => ShownColumnsOf(Tables);
+
+    public static IEnumerable<ScopeColumn> ShownColumnsOf(IEnumerable<ScopeTable> tables) => tables
+        .SelectMany(static table => table.Leading.Concat(table.Columns)).Where(static column => column.IsShown && !column.IsMerged)
+        .Distinct();
 
     public bool HasColumn(string name) =>
         Tables.Exists(table => table.Columns.Any(column => column.Name == name && (!column.IsHidden || column.IsSystem)));

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
@@ -27,7 +28,7 @@ internal static class SequenceCall
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, slot);
         QueryPlan query = new(new SequenceNode(function, cast, slot), [new OutputColumn(function, value)], IsCorrelated: true);
         int result = plan.Layout.Allocate();
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result));
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
         return new SlotValue(SqlTypes.Int8, TypeModifier.None, result);
 
         SqlException Unknown() => new(SqlState.UndefinedFunction,

@@ -25,7 +25,7 @@ internal static class SessionCall
         QueryPlan query = new(
             new SessionCallNode(call.Name.Name, cast, slot), [new OutputColumn(call.Name.Name, value)], IsCorrelated: true);
         int result = plan.Layout.Allocate();
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result));
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
         return new SlotValue(function.Result, TypeModifier.None, result);
     }
 }

@@ -54,10 +54,16 @@ internal sealed class SetCallList(RowLayout layout)
         return early;
     }
 
-    public PlanNode Apply(PlanNode node)
+    public bool IsEmpty => _entries.Count == 0;
+
+    public bool Owns(int slot) => _entries.Exists(entry => entry.Owns(slot));
+
+    public PlanNode Apply(PlanNode node, SubquerySet pending)
     {
         foreach (IGrouping<int, Entry> level in _entries.GroupBy(static entry => entry.Level).OrderBy(static level => level.Key))
         {
+            if (pending.Take(level.SelectMany(static entry => entry.Call.Arguments)) is [_, ..] queries)
+                node = new SubqueryNode(node, queries);
             FunctionScanNode functions = new([.. level.Select(static entry => entry.Call)],
                 new ScopeTable("", [.. level.SelectMany(static entry => entry.Columns)]), hasOrdinality: false);
             node = new NestedLoopNode(node, functions, [], isOuter: false);

@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution.CommonTables;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
@@ -29,6 +30,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
     /// <summary>Whether it is a <see cref="Session.KeyQuery"/>, once it has run alone.</summary>
     public System.Runtime.CompilerServices.StrongBox<Session.KeyQuery?>? ShortWay { get; set; }
 
+    public Estimates Estimates { get; private init; } = new(cache: null);
+
     /// <summary>It may be kept for the next execution.</summary>
     public bool IsReusable { get; private init; }
 
@@ -51,6 +54,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
             Insert insert => ("INSERT", new InsertPlanner(plan).Plan(insert)),
             Update update => ("UPDATE", new ChangePlanner(plan).PlanUpdate(update)),
             Delete delete => ("DELETE", new ChangePlanner(plan).PlanDelete(delete)),
+            Merge merge => ("MERGE", new MergePlanner(plan, merge).Plan()),
             _ => throw SqlException.NotSupported(statement.GetType().Name, statement.Position),
         };
 
@@ -62,9 +66,10 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
         return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
             Targets = plan.Targets, IsReusable = !plan.Types.HasReadClock,
-            Writes = statement is not Query reading || !reading.OnlyReads(),
+            Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ChangedTables = plan.ChangedTables,
+            Estimates = plan.Estimates,
         };
     }
 }

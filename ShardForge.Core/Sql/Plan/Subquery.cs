@@ -1,7 +1,9 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
@@ -31,11 +33,35 @@ internal sealed record Subquery(SubqueryKind Kind, QueryPlan Query, int Slot)
 
     /// <summary>What is compared, and its places in an inner row.</summary>
     public IReadOnlyList<(BoundExpression Value, int Slot)> Outer { get; init; } = [];
+
+    /// <summary>Of a function that is run as a step because it may wait; null: it is a query.</summary>
+    public IReadOnlyList<BoundExpression>? Arguments { get; init; }
+
+    /// <summary>It stands in a branch that is taken only where these hold, and does not run for other rows.</summary>
+    public IReadOnlyList<BoundExpression> Guards { get; init; } = [];
+
+    /// <summary>All that must be known of the row before it can run.</summary>
+    public IEnumerable<BoundExpression> Inputs =>
+        [.. Guards, .. References, .. Outer.Select(static each => each.Value), .. Arguments ?? []];
+
+    /// <summary>A function that is called anew for each row.</summary>
+    public bool IsCall => Arguments is not null && Query.IsCorrelated;
+
+    public bool HasSideEffects => IsCall || Query.HasSideEffects;
+
+    /// <summary>It has one value for all rows of the query that it stands in.</summary>
+    public bool IsSingleValue => Kind is SubqueryKind.Scalar or SubqueryKind.Array && !(Query.IsCorrelated && HasSideEffects)
+        && !SlotFinder.All(Inputs).Any();
+
+    public double CostPerRow => Query.IsCorrelated ? Query.Access.Cost + CostModel.Rerun : CostModel.HashProbe;
 }
 
 /// <summary>Binds expressions that have a query inside.</summary>
 internal sealed class SubqueryBinder(PlanContext plan)
 {
+    /// <summary>Those of WHERE and ON in the whole statement. <see cref="JoinPlanner"/> decides where they run.</summary>
+    public SubquerySet OfConditions { get; } = new([]);
+
     /// <returns>Null: the expression is of another kind.</returns>
     public BoundExpression? TryBind(Expression expression, Scope scope, ExpressionBinder expressions)
     {
@@ -60,7 +86,8 @@ internal sealed class SubqueryBinder(PlanContext plan)
                 return Add(scope, SubqueryKind.Exists, plan.Queries.Plan(exists.Query, scope), SqlTypes.Boolean);
             case ArrayQuery array:
                 QueryPlan elements = PlanSingle(array.Query, scope);
-                return Add(scope, SubqueryKind.Array, elements, elements.Columns[0].Value.Type.Array);
+                SqlType element = elements.Columns[0].Value.Type;
+                return Add(scope, SubqueryKind.Array, elements, element.IsArray ? element : element.Array);
             case InQuery within:
                 BoundExpression found = BindComparison(
                     within.Operand, new OperatorName(within.Position, null, "="), isAll: false, within.Query, scope, expressions);

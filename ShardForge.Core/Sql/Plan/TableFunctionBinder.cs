@@ -1,6 +1,5 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
@@ -21,7 +20,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         public bool IsScalar { get; init; } = Columns.Count == 1;
     }
 
-    public DerivedItem Bind(FunctionTable source, Scope scope)
+    public FunctionItem Bind(FunctionTable source, Scope scope)
     {
         int firstInner = scope.Subqueries.Count;
         Bound[] functions = [.. source.Functions.SelectMany(function => Spread(function).Select(each => Bind(each, scope)))];
@@ -37,24 +36,15 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         ScopeTable table = new(name, [.. shown.Select((column, i) => new ScopeColumn(
             plan.Layout, source.Alias is { } alias && i < alias.Columns.Count
                 ? alias.Columns[i] : column.Name, column.Type, TypeModifier.None))]);
-        bool isLateral = functions.Any(static function =>
-            function.Call.Arguments.Any(static argument => SlotFinder.Any(argument, static _ => true)));
+
         table.IsScalar = shown.Count == 1 && functions[0].IsScalar;
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
 
         // Inner queries and routines in the arguments come before the functions.
         List<Subquery> inner = scope.Subqueries[firstInner..];
         scope.Subqueries.RemoveRange(firstInner, inner.Count);
-        if (inner.Count > 0)
-        {
-            node = new NestedLoopNode(new SubqueryNode(new SingleRowNode(), inner), node, [], isOuter: false);
-            isLateral = inner.Exists(static query => query.Query is { IsCorrelated: true, Node: not RoutineCallNode })
-                || functions.SelectMany(static function => function.Call.Arguments)
-                    .Concat(inner.SelectMany(static query => query.Outer.Select(static each => each.Value)))
-                    .Any(argument => SlotFinder.Any(argument, slot => !inner.Exists(query => query.Slot == slot)));
-        }
-
-        return new DerivedItem(node, table, isLateral);
+        plan.SideEffects += inner.Count(static query => query.IsCall);
+        return new FunctionItem(node, table, [.. functions.Select(static function => function.Call)], inner);
     }
 
     /// <summary><c>unnest(a, b)</c> is both arrays side by side.</summary>

@@ -1,5 +1,4 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Security;
@@ -10,12 +9,14 @@ namespace ShardForge.Sql.Plan;
 /// <summary>Puts the query of a view in the place of its name.</summary>
 internal static class ViewExpander
 {
-    public static JoinItem Bind(PlanContext plan, View view, NamedTable source)
+    public static JoinItem Bind(PlanContext plan, View view, NamedTable source, IReadOnlyList<RowLock> locks)
     {
         ScopeTable names = BindNames(plan, view, source, Privileges.Select);
-        QueryPlan query = plan.BindStoredText(() => Plan(plan, view));
-        return new DerivedItem(new DerivedNode(query.Node,
-            [.. query.Columns.Take(view.Columns.Count).Select(static column => column.Value)], names), names, isLateral: false);
+        Query locking = LockedRows.PushInto(view.Query, names.Name, locks);
+        if (locking.Locks.Count > view.Query.Locks.Count)
+            Authorization.Check(plan, names.RelationOid, Privileges.Update);
+        QueryPlan query = plan.BindStoredText(() => Plan(plan, view, locking));
+        return new DerivedItem(query with { Columns = [.. query.Columns.Take(view.Columns.Count)] }, names);
     }
 
     public static ScopeTable BindNames(PlanContext plan, View view, NamedTable source, Privileges needed)
@@ -31,11 +32,13 @@ internal static class ViewExpander
         };
     }
 
-    public static QueryPlan Plan(PlanContext plan, View view)
+    public static QueryPlan Plan(PlanContext plan, View view) => Plan(plan, view, view.Query);
+
+    private static QueryPlan Plan(PlanContext plan, View view, Query query)
     {
         // No condition from outside is moved below an OFFSET, so none sees a row that the view hides.
-        Query query = view.Has("security_barrier")
-            ? view.Query with { Offset = view.Query.Offset ?? new NumberLiteral(0, "0") } : view.Query;
+        if (view.Has("security_barrier"))
+            query = query with { Offset = query.Offset ?? new NumberLiteral(0, "0") };
         return plan.BindInside(view, () => plan.Queries.Plan(query, outer: null));
     }
 }

@@ -130,7 +130,7 @@ internal sealed class RoutineBinder(PlanContext plan)
             || inputs.Any(static input => SlotFinder.Any(input, static _ => true) || VolatilityCheck.IsVolatile(input));
         QueryPlan query = new(node, [new OutputColumn(instance.Routine.Name, new SlotValue(type, TypeModifier.None, slot))], isCorrelated);
         int result = plan.Layout.Allocate();
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result));
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = [.. inputs] });
         return new RoutineValue(instance.Routine, inputs, new SlotValue(type, TypeModifier.None, result));
     }
 }

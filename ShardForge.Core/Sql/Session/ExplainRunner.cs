@@ -3,6 +3,7 @@ using System.Globalization;
 using System.Text.Json.Nodes;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
@@ -19,6 +20,7 @@ internal sealed class ExplainRunner
     private readonly bool _hasTiming;
     private readonly bool _hasSummary;
     private readonly bool _isJson;
+    private readonly bool _hasCosts;
     private StatementProfile? _profile;
 
     public ExplainRunner(Explain explain)
@@ -54,6 +56,7 @@ internal sealed class ExplainRunner
         _isAnalyze = flags.GetValueOrDefault("analyze");
         if (!_isAnalyze && (flags.GetValueOrDefault("timing") || flags.GetValueOrDefault("wal")))
             throw new SqlException(SqlState.InvalidParameterValue, "EXPLAIN option TIMING requires ANALYZE");
+        _hasCosts = flags.GetValueOrDefault("costs", defaultValue: true);
         _hasTiming = flags.GetValueOrDefault("timing", _isAnalyze);
         _hasSummary = flags.GetValueOrDefault("summary", _isAnalyze);
     }
@@ -68,6 +71,9 @@ internal sealed class ExplainRunner
         long begun = Stopwatch.GetTimestamp();
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
         StatementPlan plan = StatementPlan.Create(_explain.Statement, catalog, evaluation, parameters);
+        plan.Estimates.Matter = true;
+        if (await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
+            plan = StatementPlan.Create(_explain.Statement, catalog, evaluation, script.CreateParameters());
         TimeSpan planning = Stopwatch.GetElapsedTime(begun);
         begun = Stopwatch.GetTimestamp();
         if (_isAnalyze)
@@ -96,6 +102,8 @@ internal sealed class ExplainRunner
         else
         {
             AddLines(plan, depth: 0, lines);
+            if (_profile is { SpilledBytes: > 0 })
+                lines.Add($"Temporary Files: {_profile.SpilledBytes / 1024} kB");
             if (_hasSummary)
                 lines.Add($"Planning Time: {Milliseconds(planning)} ms");
             if (_hasSummary && _isAnalyze)
@@ -120,10 +128,16 @@ internal sealed class ExplainRunner
     private void AddLines(PlanNode node, int depth, List<string> lines)
     {
         string indent = depth == 0 ? "" : $"{new string(' ', (depth * 6) - 4)}->  ";
-        lines.Add($"{indent}{node.Describe()}{Describe(node)}");
-        foreach (PlanNode input in node.Inputs)
+        string estimate = _hasCosts && node.Estimate is var (rows, cost)
+            ? string.Create(CultureInfo.InvariantCulture, $"  (cost={cost:0.00} rows={rows:0})") : "";
+        lines.Add($"{indent}{node.Describe()}{estimate}{Describe(node)}");
+        foreach (PlanNode input in InputsOf(node))
             AddLines(input, depth + 1, lines);
     }
+
+    /// <summary>The input that an adaptive look-up would hash is shown only if it has.</summary>
+    private IEnumerable<PlanNode> InputsOf(PlanNode node) =>
+        node.Inputs.Where((input, i) => i == 0 || node is not AdaptiveLookupNode || _profile?.Find(input) is not null);
 
     private string Describe(PlanNode node)
     {
@@ -132,7 +146,8 @@ internal sealed class ExplainRunner
         if (_profile.Find(node) is not { } step)
             return " (never executed)";
         string time = _hasTiming
-            ? string.Create(CultureInfo.InvariantCulture, $"time={PerLoop(step.FirstTicks, step):0.000}..{PerLoop(step.Ticks, step):0.000} ")
+            ? string.Create(CultureInfo.InvariantCulture,
+                $"time={PerLoop(step.FirstTicks, step):0.000}..{PerLoop(step.Ticks, step):0.000} ")
             : "";
         return string.Create(CultureInfo.InvariantCulture, $" (actual {time}rows={Math.Round(step.RowsPerLoop)} loops={step.Loops})");
     }
@@ -140,6 +155,8 @@ internal sealed class ExplainRunner
     private JsonObject ToJson(PlanNode node)
     {
         JsonObject json = new() { ["Node Type"] = node.Describe() };
+        if (_hasCosts && node.Estimate is var (rows, cost))
+            (json["Total Cost"], json["Plan Rows"]) = (Math.Round(cost, 2), Math.Round(rows));
         if (_profile is not null)
         {
             StatementProfile.Step step = _profile.Find(node) ?? new StatementProfile.Step();
@@ -154,7 +171,7 @@ internal sealed class ExplainRunner
         }
 
         if (node.Inputs.Count > 0)
-            json["Plans"] = new JsonArray([.. node.Inputs.Select(ToJson)]);
+            json["Plans"] = new JsonArray([.. InputsOf(node).Select(ToJson)]);
         return json;
     }
 }

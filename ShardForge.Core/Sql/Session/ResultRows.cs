@@ -27,9 +27,20 @@ internal static class ResultRows
         await using ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         await foreach (List<SqlValue[]> rows in plan.Rows.Node.ReadAsync(run, new SqlValue[run.Width]).ConfigureAwait(false))
         {
+            // Computed columns can be far larger than the rows that they come from, so a batch is handed on in parts.
+            (int first, long bytes) = (0, 0);
             for (int r = 0; r < rows.Count; r++)
+            {
                 rows[r] = Show(plan, rows[r], run);
-            yield return rows;
+                if (r + 1 == rows.Count || (bytes += StatementMemory.SizeOf(rows[r])) < PlanNode.BatchBytesMax)
+                    continue;
+                run.Cancellation.ThrowIfCancellationRequested();
+                yield return rows[first..(r + 1)];
+                for (bytes = 0; first <= r; first++)
+                    rows[first] = [];
+            }
+
+            yield return first == 0 ? rows : rows[first..];
         }
 
         if (run.References is { } references)

@@ -6,6 +6,7 @@ using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.Statistics;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -39,6 +40,8 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
 
     public StatementCache Statements { get; } = new();
+
+    public StatisticsCache Statistics { get; } = new();
 
     public NotificationFeed Notifications { get; } = new(client);
 

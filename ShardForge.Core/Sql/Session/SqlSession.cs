@@ -12,6 +12,7 @@ using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.Statistics;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
@@ -319,6 +320,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             return SessionStatements.Done("SET CONSTRAINTS");
         }
 
+        if (statement is Analyze analyze)
+        {
+            return await new AnalyzeRunner(analyze, new PlanContext(catalog, evaluation, script.CreateParameters()), store)
+                .RunAsync(cancellationToken).ConfigureAwait(false);
+        }
+
         if (DatabaseRunner.CanRun(statement))
             return await new DatabaseRunner(this, store, evaluation, cancellationToken).RunAsync(statement).ConfigureAwait(false);
         if (DefinitionRunner.CanRun(statement))
@@ -326,6 +333,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
                 .ConfigureAwait(false);
 
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
+        if (plan.Estimates.Matter && await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
+            plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         if (plan.Targets.Count > 0)
             await store.Writer(this).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
         if (plan.CallsVolatileRoutine && statement is Query && store is CommittedStore { Use: SnapshotUse.Alone })

@@ -37,7 +37,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     {
         lock (_plans)
         {
-            if (_plans[index] is { } kept && kept.Catalog == catalog && _settings[index] == settings
+            if (_plans[index] is { } kept && kept.Catalog == catalog && _settings[index] == settings && !kept.Estimates.AreOutdated
                 && HasTypes(_givenTypes[index], parameters))
                 return kept;
         }

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Statistics;
 
 namespace ShardForge.Sql.SystemCatalog;
 
@@ -33,6 +34,9 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
 
     /// <summary>Null until the statement reads <c>pg_database</c>.</summary>
     public bool? IsDatabaseDropped { get; set; }
+
+    /// <summary>By table id; null: no statement has asked yet.</summary>
+    public Dictionary<long, TableStatistics?>? Statistics { get; set; }
 
     public CatalogObjects Objects => Catalog.Objects;
 

@@ -13,7 +13,7 @@ internal sealed class NextValueNode(Sequence sequence, int slot) : PlanNode
     {
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, plan.Layout.Allocate());
         QueryPlan query = new(new NextValueNode(sequence, value.Slot), [new OutputColumn("nextval", value)], IsCorrelated: true);
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, value.Slot));
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, value.Slot) { Arguments = [] });
         return value;
     }
 

@@ -28,7 +28,7 @@ internal sealed class RecursiveUnionNode(
             if (rows.Count == 0)
                 yield break;
             yield return [.. rows];
-            run.Cancellation.ThrowIfCancellationRequested();
+            await run.YieldIfDue(16 + rows.Count);
             run.KeepResult(working, rows);
             source = next;
         }

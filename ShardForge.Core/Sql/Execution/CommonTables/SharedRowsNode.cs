@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.CommonTables;
@@ -6,44 +7,49 @@ namespace ShardForge.Sql.Execution.CommonTables;
 /// recursion without an end is good enough for a LIMIT.</summary>
 internal sealed class SharedRowsNode(PlanNode input, string name) : PlanNode
 {
+    /// <summary>It gives the same rows each time. So a sole reader streams them, and they are kept only if it comes back.</summary>
+    public bool MayRunAgain { get; init; }
+
+    /// <summary>Counted while the statement is planned.</summary>
+    public int ReaderCount { get; set; }
+
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
     public override string Describe() => $"CTE {name}";
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        SharedRows? shared = run.FindResult<SharedRows>(this);
-        if (shared is null)
-            run.KeepResult(this, shared = new SharedRows(input.ReadAsync(run, seed), run.Memory.Open()));
-        for (int next = 0; ; next++)
-        {
-            if (next == shared.Batches.Count && !await shared.ReadNextAsync().ConfigureAwait(false))
-                yield break;
-            yield return [.. shared.Batches[next]];
-        }
+        if (run.FindResult<SharedRows>(this) is { } known)
+            return known.ReadAsync();
+        SharedRows shared = new(input, run, seed);
+        run.KeepResult(this, shared);
+        return MayRunAgain && ReaderCount == 1 ? input.ReadAsync(run, seed) : shared.ReadAsync();
     }
 
     /// <summary>What was read so far, and where it goes on.</summary>
-    private sealed class SharedRows(IAsyncEnumerable<List<SqlValue[]>> source, StatementMemory.Share memory) : IAsyncDisposable
+    private sealed class SharedRows(PlanNode input, StatementRun run, SqlValue[] seed) : IAsyncDisposable
     {
-        private readonly IAsyncEnumerator<List<SqlValue[]>> _source = source.GetAsyncEnumerator();
+        private readonly RowBuffer _rows = new(run);
+        private IAsyncEnumerator<List<SqlValue[]>>? _source;
 
-        public List<List<SqlValue[]>> Batches { get; } = [];
-
-        /// <returns>False: there is no more.</returns>
-        public async ValueTask<bool> ReadNextAsync()
+        public async IAsyncEnumerable<List<SqlValue[]>> ReadAsync()
         {
-            if (!await _source.MoveNextAsync().ConfigureAwait(false))
-                return false;
-            memory.AddAll(_source.Current);
-            Batches.Add(_source.Current);
-            return true;
+            _source ??= input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
+            for (long position = 0; ;)
+            {
+                if (_rows.Read(ref position) is { } rows)
+                    yield return rows;
+                else if (await _source.MoveNextAsync().ConfigureAwait(false))
+                    _rows.Add(_source.Current);
+                else
+                    yield break;
+            }
         }
 
-        public async ValueTask DisposeAsync()
+        public ValueTask DisposeAsync()
         {
-            await _source.DisposeAsync().ConfigureAwait(false);
-            memory.Dispose();
+            _rows.Dispose();
+            return _source?.DisposeAsync() ?? default;
         }
     }
 }

@@ -12,6 +12,8 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, Jo
 {
     public override IReadOnlyList<PlanNode> Inputs => [direct, all.Node];
 
+    public AdaptiveLookupNode WithDirect(PlanNode other) => new(other, directRunsMax, all, keys, conditions);
+
     public override string Describe() => $"Adaptive Lookup (hashed after {directRunsMax})";
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

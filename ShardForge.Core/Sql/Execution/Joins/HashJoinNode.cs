@@ -78,8 +78,12 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
             table.IsInMemory || KeepsOrder || keys.Length == 0 ? probe.ReadAsync(run, seed) : ReadByHashAsync(table, run, seed);
         await foreach (List<SqlValue[]> rows in probing.ConfigureAwait(false))
         {
+            await run.YieldIfDue(keys.Length == 0 ? rows.Count * Math.Min(table.Count, BatchRowsMax) : rows.Count);
             foreach (List<SqlValue[]> joined in InBatches(Match(rows, table, matched, run), run))
+            {
+                await run.YieldIfDue(joined.Count);
                 yield return joined;
+            }
         }
 
         if (matched is null)

@@ -31,6 +31,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, IReadOnlyLis
             List<SqlValue[]> joined = [];
             foreach (SqlValue[] row in rows)
             {
+                await run.YieldIfDue();
                 bool isAlone = true;
                 if (FilterNode.Holds(conditions, row, run))
                 {

@@ -18,8 +18,6 @@ internal sealed class CommonTableBinder(PlanContext plan, Scope scope)
         List<PlannedTable> entries = [];
         foreach (CommonTable table in with.Tables)
         {
-            if ((table.Search ?? (SyntaxNode?)table.Cycle) is { } clause)
-                throw SqlException.NotSupported(table.Search is null ? "CYCLE" : "SEARCH", clause.Position);
             if (scope.CommonTables.ContainsKey(table.Name))
             {
                 throw new SqlException(SqlState.DuplicateAlias, $"WITH query name \"{table.Name}\" specified more than once",

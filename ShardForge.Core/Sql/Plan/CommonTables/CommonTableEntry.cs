@@ -21,7 +21,7 @@ internal abstract class CommonTableEntry(CommonTable syntax)
     public abstract DerivedItem Refer(PlanContext plan, NamedTable source);
 
     protected DerivedItem Refer(PlanContext plan, NamedTable source, QueryPlan rows) =>
-        new FromBinder(plan).CreateDerived(rows, source.Alias?.Name ?? Syntax.Name, source.Alias, isLateral: false);
+        new FromBinder(plan).CreateDerived(rows, source.Alias?.Name ?? Syntax.Name, source.Alias);
 
     /// <summary>The names behind that of the table count for the first columns.</summary>
     protected IReadOnlyList<OutputColumn> Rename(IReadOnlyList<OutputColumn> columns)

@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution.CommonTables;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Plan.Sources;
 
 namespace ShardForge.Sql.Plan.CommonTables;
 
@@ -12,6 +13,7 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
 {
     private QueryPlan? _rows;
     private bool _isPlanning;
+    private bool _isRecursive;
     private bool _isInFirstTerm;
 
     /// <summary>It stands behind WITH RECURSIVE.</summary>
@@ -35,12 +37,21 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
             Query query => Share(binder.Plan.Queries.Plan(query, scope)),
             _ => binder.PlanChange(Syntax),
         };
+        if (!_isRecursive && (Syntax.Search is not null || Syntax.Cycle is not null))
+            throw new SqlException(SqlState.SyntaxError, "WITH query is not recursive", Syntax.Position);
         _rows = rows with { Columns = Rename(rows.Columns) };
         (binder.Current, _isPlanning) = (around, false);
     }
 
-    private QueryPlan Share(QueryPlan query) =>
-        query.IsCorrelated ? query : query with { Node = new SharedRowsNode(query.Node, Syntax.Name) };
+    private QueryPlan Share(QueryPlan query)
+    {
+        if (query.IsCorrelated)
+            return query;
+        bool isInlinable = !query.HasSideEffects && Syntax.IsMaterialized != true && query.Source is not null;
+        SharedRowsNode shared = new(query.Node, Syntax.Name) { MayRunAgain = isInlinable };
+        return isInlinable ? new QueryPlan(new SharedSource(query.Source!, shared), query.Columns, isCorrelated: false)
+            : query with { Node = query.Access.Then(shared).Node, HasSideEffects = false };
+    }
 
     private SqlException NotWellFormed(int position) => new(RuntimeState.InvalidRecursion, _isInFirstTerm
         ? $"recursive reference to query \"{Syntax.Name}\" must not appear within its non-recursive term"
@@ -54,6 +65,8 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
                 source.Position);
         }
 
+        if (_rows.Node is SharedRowsNode shared)
+            shared.ReaderCount++;
         return Refer(plan, source, _rows);
     }
 
@@ -70,7 +83,9 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
         _isInFirstTerm = false;
 
         // The second query looks for the name here first.
-        WorkingTable working = new(binder.Plan, Syntax, first);
+        TraversalColumns traversal = new(binder.Plan, Syntax, first);
+        first = traversal.AddTo(first, before: null);
+        WorkingTable working = new(binder.Plan, Syntax, first) { TraversalCount = traversal.Count };
         Scope inside = new(around);
         inside.CommonTables.Add(Syntax.Name, working);
         string? forbidden = binder.Plan.NoRecursionIn;
@@ -81,10 +96,12 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
         if (!working.IsUsed)
         {
             QueryPlan plain = queries.AddOrderAndLimit(queries.Combine(union, first, next), query, around);
-            return Share(plain with { IsCorrelated = isCorrelated || next.IsCorrelated });
+            return Share(plain with { IsCorrelated = isCorrelated || next.IsCorrelated, HasSideEffects = binder.Plan.SideEffects > 0 });
         }
 
         CheckTail(query);
+        traversal.Check(union.Right);
+        (next, _isRecursive) = (traversal.AddTo(next, working.Traversal), true);
         return Share(working.Join(union, first, next) with { IsCorrelated = isCorrelated });
     }
 

@@ -35,6 +35,12 @@ internal sealed class WorkingTable : CommonTableEntry
 
     public bool IsUsed { get; private set; }
 
+    /// <summary>The last so many columns are those of SEARCH and CYCLE, which <c>*</c> leaves out here.</summary>
+    public int TraversalCount { get; init; }
+
+    /// <summary>These columns where the name is used.</summary>
+    public IReadOnlyList<BoundExpression> Traversal { get; private set; } = [];
+
     /// <summary>Whatever looks at these rows runs anew for each step.</summary>
     public override bool IsCorrelated => true;
 
@@ -47,14 +53,20 @@ internal sealed class WorkingTable : CommonTableEntry
         }
 
         IsUsed = true;
-        return Refer(plan, source, new QueryPlan(_node, Rename(_columns), IsCorrelated: true));
+        QueryPlan rows = new(_node.Expect(rows: 10, cost: 10), Rename(_columns), IsCorrelated: true);
+        ScopeTable names = Refer(plan, source, rows).Tables[0];
+        ScopeColumn[] hidden =
+            [.. names.Columns.TakeLast(TraversalCount).Select(each => ScopeColumn.OfSystem(plan.Layout, each.Name, each.Type))];
+        Traversal = Array.ConvertAll(hidden, static column => column.Read(table: null));
+        return new DerivedItem(rows, new ScopeTable(names.Name, [.. names.Columns.SkipLast(TraversalCount), .. hidden]));
     }
 
     public QueryPlan Join(SetOperation union, QueryPlan first, QueryPlan next)
     {
         QueryPlanner.CheckCounts(union, first, next);
         return new QueryPlan(
-            new RecursiveUnionNode(new ProjectNode(first.Node, Cast(first, union), _slots), new ProjectNode(next.Node, Cast(next, union), _slots),
+            new RecursiveUnionNode(new ProjectNode(first.Node, Cast(first, union), _slots),
+                new ProjectNode(next.Node, Cast(next, union), _slots),
                 _node, [.. _columns.Select(static column => column.Value)], union.IsAll),
             _columns, IsCorrelated: false);
 

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -83,7 +84,11 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     /// <summary>It holds for what the array has, and for nothing else.</summary>
     public bool IsMembership => !_isAll && Comparison.Name == "=";
 
-    public SqlFunction Comparison { get; } = comparison.Function;
+    public SqlFunction Comparison => Resolved.Function;
+
+    private ResolvedFunction Resolved { get; } = comparison;
+
+    public ArrayComparisonValue With(BoundExpression value, BoundExpression elements) => new(value, elements, Resolved, _isAll);
 
     public override IReadOnlyList<BoundExpression> Operands { get; } = [left, array];
 

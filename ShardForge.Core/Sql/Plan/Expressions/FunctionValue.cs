@@ -8,6 +8,7 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// <summary>A call of a function or an operator.</summary>
 internal sealed class FunctionValue : BoundExpression
 {
+    private readonly ResolvedFunction _resolved;
     private readonly FunctionBody _body;
     private readonly BoundExpression[] _arguments;
 
@@ -17,6 +18,7 @@ internal sealed class FunctionValue : BoundExpression
     public FunctionValue(ResolvedFunction resolved, BoundExpression[] arguments) : base(resolved.Result)
     {
         Function = resolved.Function;
+        _resolved = resolved;
         _body = resolved.Function.Bind(resolved.Arguments);
         _arguments = arguments;
         _isNull = Function.IsStrict && Array.Exists(arguments, static argument => argument is ConstantValue { Value.IsNull: true });
@@ -56,6 +58,8 @@ internal sealed class FunctionValue : BoundExpression
         }
     }
 
+    public FunctionValue With(BoundExpression[] arguments) => new(_resolved, arguments);
+
     private SqlValue Call(ReadOnlySpan<SqlValue> arguments, StatementRun run) => _body(arguments, run.Context);
 
     protected override bool HasSameData(BoundExpression other) =>
@@ -79,6 +83,8 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
     public BoundExpression Operand => _operands[0];
 
     public SqlCast Cast => cast;
+
+    public CastValue With(BoundExpression other) => new(other, cast, Modifier, isExplicit);
 
     /// <summary>The value stays as it is: both types have one form.</summary>
     public bool IsRelabelling => cast.Body is null && Modifier < 0;

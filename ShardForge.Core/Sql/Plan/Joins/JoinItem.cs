@@ -1,7 +1,5 @@
-using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
-using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Joins;
 
@@ -11,87 +9,39 @@ internal abstract class JoinItem
     /// <summary>The names that it brings, and so the places of the row that it fills.</summary>
     public abstract IReadOnlyList<ScopeTable> Tables { get; }
 
-    /// <summary>It looks at rows of items written before it (LATERAL), so it cannot come first.</summary>
-    public virtual bool IsLateral => false;
-
     /// <summary>The items that it is a join of.</summary>
     public virtual IReadOnlyList<JoinItem> Parts => [];
 
-    /// <summary><paramref name="conditions"/>: those that only need it and what is joined already. The step sees to all of them.
-    /// <paramref name="order"/>: wanted; empty: any will do.</summary>
-    public abstract Access Plan(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order);
+    /// <summary>The conditions between its <see cref="Parts"/>.</summary>
+    protected virtual IEnumerable<BoundExpression> Conditions => [];
 
-    public bool Owns(int slot)
+    /// <summary>Places of items beside it that it reads (LATERAL). Those items must be joined before it.</summary>
+    public virtual IEnumerable<int> References => Parts.SelectMany(static part => part.References).Where(slot => !Owns(slot));
+
+    /// <summary>Its rows may depend on the row that it is given, so they cannot be kept for another one.</summary>
+    public virtual bool IsCorrelated => Parts.Any(static part => part.IsCorrelated) || !Conditions.All(IsOwn);
+
+    /// <summary>It locks rows or calls volatile functions, so it must not run once for each row that it is joined with.</summary>
+    public virtual bool HasSideEffects => Parts.Any(static part => part.HasSideEffects) || Conditions.Any(VolatilityCheck.IsVolatile);
+
+    /// <summary><paramref name="conditions"/>: those that only need it and what is joined already. The step sees to all of them.</summary>
+    public abstract Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal);
+
+    /// <summary><paramref name="slot"/>: one of its own.</summary>
+    public virtual ColumnEstimate? Describe(PlanContext plan, int slot) =>
+        Parts.FirstOrDefault(part => part.Owns(slot))?.Describe(plan, slot);
+
+    public virtual bool Owns(int slot)
     {
-        foreach (ScopeTable table in Tables)
+        for (int i = 0; i < Tables.Count; i++)
         {
-            foreach (ScopeColumn column in table.Columns)
-            {
-                if (column.UsedSlot == slot)
-                    return true;
-            }
+            if (Tables[i].FindSlot(slot) >= 0)
+                return true;
         }
 
         return false;
     }
-}
 
-/// <summary>From the cheapest to the dearest way to get at rows. Without statistics, that is all there is to choose by.</summary>
-internal enum AccessCost
-{
-    OneRow,
-    SomeRows,
-    Range,
-    Everything,
-}
-
-/// <summary>A way to read an item.</summary>
-/// <remarks><paramref name="IsOrdered"/>: rows come in the order that was asked for.</remarks>
-internal sealed record Access(PlanNode Node, AccessCost Cost, bool IsOrdered = false);
-
-/// <summary>A table.</summary>
-internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
-{
-    private ScopeTable[] _tables = [names];
-
-    public Table Table { get; } = table;
-
-    public ScopeTable Names { get; } = names;
-
-    public override IReadOnlyList<ScopeTable> Tables => _tables;
-
-    /// <summary>See <see cref="TableScanNode.KeySlot"/>.</summary>
-    public int KeySlot { get; private set; } = -1;
-
-    public int ValueSlot { get; private set; } = -1;
-
-    /// <summary>Its rows are to be locked or changed, so each brings its key and its stored value. No name means them.</summary>
-    public void KeepEntries(RowLayout layout)
-    {
-        if (KeySlot >= 0)
-            return;
-        ScopeColumn key = new(layout, "key", SqlTypes.Bytea, TypeModifier.None);
-        ScopeColumn value = new(layout, "value", SqlTypes.Bytea, TypeModifier.None);
-        (KeySlot, ValueSlot) = (key.Slot, value.Slot);
-        _tables = [Names, new ScopeTable("", [key, value])];
-    }
-
-    public override Access Plan(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order) =>
-        AccessPlanner.Choose(this, conditions, order);
-}
-
-/// <summary>An inner query, a function, a list of values: whatever is read as a whole.</summary>
-internal sealed class DerivedItem(PlanNode node, ScopeTable names, bool isLateral) : JoinItem
-{
-    private readonly ScopeTable[] _tables = [names];
-
-    /// <summary>The rows of a recursive query, used by itself.</summary>
-    public bool IsRecursion { get; init; }
-
-    public override IReadOnlyList<ScopeTable> Tables => _tables;
-
-    public override bool IsLateral => isLateral;
-
-    public override Access Plan(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order) =>
-        new(conditions.Count == 0 ? node : new FilterNode(node, conditions), AccessCost.Everything);
+    /// <summary>The expression reads no other places than its own.</summary>
+    public bool IsOwn(BoundExpression expression) => !SlotFinder.Any(expression, slot => !Owns(slot));
 }

@@ -1,166 +1,145 @@
 using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Joins;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Chooses in which order items are joined, and how.</summary>
-/// <remarks>Greedy, along conditions: first the item with the cheapest access, then always the one that what is there already leads to
-/// most cheaply. So a join never multiplies what a
-/// condition would have kept apart, however many tables there are.</remarks>
-internal static class JoinPlanner
+/// <summary>Chooses the order in which items are joined.</summary>
+/// <remarks><code>
+/// JoinItem ─► JoinGraph (relations, conditions) ─► JoinPlanner (order) ─► JoinStep (method) ─► Lookup, AccessPlanner (index)
+/// </code>
+/// Dynamic programming as in System R (Selinger et al., 1979): the best order of each set of relations is extended by one more relation,
+/// along conditions wherever there are any. Above eight relations only the most promising sets of each size go on.</remarks>
+internal sealed class JoinPlanner
 {
-    /// <summary><paramref name="conditions"/>: of WHERE and ON, all of which must hold.</summary>
-    public static Access Plan(IReadOnlyList<JoinItem> items, List<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    private const int ExhaustiveRelationsMax = 8;
+
+    // Divided by the number of relations, it gives how many sets go on.
+    private const int BeamBudget = 128;
+
+    // A later order must be clearly cheaper to replace the written one.
+    private const double Tolerance = 0.98;
+
+    private readonly PlanContext _plan;
+    private readonly JoinGraph _graph;
+    private readonly Dictionary<(JoinRelation, RelationSet), JoinStep> _steps = [];
+
+    private JoinPlanner(PlanContext plan, JoinGraph graph)
+    {
+        _plan = plan;
+        _graph = graph;
+    }
+
+    /// <summary><paramref name="conditions"/>: all must hold. Their inner queries are in <see
+    /// cref="SubqueryBinder.OfConditions"/>.</summary>
+    public static Access Plan(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (items.Count == 0)
+            return Check(conditions, plan.Subqueries.OfConditions.NeededBy(conditions));
+        if (items is [TableItem table] && goal.IsAll && conditions.All(condition => condition is FunctionValue && table.IsOwn(condition)))
+            return table.Plan(plan, conditions, goal);
+        JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: []));
+        Access access = lazy.Plan(goal);
+
+        // A value that depends on no row may lead to few rows, if it is computed before any is read. Otherwise it waits until a row needs
+        // it, since it may fail.
+        Subquery[] first = [.. lazy._graph.Relations.Where(static relation => relation.Item is null)
+            .SelectMany(static relation => relation.Queries).Where(static query => query.IsSingleValue).Distinct()];
+        if (first.Length == 0)
+            return access;
+        Access start = Check([], first);
+        Access eager = new JoinPlanner(plan, new JoinGraph(plan, items, conditions, first)).Plan(goal, start.Node);
+        return lazy.Rank(eager, goal) < lazy.Rank(access with { Setup = access.Setup - start.Setup }, goal) / 2
+            ? eager with { Setup = eager.Setup + start.Setup, Cost = eager.Cost + start.Cost } : access;
+    }
+
+    /// <summary>One row if conditions hold that read no table.</summary>
+    private static Access Check(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> queries) =>
+        new Access(new SingleRowNode(), Rows: 1, CostModel.OutputRow).Compute(queries).Filter(conditions, fraction: 1);
+
+    private Access Plan(RowGoal goal, PlanNode? start = null)
+    {
+        _plan.Estimates.Matter |= _graph.Relations.Count > 1;
+        JoinRelation[] firsts = [.. _graph.Relations.Where(static relation => relation.CanBeFirst)];
+        Access best = Search([.. firsts.Select(relation => Start(relation, RowGoal.All))], streams: false);
+        if (!goal.IsAll && PlanStreaming(firsts, goal, best) is { } streaming && Rank(streaming, goal) <= Rank(best, goal))
+            best = streaming;
+        if (_graph.Gates.Count > 0)
+            best = best.After(Check(_graph.Gates, _graph.QueriesOf(_graph.Gates)).Node);
+        return start is null ? best : best.After(start);
+    }
+
+    /// <summary>A plan that needs no sort, and so reads only as much of its first relation as the reader takes rows.</summary>
+    private Access? PlanStreaming(JoinRelation[] firsts, RowGoal goal, Access whole)
+    {
+        List<JoinOrder> starts = [];
+        bool isAlone = _graph.Relations.Count == 1;
+        foreach (JoinRelation relation in firsts.Where(relation => goal.Order.All(key => relation.Item!.IsOwn(key.Value))))
         {
-            return new Access(conditions.Count == 0
-                ? new SingleRowNode() : new FilterNode(new SingleRowNode(), conditions), AccessCost.OneRow);
+            JoinOrder start = Start(relation, isAlone ? goal : new RowGoal(goal.Order));
+            Access first = start.Access;
+            if (goal.Order.Count > 0 && !first.IsOrdered)
+                continue;
+            _plan.Estimates.Matter |= first.Cost > whole.Cost;
+
+            // Matching rows are seldom spread evenly, so twice the fair share is assumed.
+            double share = first.IsOrdered || relation.Item is TableItem ? Math.Min(2 * goal.Rows / (isAlone ? first : whole).Rows, 1) : 1;
+            double cost = Math.Min(first.Cost, CostModel.ScanOfAllShards + (first.Cost * share));
+            starts.Add(start with { Access = first with { Rows = Math.Max(first.Rows * share, 1), Cost = cost } });
         }
 
-        List<JoinItem> left = [.. items];
-        List<BoundExpression> open = [.. conditions];
-        Access? joined = null;
-        while (left.Count > 0)
+        return starts.Count == 0 ? null : Search(starts, streams: true);
+    }
+
+    private Access Search(List<JoinOrder> orders, bool streams)
+    {
+        int count = _graph.Relations.Count;
+        for (int size = 1; size < count; size++)
         {
-            Step best = left.Where(item => !item.IsLateral || item == left[0])
-                .Select(item => Consider(item, left, open, joined, items.Count == 1 ? order : []))
-                .MinBy(static step => step.Cost)!;
-            joined = joined is null ? best.Access
-                : new Access(Join(joined, best), joined.Cost > best.Access.Cost ? joined.Cost : best.Access.Cost);
-            left.Remove(best.Item);
-            open.RemoveAll(condition => best.Conditions.Contains(condition));
+            if (count > ExhaustiveRelationsMax)
+                orders = [.. orders.OrderBy(Promise).Take(Math.Max(BeamBudget / count, 1))];
+            Dictionary<RelationSet, JoinOrder> best = [];
+            foreach (JoinOrder longer in orders.SelectMany(order => Extend(order, streams)))
+            {
+                if (!best.TryGetValue(longer.Joined, out JoinOrder? known) || Rank(longer.Access) < Rank(known.Access) * Tolerance)
+                    best[longer.Joined] = longer;
+            }
+
+            orders = [.. best.Values];
         }
 
-        return open.Count == 0 ? joined! : joined! with { Node = new FilterNode(joined.Node, open) };
+        return orders[0].Access;
     }
 
-    /// <summary><paramref name="Equalities"/>: between what is joined already and the item, where a hash table may serve.</summary>
-    private sealed record Step(JoinItem Item, Access Access, IReadOnlyList<BoundExpression> Conditions,
-        IReadOnlyList<FunctionValue> Equalities, int Cost);
-
-    private static Step Consider(
-        JoinItem item, List<JoinItem> left, List<BoundExpression> open, Access? joined, IReadOnlyList<SortKey> order)
+    private IEnumerable<JoinOrder> Extend(JoinOrder order, bool streams)
     {
-        BoundExpression[] usable = [.. open.Where(condition =>
-            !SlotFinder.Any(condition, slot => left.Exists(other => other != item && other.Owns(slot))))];
-        Access access = item.Plan(usable, order);
-        if (joined is null)
-            return new Step(item, access, usable, [], (int)access.Cost);
-
-        FunctionValue[] equalities = item.IsLateral
-            ? [] : [.. usable.OfType<FunctionValue>().Where(condition => IsEquality(condition, item))];
-        bool isLookup = access.Cost <= AccessCost.SomeRows;
-        int cost = (int)access.Cost + (isLookup || equalities.Length > 0 ? 0 : 10);
-        return new Step(item, access, usable, equalities, cost);
-    }
-
-    /// <summary>One side is of the item alone, the other of what comes before it.</summary>
-    private static bool IsEquality(FunctionValue condition, JoinItem item)
-    {
-        if (condition.Function.Name != "=" || condition.Operands.Count != 2 || condition.Operands[0].Type != condition.Operands[1].Type)
-            return false;
-        return IsOf(condition.Operands[0], item) != IsOf(condition.Operands[1], item)
-            && (IsOf(condition.Operands[0], item) ? IsApart(condition.Operands[1], item) && IsWhole(condition.Operands[0], item)
-                : IsApart(condition.Operands[0], item) && IsWhole(condition.Operands[1], item));
-    }
-
-    private static bool IsOf(BoundExpression expression, JoinItem item) => SlotFinder.Any(expression, item.Owns);
-
-    private static bool IsApart(BoundExpression expression, JoinItem item) =>
-        !IsOf(expression, item) && SlotFinder.Any(expression, static _ => true);
-
-    private static bool IsWhole(BoundExpression expression, JoinItem item) => !SlotFinder.Any(expression, slot => !item.Owns(slot));
-
-    private static PlanNode Join(Access joined, Step step)
-    {
-        // One look-up for each row beats reading everything, unless there are very many rows to look up for.
-        if (step.Equalities.Count == 0 || (step.Access.Cost <= AccessCost.SomeRows && joined.Cost < AccessCost.Everything)
-            || step.Access.Cost == AccessCost.OneRow)
-            return new NestedLoopNode(joined.Node, step.Access.Node, [], isOuter: false);
-        return CreateHashJoin(joined.Node, step.Item, step.Conditions, step.Equalities, isOuter: false);
-    }
-
-    private static HashJoinNode CreateHashJoin(
-        PlanNode left, JoinItem item, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<FunctionValue> equalities, bool isOuter)
-    {
-        // The item is read once, so only what needs nothing but itself can be checked there.
-        BoundExpression[] own = [.. conditions.Where(condition => IsWhole(condition, item))];
-        BoundExpression[] others = [.. conditions.Where(condition => !own.Contains(condition) && !equalities.Contains(condition))];
-        BoundExpression[] leftKeys = [.. equalities.Select(equality => equality.Operands[IsOf(equality.Operands[0], item) ? 1 : 0])];
-        BoundExpression[] rightKeys = [.. equalities.Select(equality => equality.Operands[IsOf(equality.Operands[0], item) ? 0 : 1])];
-        return new HashJoinNode(left, leftKeys, new JoinSide(item.Plan(own, []).Node, rightKeys, item.Tables), others)
+        List<JoinRelation> possible =
+            _graph.Relations.FindAll(relation => !order.Joined.Contains(relation.Self) && order.Joined.Contains(relation.Required));
+        List<JoinRelation> connected = possible.FindAll(relation => StepOf(relation, order.Joined).IsConnected);
+        foreach (JoinRelation relation in connected.Count > 0 ? connected : possible)
         {
-            KeepsProbe = isOuter,
-            KeepsOrder = isOuter,
-        };
+            JoinStep step = StepOf(relation, order.Joined);
+            yield return new JoinOrder(order.Joined | relation.Self, step.Extend(order, streams), step, order);
+        }
     }
 
-    /// <summary>LEFT JOIN: every row of the left side stays. <paramref name="on"/>: says which rows belong together, and nothing
-    /// else.</summary>
-    public static PlanNode PlanOuter(PlanNode left, JoinItem right, IReadOnlyList<BoundExpression> on)
+    private JoinOrder Start(JoinRelation relation, RowGoal goal)
     {
-        BoundExpression[] pushed = [.. on.Where(condition => IsOf(condition, right))];
-        BoundExpression[] ofLeft = [.. on.Where(condition => !pushed.Contains(condition))];
-        Access access = right.Plan(pushed, []);
-        FunctionValue[] equalities = right.IsLateral
-            ? [] : [.. pushed.OfType<FunctionValue>().Where(condition => IsEquality(condition, right))];
-        return equalities.Length == 0 || access.Cost == AccessCost.OneRow
-            ? new NestedLoopNode(left, access.Node, ofLeft, isOuter: true)
-            : CreateHashJoin(left, right, on, equalities, isOuter: true);
+        JoinStep step = StepOf(relation, joined: default);
+        return new JoinOrder(relation.Self, step.Start(goal), step, Before: null);
     }
-}
 
-/// <summary>LEFT JOIN as one item of the joins around it: these may not reach into it.</summary>
-internal sealed class OuterJoinItem(IReadOnlyList<JoinItem> left, List<BoundExpression> leftConditions, JoinItem right,
-    IReadOnlyList<BoundExpression> on)
-    : JoinItem
-{
-    public override IReadOnlyList<ScopeTable> Tables { get; } = [.. left.SelectMany(static item => item.Tables), .. right.Tables];
-
-    public override IReadOnlyList<JoinItem> Parts => [.. left, right];
-
-    public override bool IsLateral => left.Any(static item => item.IsLateral);
-
-    public override Access Plan(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    private JoinStep StepOf(JoinRelation relation, RelationSet joined)
     {
-        // What only looks at the left side holds before the join as well as after it.
-        BoundExpression[] early = [.. conditions.Where(condition => !SlotFinder.Any(condition, right.Owns))];
-        Access outer = JoinPlanner.Plan(left, [.. leftConditions, .. early], order);
-        PlanNode node = JoinPlanner.PlanOuter(outer.Node, right, on);
-        BoundExpression[] late = [.. conditions.Where(condition => !early.Contains(condition))];
-        return new Access(late.Length == 0 ? node : new FilterNode(node, late), outer.Cost, outer.IsOrdered);
+        (JoinRelation, RelationSet) key = (relation, joined & relation.Neighbours);
+        return _steps.TryGetValue(key, out JoinStep? step) ? step : _steps[key] = new JoinStep(_plan, _graph, relation, joined);
     }
-}
 
-/// <summary>Several items in brackets, joined with each other before anything else.</summary>
-internal sealed class JoinedItem(IReadOnlyList<JoinItem> items, List<BoundExpression> conditions) : JoinItem
-{
-    public override IReadOnlyList<ScopeTable> Tables { get; } = [.. items.SelectMany(static item => item.Tables)];
+    private double Rank(Access access) => access.Cost + (access.Setup / (_graph.IsRepeated ? CostModel.CorrelatedRuns : 1));
 
-    public override IReadOnlyList<JoinItem> Parts => items;
+    private double Rank(Access access, RowGoal goal) =>
+        Rank(access) + (goal.Order.Count == 0 || access.IsOrdered ? 0 : CostModel.Sort(access.Rows, goal.Rows));
 
-    public override bool IsLateral => items.Any(static item => item.IsLateral);
-
-    public override Access Plan(IReadOnlyList<BoundExpression> wanted, IReadOnlyList<SortKey> order) =>
-        JoinPlanner.Plan(items, [.. conditions, .. wanted], order);
-}
-
-/// <summary>FULL JOIN: every row of both sides stays.</summary>
-internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<BoundExpression> on) : JoinItem
-{
-    public override IReadOnlyList<ScopeTable> Tables { get; } = [.. left.Tables, .. right.Tables];
-
-    public override IReadOnlyList<JoinItem> Parts => [left, right];
-
-    public override Access Plan(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
-    {
-        PlanNode node = new HashJoinNode(left.Plan([], []).Node, [], new JoinSide(right.Plan([], []).Node, [], right.Tables), on)
-        {
-            KeepsProbe = true,
-            KeepsBuild = true,
-        };
-        return new Access(conditions.Count == 0 ? node : new FilterNode(node, conditions), AccessCost.Everything);
-    }
+    /// <summary>Each row will cost something in the steps that are still to come.</summary>
+    private double Promise(JoinOrder order) => Rank(order.Access) + (order.Access.Rows * _graph.Relations.Count);
 }

@@ -1,6 +1,6 @@
-using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Security;
@@ -11,6 +11,8 @@ namespace ShardForge.Sql.SystemCatalog.Planning;
 /// <summary>A relation of <c>pg_catalog</c> or <c>information_schema</c> behind FROM. Any of its columns may serve as a key.</summary>
 internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable names) : JoinItem
 {
+    private const double RowsAssumed = 1_000;
+
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
 
     /// <summary>Names without a schema are looked for in <c>pg_catalog</c> first, whatever the search path says.</summary>
@@ -38,8 +40,22 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
 
     private static bool IsInPath(PlanContext plan) => plan.Evaluation.SearchPath.Contains(SystemRelation.InformationSchema);
 
-    public override Access Plan(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    public override ColumnEstimate? Describe(PlanContext plan, int slot) =>
+        new(RowsAssumed / RowsPerValue(names.FindSlot(slot)), RowsAssumed);
+
+    /// <summary>Judged by the column's name, since the rows are made only when a statement reads them.</summary>
+    private double RowsPerValue(int column) => relation.Columns.ElementAtOrDefault(column)?.Name switch
     {
+        "oid" or "indexrelid" => 1,
+        [.., 'n', 'a', 'm', 'e'] => 2,
+        [.., 'i', 'd'] => 4,
+        _ => 50,
+    };
+
+    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    {
+        double rows = Math.Max(RowsAssumed * new Selectivity(plan, [this]).Of(conditions), 1);
+        Access best = new(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), rows, RowsAssumed);
         foreach (BoundExpression condition in conditions)
         {
             if (condition is not FunctionValue { Function.Name: "=", Operands: [var left, var right] })
@@ -51,11 +67,13 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
             if (column < 0)
                 continue;
             BoundExpression[] others = [.. conditions.Where(other => other != condition)];
-            return new Access(new SystemScanNode(relation, names, column, value, others),
-                relation.Columns[column].Name == "oid" ? AccessCost.OneRow : AccessCost.SomeRows);
+            // Rows that are not kept are made anew for each look-up.
+            double cost = relation.Rows.IsKept ? RowsPerValue(column) : RowsAssumed - (1 / RowsPerValue(column));
+            if (cost < best.Cost)
+                best = new Access(new SystemScanNode(relation, names, column, value, others), rows, cost);
         }
 
-        return new Access(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), AccessCost.Everything);
+        return best;
     }
 
     /// <returns>-1: the expression is no column, or the value is not known before the rows are.</returns>

@@ -18,6 +18,8 @@ internal sealed class SystemScanNode(
         ServerView server = run.Context.Server!;
         if (relation.Rows.Load is { } load)
             await load(server, run).ConfigureAwait(false);
+        if (relation.Columns.Where((column, i) => column.Name is "reltuples" or "relpages" && names.Columns[i].UsedSlot >= 0).Any())
+            await StatisticsRelations.LoadAsync(server, run).ConfigureAwait(false);
         SystemTable table = server.Objects.GetTable(relation, server);
         (int Column, int Slot)[] used = [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(
             static each => each.UsedSlot >= 0)];

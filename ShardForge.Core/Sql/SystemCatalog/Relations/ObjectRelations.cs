@@ -38,7 +38,6 @@ internal static class ObjectRelations
             ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options) is { Count: > 0 } options
                 ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
             ["relfilenode"] = static relation => Number(relation.Kind == 'v' ? 0 : relation.Oid),
-            ["reltuples"] = static relation => SqlValue.From(relation.Kind == 'r' ? -1.0 : 0.0),
             ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
             ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
             ["relpersistence"] = static relation => Letter(TemporarySchemas.IsOne(relation.Schema.Name) ? 't' : 'p'),
@@ -48,7 +47,7 @@ internal static class ObjectRelations
             ["relhastriggers"] = static relation => Flag(relation.HasReferences),
             ["relispopulated"] = static relation => Flag(relation.View?.IsPopulated != false),
             ["relreplident"] = static relation => Letter(relation.Kind == 'r' && relation.Table is not null ? 'd' : 'n'),
-        },
+        }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages),
         ["pg_attribute"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.Relations.SelectMany(static relation => relation.Columns))
         {

@@ -1,0 +1,36 @@
+using System.Data.Common;
+using Npgsql;
+
+namespace ShardForge.Tests.Sql.Planning;
+
+/// <summary>What a statement gave, with all values as text, through ADO.NET in the process or through Npgsql.</summary>
+internal sealed record Outcome(string Header, List<string?[]> Rows, DbException? Error = null)
+{
+    public static async Task<Outcome> OfAsync(DbConnection connection, string statement)
+    {
+        await using DbCommand command = connection.CreateCommand();
+        command.CommandText = statement;
+        if (command is NpgsqlCommand remote)
+            remote.AllResultTypesAreUnknown = true;
+        try
+        {
+            await using DbDataReader reader = await command.ExecuteReaderAsync();
+            int[] columns = [.. Enumerable.Range(0, reader.FieldCount)];
+            string header = string.Join('|', columns.Select(i => $"{reader.GetName(i)} {TypeOf(reader, i)}"));
+            List<string?[]> rows = [];
+            while (await reader.ReadAsync())
+                rows.Add(Array.ConvertAll(columns, i => reader.IsDBNull(i) ? null : reader.GetString(i)));
+            return new Outcome(columns.Length == 0 ? $"{reader.RecordsAffected} rows" : header, rows);
+        }
+        catch (DbException error) when (error.SqlState is not null)
+        {
+            return new Outcome($"ERROR {error.SqlState}", [], error);
+        }
+    }
+
+    /// <summary>The two providers spell a numeric's scale differently.</summary>
+    private static string TypeOf(DbDataReader reader, int column) => reader.GetDataTypeName(column).Replace(", ", ",").Replace(",0)", ")");
+
+    public override string ToString() =>
+        string.Join('\n', Rows.Select(static row => string.Join('|', row.Select(static value => value ?? "NULL"))).Prepend(Header));
+}

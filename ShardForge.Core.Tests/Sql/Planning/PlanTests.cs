@@ -1,0 +1,126 @@
+using System.Text.RegularExpressions;
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.Execution;
+
+namespace ShardForge.Tests.Sql.Planning;
+
+/// <summary>How much work plans do on tables that were never analysed, and what they do when memory is short.</summary>
+public sealed partial class PlanTests
+{
+    private const int Rows = 3_000;
+
+    private ShardForgeCluster _node = null!;
+
+    [OneTimeSetUp]
+    public async Task OpenAsync()
+    {
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } });
+        await using System.Data.Common.DbCommand setup = _node.Sql.CreateCommand($"""
+            create table a (id int primary key, k int, s text);
+            create table b (id int primary key, k int, n numeric);
+            create index on a (s);
+            create view sums as select a.id, sum(n) from a join b on b.id = a.k group by a.id;
+            insert into a select i, nullif(i * 7 % 2000, 0), 's' || i from generate_series(1, {Rows}) i;
+            insert into b select i, nullif(i * 11 % 2500, 0), i / 7.0 from generate_series(1, {Rows}) i
+            """);
+        await setup.ExecuteNonQueryAsync();
+    }
+
+    [OneTimeTearDown]
+    public async Task CloseAsync() => await _node.DisposeAsync();
+
+    [TestCase("select * from a where id in (select k from b where id = 5)")]
+    [TestCase("select * from a where exists (select from b where b.k = a.id and b.id = 5)")]
+    [TestCase("select * from a where id = (select max(id) from b)")]
+    [TestCase("select * from a left join b on b.k = a.id where b.id = 5")]
+    [TestCase("select * from b join sums using (id) where b.id = 5")]
+    [TestCase("with w as (select id from a union all select id from b) select * from w where id = 5")]
+    [TestCase("select * from a where id = 5 or s = 's7' or s like 's299%'")]
+    [TestCase("select * from a where (s, id) > ('s5', 5) order by s, id limit 3")]
+    [TestCase("select min(s), max(s) from a")]
+    public async Task Selective_query_reads_few_rows(string query)
+    {
+        string plan = await AskAsync($"explain analyze {query}");
+        Assert.That(plan, Does.Contain("actual").And.Not.Match(@"Seq Scan on.*actual|actual.* rows=\d{3}"));
+    }
+
+    [TestCase("select (select sum(n) from b where b.k = a.k) from a")]
+    [TestCase("select * from a where not exists (select from b where b.k = a.k and b.id <> a.id)")]
+    [TestCase("select * from a where k = 1 or exists (select from b join a c on c.k = b.id where b.k = a.k)")]
+    [TestCase("select * from a left join lateral (select * from b where b.k = a.k order by id limit 1) x on true")]
+    [TestCase("select * from a, b where (a.k = b.k and a.id < 5) or (a.k = b.k and b.n > 7)")]
+    [TestCase("select * from a, a c, b where a.k = b.k and c.k::bigint = b.id")]
+    [TestCase("select * from a full join b using (k)")]
+    [TestCase("with recursive r(i) as (select 1 union select a.id from r join a on a.k = r.i) select * from r")]
+    public async Task Table_without_an_index_is_not_scanned_for_each_row(string query)
+    {
+        string plan = await AskAsync($"explain analyze {query}");
+        Assert.That(FullScans().Matches(plan).Sum(static scan => int.Parse(scan.Groups[1].Value)), Is.InRange(1, 20), plan);
+        Assert.That(plan, Does.Not.Contain("Materialized Loop"));
+    }
+
+    [GeneratedRegex(@"Seq Scan.*loops=(\d+)")]
+    private static partial Regex FullScans();
+
+    [TestCase("select *, to_jsonb(n), array[k, id], int4range(id, null), id * interval '1 day', row(n, k) from b offset 0")]
+    [TestCase("select distinct on (k) k, id from a order by k, id desc")]
+    [TestCase("select k from a except all select k from b")]
+    [TestCase("select k from a intersect select k from b")]
+    [TestCase("select * from a full join b using (k)")]
+    [TestCase("select * from a left join b on a.id = b.id and b.k > 5")]
+    [TestCase("select k, count(*), string_agg(s, ',' order by s) from a group by k")]
+    [TestCase("select k in (select k from b), (select sum(n) from b where b.k = a.k) from a")]
+    [TestCase("with w as (select * from a) select w.s, rank() over (partition by v.k order by v.id) from w join w v on v.k = w.id")]
+    public async Task Query_gives_the_same_rows_when_it_spills(string query)
+    {
+        string sorted = $"select * from ({query}) q order by q::text";
+        string expected = await AskAsync(sorted);
+        Assert.That(expected.Split('\n'), Has.Length.GreaterThan(500), expected);
+        Assert.That(await AskAsync("set work_mem = 64", sorted), Is.EqualTo(expected));
+        Assert.That(await AskAsync("set work_mem = 64", $"explain analyze {sorted}"), Does.Contain("Temporary Files"));
+    }
+
+    [Test]
+    public async Task Limits_of_memory_and_files_fail_the_statement_and_leave_the_session_usable()
+    {
+        const string Large = "select array(select repeat('x', 100000 + id) from a)";
+        Assert.That(await AskAsync(Large), Is.EqualTo("ERROR 53200"));
+        Assert.That(await AskAsync(Large, Large, "select count(*) from (select distinct s from a) x"), Does.EndWith($"{Rows}"));
+        Assert.That(await AskAsync("set work_mem = 64", "set temp_file_limit = 8", "select * from a order by k"),
+            Is.EqualTo("ERROR 53400"));
+    }
+
+    [TestCase("select count(*) from generate_series(1, 1e12::bigint)")]
+    [TestCase("select count(*) from a, b, a c, b d where a.k + b.k + c.k + d.k < 0")]
+    [TestCase("select count(*) from a, b where (select count(*) from a c where c.k + a.k < b.k) < 0")]
+    public async Task Statement_that_never_waits_can_be_cancelled_by_its_caller(string query)
+    {
+        using CancellationTokenSource cancellation = new(TimeSpan.FromMinutes(1));
+        await using System.Data.Common.DbCommand command = _node.Sql.CreateCommand(query);
+        Task running = command.ExecuteScalarAsync(cancellation.Token);
+        Assert.That(cancellation.IsCancellationRequested, Is.False);
+        await cancellation.CancelAsync();
+        await Assert.ThatAsync(() => running, Throws.InstanceOf<OperationCanceledException>());
+    }
+
+    [Test]
+    public async Task Concurrent_merges_choose_their_branch_by_the_newest_row([Values("begin", "select")] string first)
+    {
+        string table = $"counter_{first}";
+        await AskAsync($"create table {table} (id int primary key, n int, laps int)", $"insert into {table} values (1, 0, 0)");
+        string merge = $"merge into {table} using (values (1)) v(k) on id = k "
+            + "when matched and n = 2 then update set n = 0, laps = laps + 1 when matched then update set n = n + 1";
+        await Task.WhenAll(Enumerable.Range(0, 16).Select(_ => Task.Run(() => AskAsync(first, merge, "commit"))));
+        Assert.That(await AskAsync($"select n, laps from {table}"), Does.EndWith("\n1|5"));
+    }
+
+    /// <summary>Runs the statements in a session of their own, and gives the last answer.</summary>
+    private async Task<string> AskAsync(params string[] statements)
+    {
+        await using ShardForgeConnection connection = await _node.Sql.OpenConnectionAsync();
+        string answer = "";
+        foreach (string statement in statements)
+            answer = await SqlAnswers.AnswerAsync(connection, statement);
+        return answer;
+    }
+}

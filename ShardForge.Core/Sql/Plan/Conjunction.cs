@@ -1,0 +1,41 @@
+using ShardForge.Sql.Plan.Expressions;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>A condition as the parts that must all hold.</summary>
+internal static class Conjunction
+{
+    public static List<BoundExpression> Split(BoundExpression condition) =>
+        condition is LogicValue { IsAnd: true } ? [.. condition.Operands.SelectMany(Split)] : [condition];
+
+    /// <summary><c>(a and b) or (a and c)</c> as <c>a</c> and <c>b or c</c>, so that a join or an index can use <c>a</c>.</summary>
+    public static List<BoundExpression> Factor(BoundExpression condition)
+    {
+        if (condition is not LogicValue { IsAnd: false })
+            return [condition];
+        List<BoundExpression>[] choices = [.. condition.Operands.Select(Split)];
+        List<BoundExpression> common = choices[0].FindAll(part => Array.TrueForAll(choices, choice => choice.Exists(part.Matches)));
+        if (common.Count == 0)
+            return [condition];
+        foreach (List<BoundExpression> choice in choices)
+            choice.RemoveAll(part => common.Exists(part.Matches));
+        return Array.Exists(choices, static choice => choice.Count == 0) ? common
+            : [.. common, new LogicValue(isAnd: false, [.. choices.Select(static choice => Of(choice))])];
+    }
+
+    public static BoundExpression Of(IReadOnlyList<BoundExpression> parts) =>
+        parts is [var only] ? only : new LogicValue(isAnd: true, parts);
+
+    /// <summary>Whether the condition cannot hold when all of certain places are NULL.</summary>
+    public static bool RejectsNulls(BoundExpression condition, Func<int, bool> isNull) => condition switch
+    {
+        LogicValue { IsAnd: true } => condition.Operands.Any(operand => RejectsNulls(operand, isNull)),
+        LogicValue => condition.Operands.All(operand => RejectsNulls(operand, isNull)),
+        NullTestValue { IsNegated: true } or ArrayComparisonValue { IsMembership: true } => GivesNull(condition.Operands[0], isNull),
+        _ => GivesNull(condition, isNull),
+    };
+
+    private static bool GivesNull(BoundExpression value, Func<int, bool> isNull) => value is SlotValue slot ? isNull(slot.Slot)
+        : value is FunctionValue { Function.IsStrict: true } or CastValue or NotValue
+            && value.Operands.Any(operand => GivesNull(operand, isNull));
+}

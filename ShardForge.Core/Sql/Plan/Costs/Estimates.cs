@@ -1,0 +1,65 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Statistics;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan.Costs;
+
+/// <summary>The statistics that one plan is based on.</summary>
+internal sealed class Estimates(StatisticsCache? cache)
+{
+    private readonly List<(Table Table, StatisticsCache.Entry Entry, TableStatistics Used)> _tables = [];
+
+    /// <summary>The planner had a choice to make. Otherwise the plan is good whatever the statistics say.</summary>
+    public bool Matter { get; set; }
+
+    public bool AreOutdated => Matter && _tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used));
+
+    public TableStatistics Of(Table table)
+    {
+        foreach ((Table known, _, TableStatistics used) in _tables)
+        {
+            if (ReferenceEquals(known, table))
+                return used;
+        }
+
+        if (cache?.Get(table) is not { } entry)
+            return TableStatistics.Unknown;
+        _tables.Add((table, entry, entry.Current));
+        return _tables[^1].Used;
+    }
+
+    public bool AreDue(long now)
+    {
+        for (int i = 0; Matter && i < _tables.Count; i++)
+        {
+            if (_tables[i].Entry.IsDue(now))
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <returns>Whether the statement should be planned again.</returns>
+    public async ValueTask<bool> RefreshAsync(IRowStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
+    {
+        if (!AreDue(evaluation.StatementStart))
+            return AreOutdated;
+
+        // What a serializable transaction reads is checked at its commit, and a sample must not cause conflicts.
+        SqlSession session = evaluation.Server!.Session;
+        TableSampler.Scanner scan = session.Transaction is { Level: SqlIsolationLevel.Serializable, Store: { } open }
+            ? (range, options, token) =>
+                session.Engine.Client.ScanAsync(range, options with { AtTimestamp = open.Transaction.Start }, token)
+            : store.ScanAsync;
+        foreach ((Table table, StatisticsCache.Entry entry, _) in _tables)
+        {
+            if (entry.IsDue(evaluation.StatementStart))
+                await entry.RefreshAsync(table, scan, evaluation.StatementStart, cancellationToken).ConfigureAwait(false);
+        }
+
+        return AreOutdated;
+    }
+}

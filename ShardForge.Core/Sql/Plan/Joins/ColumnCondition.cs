@@ -1,0 +1,61 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan.Joins;
+
+/// <summary>What a condition says about one column of an index.</summary>
+/// <remarks><paramref name="Source"/>: as it was written.</remarks>
+internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equal, KeyBound? Low, KeyBound? High)
+{
+    /// <returns>Null: nothing that a key could be made of.</returns>
+    public static ColumnCondition? Find(TableItem item, IndexMatch match, int position, BoundExpression condition)
+    {
+        switch (condition)
+        {
+            case FunctionValue { Function.Name: ("=" or "<" or "<=" or ">" or ">=") and var symbol, Operands: [var left, var right] }:
+                return IsKey(left, right, right.Type) ? FromComparison(condition, symbol, right, isReversed: false)
+                    : IsKey(right, left, left.Type) ? FromComparison(condition, symbol, left, isReversed: true) : null;
+            case ArrayComparisonValue { IsMembership: true, Operands: [var left, var array] } when IsKey(left, array, array.Type.Element!):
+                return new ColumnCondition(condition, new KeyCondition([], array), null, null);
+            case LogicValue { IsAnd: false }:
+                // a = 1 or a = 2, which is also what IN stands for.
+                List<BoundExpression> values = [];
+                foreach (BoundExpression operand in condition.Operands)
+                {
+                    if (Find(item, match, position, operand) is not { Equal: { ArrayOfValues: null } equal })
+                        return null;
+                    values.AddRange(equal.Values);
+                }
+
+                return new ColumnCondition(condition, new KeyCondition(values, null), null, null);
+            default:
+                return null;
+        }
+
+        bool IsKey(BoundExpression column, BoundExpression value, SqlType type) =>
+            match.IsColumn(position, column) && IsFree(item, value) && HaveSameKeys(match.Layout.Columns[position].Type, type);
+    }
+
+    private static ColumnCondition FromComparison(BoundExpression source, string symbol, BoundExpression value, bool isReversed)
+    {
+        KeyBound bound = new(value, IsInclusive: symbol.Length == 2);
+        return symbol == "=" ? new ColumnCondition(source, new KeyCondition([value], null), null, null)
+            : symbol[0] == (isReversed ? '<' : '>') ? new ColumnCondition(source, null, bound, null)
+            : new ColumnCondition(source, null, null, bound);
+    }
+
+    /// <summary>Known before a row of the table is read.</summary>
+    private static bool IsFree(TableItem item, BoundExpression expression) =>
+        !SlotFinder.Any(expression, item.Owns) && !VolatilityCheck.IsVolatile(expression);
+
+    /// <summary>Equal values of both types have the same bytes in a key, and the order is that of the comparison.</summary>
+    public static bool HaveSameKeys(SqlType column, SqlType value) => column == value || (IsInteger(column) && IsInteger(value))
+        || (IsFloat(column) && IsFloat(value)) || (IsText(column) && IsText(value));
+
+    private static bool IsInteger(SqlType type) => type == SqlTypes.Int2 || type == SqlTypes.Int4 || type == SqlTypes.Int8;
+
+    private static bool IsFloat(SqlType type) => type == SqlTypes.Float4 || type == SqlTypes.Float8;
+
+    private static bool IsText(SqlType type) => type == SqlTypes.Text || type == SqlTypes.VarChar || type == SqlTypes.Name;
+}

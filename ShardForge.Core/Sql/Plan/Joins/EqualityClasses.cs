@@ -1,0 +1,90 @@
+using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan.Joins;
+
+/// <summary>Columns of inner-joined relations that conditions make equal: from <c>a = b and b = 5</c> follows <c>a = 5</c>.</summary>
+internal sealed class EqualityClasses
+{
+    // The number of pairs grows with the square.
+    private const int PairedColumnsMax = 10;
+
+    private readonly Dictionary<(int Slot, SqlType Type), Class> _classes = [];
+    private readonly HashSet<(BoundExpression, BoundExpression)> _stated = [];
+    private readonly Func<int, JoinRelation?> _ownerOf;
+
+    public EqualityClasses(IEnumerable<BoundExpression> conditions, Func<int, JoinRelation?> ownerOf)
+    {
+        _ownerOf = ownerOf;
+        foreach (BoundExpression condition in conditions)
+        {
+            if (Comparison.Of(condition, IsOwned) is not { IsHashable: true } equality || KeyOf(equality.Column) is null)
+                continue;
+            (Class left, BoundExpression column) = Add(equality.Column);
+            if (!SlotFinder.Any(equality.Value, IsOwned))
+            {
+                left.Constant ??= equality.Value;
+                _stated.Add((column, equality.Value));
+            }
+            else if (KeyOf(equality.Value) is not null)
+            {
+                (Class right, BoundExpression other) = Add(equality.Value);
+                _stated.UnionWith([(column, other), (other, column)]);
+                Unite(left, right);
+            }
+        }
+    }
+
+    /// <summary>The class of both sides of an equality; null: it is another kind of condition.</summary>
+    public Class? Of(BoundExpression condition) => condition is FunctionValue { Function.Name: "=", Operands: [var left, var right] }
+        && KeyOf(left) is { } first && KeyOf(right) is { } second && _classes.GetValueOrDefault(first) is { } found
+        && found == _classes.GetValueOrDefault(second) ? found : null;
+
+    /// <summary>The equalities that follow and were not stated.</summary>
+    public IEnumerable<BoundExpression> Derive(PlanContext plan)
+    {
+        foreach (Class each in _classes.Values.Distinct())
+        {
+            foreach ((int i, BoundExpression column) in each.Columns.Index())
+            {
+                IEnumerable<BoundExpression> equals = each.Constant is { } constant ? [constant]
+                    : each.Columns.Count <= PairedColumnsMax ? each.Columns.Take(i) : [];
+                foreach (BoundExpression other in equals.Where(other => !_stated.Contains((column, other))))
+                    yield return plan.Expressions.Equal(column, other, position: 0);
+            }
+        }
+    }
+
+    private bool IsOwned(int slot) => _ownerOf(slot) is not null;
+
+    private (int, SqlType)? KeyOf(BoundExpression value) =>
+        (value is CastValue { IsRelabelling: true } cast ? cast.Operand : value) is SlotValue slot
+        && _ownerOf(slot.Slot) is { IsOuter: false } ? (slot.Slot, value.Type) : null;
+
+    private (Class Class, BoundExpression Member) Add(BoundExpression column)
+    {
+        (int, SqlType) key = KeyOf(column)!.Value;
+        if (!_classes.TryGetValue(key, out Class? found))
+            _classes[key] = found = new Class { Columns = { column } };
+        return (found, found.Columns.Find(member => KeyOf(member) == key)!);
+    }
+
+    private void Unite(Class kept, Class other)
+    {
+        if (kept == other)
+            return;
+        kept.Constant ??= other.Constant;
+        kept.Columns.AddRange(other.Columns);
+        foreach (BoundExpression column in other.Columns)
+            _classes[KeyOf(column)!.Value] = kept;
+    }
+
+    internal sealed class Class
+    {
+        public List<BoundExpression> Columns { get; } = [];
+
+        /// <summary>A value that is known before the join starts, to which all columns are equal.</summary>
+        public BoundExpression? Constant { get; set; }
+    }
+}

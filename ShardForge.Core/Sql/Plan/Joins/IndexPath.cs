@@ -1,0 +1,106 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Plan.Expressions;
+
+namespace ShardForge.Sql.Plan.Joins;
+
+/// <summary>The part of one index that conditions select: values for its first columns, and bounds on the next.</summary>
+internal sealed class IndexPath
+{
+    private const double ArrayLengthDefault = 3;
+
+    private readonly TableItem _item;
+    private readonly IndexMatch _match;
+    private readonly List<KeyCondition> _equal = [];
+
+    public IndexPath(TableItem item, IndexMatch match, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
+        _item = item;
+        _match = match;
+        TableIndex index = match.Layout.Index;
+        Covered = [.. conditions.Where(match.Guarantees)];
+        ColumnCondition? from = null;
+        ColumnCondition? to = null;
+        foreach (IndexColumn column in index.Columns)
+        {
+            List<ColumnCondition> usable =
+                [.. conditions.Select(condition => ColumnCondition.Find(item, match, _equal.Count, condition)).OfType<ColumnCondition>()];
+            if (usable.Where(static each => each.Equal is not null).MinBy(static each => CountOf(each.Equal!)) is not { } equality)
+            {
+                (from, to) = (usable.Find(static each => each.Low is not null), usable.Find(static each => each.High is not null));
+                break;
+            }
+
+            _equal.Add(equality.Equal!);
+            Covered.Add(equality.Source);
+        }
+
+        Used = [.. Covered, .. new[] { from, to }.OfType<ColumnCondition>().Select(static bound => bound.Source)];
+
+        // Where NULLs come first, they may be within the range.
+        if (Used.Count > Covered.Count && (match.IsNotNull(_equal.Count) || !index.Columns[_equal.Count].IsNullsFirst))
+            Covered = Used;
+        Range = new IndexRange(index, _equal, from?.Low, to?.High);
+        if (order.Count > 0 && !IsOneRow && _equal.TrueForAll(IsSingle) && FindDirection(order) is { } isReverse)
+            (IsOrdered, IsReverse) = (true, isReverse);
+        IsOrdered |= order.Count > 0 && IsOneRow;
+    }
+
+    public IndexRange Range { get; }
+
+    /// <summary>The conditions that narrow the scan.</summary>
+    public List<BoundExpression> Used { get; }
+
+    /// <summary>Those of them that every entry in the range meets.</summary>
+    public List<BoundExpression> Covered { get; }
+
+    public bool IsOrdered { get; }
+
+    public bool IsReverse { get; }
+
+    public bool IsOneRow => Range.IsExact && Range.Index.IsUnique && _equal.TrueForAll(IsSingle);
+
+    public bool IsInOneShard => _match.Layout.IsPlacedWithin(_equal.Count);
+
+    public double PrefixCount => _equal.Aggregate(1.0, static (count, each) => count * CountOf(each));
+
+    public bool IsUseful => Range.Index.IsHash ? Range.IsExact
+        : Range.Index.IsPrimary || Used.Count > 0 || IsOrdered || Range.Index.Condition is not null;
+
+    private static bool IsSingle(KeyCondition condition) => condition is { Values.Count: 1, ArrayOfValues: null };
+
+    private static double CountOf(KeyCondition condition) => condition.ArrayOfValues is null ? condition.Values.Count : ArrayLengthDefault;
+
+    /// <summary>Entries of an index that is not unique end in the primary key, so they are ordered by that, too.</summary>
+    /// <returns>Whether the scan must go backwards; null: neither direction gives the order.</returns>
+    private bool? FindDirection(IReadOnlyList<SortKey> order)
+    {
+        List<(IndexMatch Match, int At)> columns = [.. ColumnsOf(_match)];
+        if (!Range.Index.IsUnique)
+            columns.AddRange(ColumnsOf(new IndexMatch(_item, _item.Table.PrimaryKey)));
+        bool? isReverse = null;
+        int next = _equal.Count;
+        foreach (SortKey key in order)
+        {
+            if (columns.Take(next).Any(column => IsKey(column, key)))
+                continue;
+
+            // Rows with a NULL are alike in a unique index, too.
+            if (next == columns.Count)
+                return columns.Skip(_equal.Count).All(static column => column.Match.IsNotNull(column.At)) ? isReverse : null;
+            (IndexMatch match, int at) = columns[next++];
+            IndexColumn stored = match.Layout.Index.Columns[at];
+            bool isOpposite = key.IsDescending != stored.IsDescending;
+            bool areNullsRight = match.IsNotNull(at) || key.IsNullsFirst == (stored.IsNullsFirst != isOpposite);
+            if (!IsKey((match, at), key) || !areNullsRight || isOpposite != (isReverse ??= isOpposite))
+                return null;
+        }
+
+        return isReverse ?? false;
+    }
+
+    private static IEnumerable<(IndexMatch, int)> ColumnsOf(IndexMatch match) => match.Layout.Columns.Select((_, at) => (match, at));
+
+    private static bool IsKey((IndexMatch Match, int At) column, SortKey key) => column.Match.IsColumn(column.At, key.Value)
+        && ColumnCondition.HaveSameKeys(column.Match.Layout.Columns[column.At].Type, key.Value.Type);
+}

@@ -1,0 +1,137 @@
+using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
+
+namespace ShardForge.Sql.Plan.Joins;
+
+/// <summary>The items of a FROM clause as a flat list of relations, with the conditions between them.</summary>
+/// <remarks>A left join commutes with the inner joins around it as long as its nullable side comes after the relations that its ON reads,
+/// and other conditions on that side are checked after it. If one of those rejects NULLs, it is an inner join.</remarks>
+internal sealed class JoinGraph
+{
+    private readonly Dictionary<int, JoinRelation> _owners = [];
+    private readonly PlanContext _plan;
+    private readonly IReadOnlyList<Subquery> _computed;
+
+    /// <summary><paramref name="computed"/>: inner queries whose values are there before the join starts.</summary>
+    public JoinGraph(PlanContext plan, IReadOnlyList<JoinItem> items, IEnumerable<BoundExpression> given, IReadOnlyList<Subquery> computed)
+    {
+        _plan = plan;
+        _computed = computed;
+        List<BoundExpression> conditions = [.. given];
+        foreach (JoinItem item in items)
+            Flatten(item, conditions);
+        conditions = [.. conditions.SelectMany(Conjunction.Factor)];
+        Items = [.. Relations.Select(static relation => relation.Item!)];
+        Selectivity = new Selectivity(plan, Items);
+        RelationSet all = Relations.Aggregate(default(RelationSet), static (set, relation) => set | relation.Self);
+        foreach (JoinRelation relation in Relations)
+            Link(relation);
+
+        IsRepeated = Relations.Exists(static relation =>
+            relation is { IsLateral: false, Item: DerivedItem or FunctionItem, Item.IsCorrelated: true })
+            || SlotFinder.All(conditions.Concat(Relations.SelectMany(static relation => relation.On)))
+                .Any(slot => !_owners.ContainsKey(slot) && plan.Subqueries.OfConditions.Find(slot) is null);
+        conditions.RemoveAll(condition => TryAddFilter(condition, all));
+        Equalities = new EqualityClasses(conditions, slot => _owners.GetValueOrDefault(slot));
+        foreach (BoundExpression condition in conditions.Concat(Equalities.Derive(plan)))
+            AddEdge(condition, all);
+    }
+
+    public List<JoinRelation> Relations { get; } = [];
+
+    public IReadOnlyList<JoinItem> Items { get; }
+
+    public Selectivity Selectivity { get; }
+
+    public EqualityClasses Equalities { get; }
+
+    /// <summary>Conditions that read no relation. They are checked once, before any row is read.</summary>
+    public List<BoundExpression> Gates { get; } = [];
+
+    /// <summary>It depends on an outer row, so it is expected to run many times.</summary>
+    public bool IsRepeated { get; }
+
+    public RelationSet ReadBy(BoundExpression expression) => OwnersOf(SlotFinder.All([expression]));
+
+    private RelationSet OwnersOf(IEnumerable<int> slots) =>
+        slots.Aggregate(default(RelationSet), (set, slot) => _owners.TryGetValue(slot, out JoinRelation? owner) ? set | owner.Self : set);
+
+    private void Flatten(JoinItem item, List<BoundExpression> conditions)
+    {
+        if (item is OuterJoinItem outer && !conditions.Exists(condition => Conjunction.RejectsNulls(condition, outer.Right.Owns)))
+        {
+            Flatten(outer.Left, conditions);
+            Add(new JoinRelation(Relations.Count, outer.Right) { IsOuter = true, On = [.. outer.On.SelectMany(Conjunction.Factor)] });
+        }
+        else if (((item as OuterJoinItem)?.On ?? (item as JoinedItem)?.On) is { } on)
+        {
+            conditions.InsertRange(0, on);
+            foreach (JoinItem part in item.Parts)
+                Flatten(part, conditions);
+        }
+        else
+        {
+            Add(new JoinRelation(Relations.Count, item));
+        }
+    }
+
+    private void Add(JoinRelation relation)
+    {
+        Relations.Add(relation);
+        foreach (ScopeColumn column in relation.Item!.Tables.SelectMany(static table => table.Columns))
+        {
+            if (column.UsedSlot >= 0)
+                _owners[column.UsedSlot] = relation;
+        }
+    }
+
+    private void Link(JoinRelation relation)
+    {
+        relation.Queries = QueriesOf(relation.On);
+        RelationSet lateral = OwnersOf(relation.Item?.References ?? []);
+        relation.IsLateral = !lateral.IsEmpty;
+        RelationSet read = OwnersOf(SlotFinder.All(relation.On.Concat(relation.Queries.SelectMany(static query => query.Inputs))));
+        relation.Required |= (lateral | read).Without(relation.Self);
+    }
+
+    public List<Subquery> QueriesOf(IEnumerable<BoundExpression> conditions) =>
+        [.. _plan.Subqueries.OfConditions.NeededBy(conditions).Except(_computed)];
+
+    /// <summary>Conditions that share an inner query, as the halves of BETWEEN do, share a step, so that it runs once.</summary>
+    private bool TryAddFilter(BoundExpression condition, RelationSet all)
+    {
+        List<Subquery> queries = QueriesOf([condition]);
+        if (queries.Count == 0)
+            return false;
+        bool isVolatile = VolatilityCheck.IsVolatile(condition) || queries.Exists(static query => query.IsCall);
+        if (!isVolatile && queries.SelectMany(static query => query.Inputs).Append(condition).All(value => ReadBy(value).IsEmpty))
+        {
+            Gates.Add(condition);
+            return true;
+        }
+
+        JoinRelation? filter = Relations.Find(relation => relation.Item is null && relation.Queries.Intersect(queries).Any());
+        if (filter is null)
+            Relations.Add(filter = new JoinRelation(Relations.Count, item: null));
+        filter.On.Add(condition);
+        filter.Required |= isVolatile ? all : default;
+        Link(filter);
+        return true;
+    }
+
+    private void AddEdge(BoundExpression condition, RelationSet all)
+    {
+        if (condition is ConstantValue { Value.Boolean: true })
+            return;
+        RelationSet reads = ReadBy(condition);
+        if (reads.IsEmpty && VolatilityCheck.IsVolatile(condition))
+            reads = all;
+        if (reads.IsEmpty)
+            Gates.Add(condition);
+        foreach (JoinRelation relation in Relations.Where(relation => reads.Contains(relation.Self)))
+        {
+            relation.Edges.Add((condition, reads));
+            relation.Neighbours |= reads;
+        }
+    }
+}

@@ -1,0 +1,23 @@
+using ShardForge.Sql.Plan.Expressions;
+
+namespace ShardForge.Sql.Plan.Joins;
+
+/// <summary>An inner join in brackets.</summary>
+internal sealed class JoinedItem(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> on) : JoinItem
+{
+    public IReadOnlyList<BoundExpression> On => on;
+
+    public override IReadOnlyList<ScopeTable> Tables => [.. items.SelectMany(static item => item.Tables)];
+
+    public override IReadOnlyList<JoinItem> Parts => items;
+
+    protected override IEnumerable<BoundExpression> Conditions => on;
+
+    public static JoinItem Of(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> on) =>
+        items.Count == 1 && on.Count == 0 ? items[0] : new JoinedItem(items, on);
+
+    public override bool Owns(int slot) => items.Any(item => item.Owns(slot));
+
+    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
+        JoinPlanner.Plan(plan, [this], conditions, goal);
+}

@@ -1,0 +1,71 @@
+using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Sources;
+
+namespace ShardForge.Sql.Plan.Joins;
+
+/// <summary>Turns IN, EXISTS and NOT EXISTS among the conditions into joins, so that either side can lead to the other.</summary>
+/// <remarks>Other inner queries run for each row, which <see cref="Lookup"/> keeps from being quadratic.</remarks>
+internal static class Unnesting
+{
+    /// <summary>Changes both lists.</summary>
+    public static void Apply(PlanContext plan, Scope scope, List<JoinItem> items, List<BoundExpression> conditions)
+    {
+        SubquerySet queries = plan.Subqueries.OfConditions;
+        queries.MoveFrom(scope);
+        foreach (BoundExpression condition in conditions.ToArray())
+        {
+            bool isNegated = condition is NotValue;
+            if ((isNegated ? condition.Operands[0] : condition) is not SlotValue slot
+                || queries.Find(slot.Slot) is not { Guards: [] } query
+                || !(query.Kind == SubqueryKind.Exists || (query.Kind == SubqueryKind.Any && !isNegated))
+                || Untie(query) is not var (inner, ties))
+                continue;
+            BoundExpression[] outer = [.. ties.Select(static tie => tie.Value)];
+            if (outer.Any(VolatilityCheck.IsVolatile) || queries.NeededBy(outer).Count > 0
+                || !SlotFinder.All(outer).Any(read => items.Exists(item => item.Owns(read))))
+                continue;
+            DerivedItem keys = CreateItem(plan, inner, [.. ties.Select(static tie => tie.Column)]);
+            SlotValue[] columns = [.. keys.Tables[0].Columns.Select(static column => column.Read(table: null))];
+            BoundExpression[] on = [.. columns.Select((column, i) => plan.Expressions.Equal(outer[i], column, position: 0))];
+            conditions.Remove(condition);
+            conditions.AddRange(isNegated ? [new NullTestValue(columns[0], isNegated: false)] : on);
+            JoinItem added = isNegated ? new OuterJoinItem(JoinedItem.Of([.. items], []), keys, on) : keys;
+            if (isNegated)
+                items.Clear();
+            items.Add(added);
+        }
+    }
+
+    /// <summary>The query as one that does not read the outer row, and the equalities between the two.</summary>
+    private static (QueryPlan Inner, List<Comparison> Ties)? Untie(Subquery query)
+    {
+        List<Comparison> ties = [];
+        foreach (BoundExpression part in query.Comparison is null ? [] : Conjunction.Split(query.Comparison))
+        {
+            if (part is not FunctionValue { Operands: [var left, var right] } call
+                || SlotFinder.Replace(left, slot => query.Outer.FirstOrDefault(each => each.Slot == slot).Value) is not { } outer)
+                return null;
+            ties.Add(new Comparison(right, call.Function.Name, outer));
+        }
+
+        QueryPlan inner = query.Query;
+        if (query.References.Count > 0)
+        {
+            if (inner.HasSideEffects || inner.Source is not SelectSource select
+                || select.Decorrelate(query.References) is not var (untied, more))
+                return null;
+            inner = new QueryPlan(untied, inner.Columns, isCorrelated: select.OuterUses > query.References.Count);
+            ties.AddRange(more);
+        }
+
+        return !inner.IsCorrelated && ties.TrueForAll(static tie => tie.IsHashable && !tie.Column.Type.IsRow) ? (inner, ties) : null;
+    }
+
+    private static DerivedItem CreateItem(PlanContext plan, QueryPlan inner, BoundExpression[] keys)
+    {
+        QueryPlan distinct = new(new DistinctSource(inner, keys), [.. keys.Select(static key => new OutputColumn("key", key))],
+            inner.IsCorrelated);
+        return new FromBinder(plan).CreateDerived(distinct with { HasSideEffects = inner.HasSideEffects }, "subquery", alias: null);
+    }
+}

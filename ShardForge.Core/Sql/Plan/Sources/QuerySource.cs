@@ -1,0 +1,19 @@
+using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Joins;
+
+namespace ShardForge.Sql.Plan.Sources;
+
+/// <summary>A bound query that can be planned again for a reader who wants only some of its rows.</summary>
+internal abstract class QuerySource
+{
+    public abstract Access Whole { get; }
+
+    /// <summary>Whether filtering by an expression over its columns gives the same rows early as it does at the end.</summary>
+    public abstract bool Accepts(BoundExpression expression);
+
+    /// <returns>Null: the reader does better to filter <see cref="Whole"/>.</returns>
+    public abstract Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal);
+
+    public virtual ColumnEstimate? Describe(BoundExpression column) => null;
+}

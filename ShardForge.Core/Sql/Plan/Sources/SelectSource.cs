@@ -1,0 +1,162 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Aggregates;
+using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Joins;
+
+namespace ShardForge.Sql.Plan.Sources;
+
+/// <summary>Builds the steps of a bound SELECT.</summary>
+/// <remarks><code>
+/// join → group → having → windows → set functions → sort → distinct → lock → limit
+/// </code>
+/// Each of the <paramref name="queries"/> runs right before the first step that needs its value, so those that are only shown run for
+/// the rows within the limit alone.</remarks>
+internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions,
+    SelectOutput output, IReadOnlyList<Subquery> queries) : QuerySource
+{
+    private readonly SetCallList _groupedFunctions = output.Functions.TakeFor(output.Groups?.Values ?? []);
+    private readonly List<(BoundExpression Value, int Slot)> _pinned = output.PinVolatileColumns(plan.Layout);
+    private readonly Selectivity _selectivity = new(plan, items);
+
+    public bool IsDistinct { get; init; }
+
+    public LockedRows? Locks { get; init; }
+
+    public RowLimit? Limit { get; init; }
+
+    public bool IsVolatile { get; init; }
+
+    /// <summary>How often it refers to queries around it.</summary>
+    public int OuterUses { get; init; }
+
+    public override Access Whole => field ??= Narrow([], RowGoal.All);
+
+    private IEnumerable<BoundExpression> Shown => output.Columns.Select(static column => column.Value);
+
+    public override ColumnEstimate? Describe(BoundExpression column) => _selectivity.Describe(column);
+
+    public override bool Accepts(BoundExpression expression) => Limit is null && !IsVolatile
+        && (!output.IsGrouped || output.Groups is { Sets: null }) && !SlotFinder.Any(expression, IsComputed)
+        && output.Windows.Calls.TrueForAll(call => IsMadeOf(expression, call.PartitionBy))
+        && (output.DistinctOn.Count == 0 || IsMadeOf(expression, output.DistinctOn));
+
+    private bool IsComputed(int slot) => output.Aggregates.Calls.Any(call => call.Slot == slot) || queries.Any(query => query.Slot == slot)
+        || output.Windows.Calls.Exists(call => call.Slot == slot) || output.Functions.Owns(slot) || _groupedFunctions.Owns(slot)
+        || _pinned.Exists(each => each.Slot == slot);
+
+    private bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
+
+    private bool IsMadeOf(BoundExpression value, IReadOnlyList<BoundExpression> parts) => parts.Any(value.Matches)
+        || (value is SlotValue slot ? !IsOwned(slot.Slot) : value.Operands.All(operand => IsMadeOf(operand, parts)));
+
+    /// <summary>The query without the equalities that tie it to the query around it, if nothing else does.</summary>
+    public (SelectSource Query, List<Comparison> Ties)? Decorrelate(IReadOnlyList<SlotValue> references)
+    {
+        if (!output.Streams || Limit is not null || output.DistinctOn.Count > 0 || _pinned.Count > 0)
+            return null;
+        List<BoundExpression> rest = [];
+        List<Comparison> ties = [];
+        foreach (BoundExpression condition in conditions)
+        {
+            if (Comparison.Of(condition, IsOwned) is { IsHashable: true } tie && !SlotFinder.Any(tie.Column, slot => !IsOwned(slot))
+                && SlotFinder.Leaves(tie.Value).ToArray() is [_, ..] read && read.All(references.Contains))
+                ties.Add(tie);
+            else
+                rest.Add(condition);
+        }
+
+        return references.Except(ties.SelectMany(static tie => SlotFinder.Leaves(tie.Value))).Any()
+            || rest.SelectMany(SlotFinder.Leaves).Intersect(references).Any()
+            ? null : (new SelectSource(plan, items, rest, output, queries), ties);
+    }
+
+    public override Access Narrow(IReadOnlyList<BoundExpression> pushed, RowGoal goal)
+    {
+        IReadOnlyList<SortKey> order = output.Order.Count > 0 ? output.Order : goal.Order;
+        RowGoal wanted = !output.Streams || order.Any(static key => VolatilityCheck.IsVolatile(key.Value)) ? RowGoal.All
+            : IsDistinct ? new RowGoal(order) : new RowGoal(order, Limit?.Rows ?? goal.Rows);
+        BoundExpression[] all = [.. conditions, .. pushed];
+        Access access = JoinPlanner.Plan(plan, items, all, wanted);
+        SubquerySet pending = new(queries);
+        if (output.IsGrouped)
+            access = Group(TryExtremes(all, access) ?? access, pending);
+        if (output.Having is { } having)
+            access = access.Compute(pending.Take([having])).Filter(Conjunction.Split(having), Selectivity.Unknown);
+        access = access.Compute(pending.Take(output.Windows.Values.Concat(output.Windows.Calls
+            .SelectMany(static call => new[] { call.Filter, call.Frame.StartOffset, call.Frame.EndOffset }).OfType<BoundExpression>())));
+        access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
+        access = access.Then(output.Functions.Apply(access.Node, pending));
+        return Finish(access, pending) with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
+    }
+
+    private Access Finish(Access access, SubquerySet pending)
+    {
+        List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Shown];
+        BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct];
+        bool pinsEarly = _pinned.Exists(each => SlotFinder.All(keys).Contains(each.Slot));
+        access = (pinsEarly ? Pin(access, pending) : access).Compute(pending.Take(keys));
+
+        // Only DISTINCT ON depends on the order; otherwise there is less to sort afterwards.
+        if (IsDistinct && output.DistinctOn.Count == 0)
+            access = Deduplicate(access, distinct);
+        if (output.Order.Count > 0 && !access.IsOrdered)
+            access = access.Then(new SortNode(access.Node, output.Order), CostModel.Sort(access.Rows, Limit?.Rows ?? access.Rows));
+        if (output.DistinctOn.Count > 0)
+            access = Deduplicate(access, distinct);
+        access = access.Then(Locks?.Apply(access.Node) ?? access.Node);
+        access = Limit?.Apply(access, output.Order) ?? access;
+        access = access.Compute(pending.TakeRest(Shown.Concat(_pinned.Select(static each => each.Value))));
+        return pinsEarly ? access : Pin(access, pending);
+    }
+
+    private Access Deduplicate(Access access, List<BoundExpression> values) =>
+        access.Then(new DistinctNode(access.Node, values), access.Rows * CostModel.HashProbe,
+            _selectivity.CountGroups(values, access.Rows));
+
+    private Access Pin(Access access, SubquerySet pending)
+    {
+        if (_pinned.Count == 0)
+            return access;
+        List<BoundExpression> values = _pinned.ConvertAll(static each => each.Value);
+        access = access.Compute(pending.Take(values));
+        return access.Then(new ProjectNode(access.Node, values, [.. _pinned.Select(static each => each.Slot)]));
+    }
+
+    private Access Group(Access access, SubquerySet pending)
+    {
+        IReadOnlyList<BoundExpression> values = output.Groups?.Values ?? [];
+        access = access.Then(_groupedFunctions.Apply(access.Node, pending)).Compute(pending.Take(values));
+        PlanNode input = output.Aggregates.ApplyInner(access.Node);
+        PlanNode node = output.Groups is { Sets: not null } sets
+            ? new GroupingSetsNode(input, sets, output.Aggregates.Calls)
+            : new AggregateNode(input, output.Groups?.Values, output.Aggregates.Calls);
+        return access.Then(node, access.Rows * CostModel.HashProbe, _selectivity.CountGroups(values, access.Rows));
+    }
+
+    /// <summary>If all aggregates are min and max, the first row from each end of an index is all the input that they need.</summary>
+    private Access? TryExtremes(BoundExpression[] all, Access whole)
+    {
+        if (items is not [TableItem table] || output.Groups is not null || output.Aggregates.Calls.Count == 0 || IsVolatile)
+            return null;
+        List<Access> ends = [];
+        foreach (AggregateCall call in output.Aggregates.Calls)
+        {
+            if (call is not { Function.Name: "min" or "max", Filter: null, Arguments: [var value] })
+                return null;
+            bool isMax = call.Function.Name == "max";
+            BoundExpression[] wanted = value is SlotValue slot && table.FindColumn(slot.Slot) is { IsNotNull: true }
+                ? all : [.. all, new NullTestValue(value, isNegated: true)];
+            Access? end = new[] { isMax, !isMax }
+                .Select(isNullsFirst => JoinPlanner.Plan(plan, items, wanted, new RowGoal([new SortKey(value, isMax, isNullsFirst)], 1)))
+                .FirstOrDefault(static access => access.IsOrdered);
+            if (end is null)
+                return null;
+            ends.Add(RowLimit.One.Apply(end, []));
+        }
+
+        double cost = ends.Sum(static end => end.Cost);
+        return cost > whole.Cost * ends.Count ? null
+            : new Access(new AppendNode(ends.ConvertAll(static end => end.Node)), ends.Count, cost);
+    }
+}

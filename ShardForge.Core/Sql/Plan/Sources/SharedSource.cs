@@ -1,0 +1,19 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Joins;
+
+namespace ShardForge.Sql.Plan.Sources;
+
+/// <summary>A query of WITH without side effects. A reader gets a plan of its own if that saves most of the work.</summary>
+internal sealed class SharedSource(QuerySource query, PlanNode shared) : QuerySource
+{
+    public override Access Whole { get; } = query.Whole.Then(shared);
+
+    public override bool Accepts(BoundExpression expression) => query.Accepts(expression);
+
+    public override Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
+        query.Narrow(conditions, goal) is { } own && own.Cost < Whole.Cost / 2 ? own : null;
+
+    public override ColumnEstimate? Describe(BoundExpression column) => query.Describe(column);
+}

@@ -1,0 +1,66 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>Binds USING and NATURAL: two columns of one name become one, which means the side that is never missing.</summary>
+internal sealed class UsingColumns(PlanContext plan, Join join)
+{
+    private readonly List<ScopeColumn> _computed = [];
+
+    /// <summary>In a full join either side may be missing, so the columns are new ones, computed as <see cref="Values"/>.</summary>
+    public ScopeTable Computed => field ??= new ScopeTable("", _computed);
+
+    public List<BoundExpression> Values { get; } = [];
+
+    /// <returns>The conditions of the join.</returns>
+    public List<BoundExpression> Bind(Scope scope, int firstLeft, int firstRight)
+    {
+        ScopeColumn[] lefts = [.. Scope.ShownColumnsOf(scope.Tables[firstLeft..firstRight])];
+        ScopeColumn[] rights = [.. Scope.ShownColumnsOf(scope.Tables[firstRight..])];
+        List<BoundExpression> on = [];
+        List<ScopeColumn> shown = [];
+        foreach (string name in join.IsNatural ? NamesOf(lefts).Intersect(NamesOf(rights)) : join.Using)
+        {
+            (ScopeColumn left, ScopeColumn right) = (Find(lefts, name, "left"), Find(rights, name, "right"));
+            on.AddRange(Conjunction.Split(plan.Expressions.Equal(left.Read(table: null), right.Read(table: null), join.Position)));
+            shown.Add(join.Kind switch { JoinKind.Full => Coalesce(left, right), JoinKind.Right => right, _ => left });
+            (left.IsMerged, right.IsMerged) = (left != shown[^1], right != shown[^1]);
+        }
+
+        scope.Tables[firstLeft].Leading.InsertRange(0, shown);
+        if (_computed.Count > 0)
+            scope.Tables.Add(Computed);
+        if (join.UsingAlias is { } alias)
+        {
+            scope.Tables.Add(new ScopeTable(alias, shown.ConvertAll(column =>
+                new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier) { Original = column, IsMerged = true })));
+        }
+
+        return on;
+    }
+
+    private static IEnumerable<string> NamesOf(ScopeColumn[] columns) => columns.Select(static column => column.Name);
+
+    private ScopeColumn Coalesce(ScopeColumn left, ScopeColumn right)
+    {
+        SqlType type = CommonType.Require("JOIN/USING", [left.Type, right.Type], join.Position);
+        int modifier = left.Type == right.Type && left.Modifier == right.Modifier ? left.Modifier : TypeModifier.None;
+        Values.Add(new CoalesceValue(type, modifier,
+            [plan.Types.CastImplicitly(left.Read(table: null), type), plan.Types.CastImplicitly(right.Read(table: null), type)]));
+        _computed.Add(new ScopeColumn(plan.Layout, left.Name, type, modifier));
+        return _computed[^1];
+    }
+
+    private ScopeColumn Find(ScopeColumn[] columns, string name, string side) => Array.FindAll(columns, each => each.Name == name) switch
+    {
+        [var only] => only,
+        [] => throw new SqlException(SqlState.UndefinedColumn,
+            $"column \"{name}\" specified in USING clause does not exist in {side} table", join.Position),
+        _ => throw new SqlException(SqlState.AmbiguousColumn,
+            $"common column name \"{name}\" appears more than once in {side} table", join.Position),
+    };
+}

@@ -1,0 +1,85 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Statistics;
+
+/// <summary>ANALYZE and VACUUM. Old versions are collected by compaction, so VACUUM alone only brings the row count up to date.</summary>
+internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, TransactionStore store)
+{
+    private readonly ServerView _server = plan.Evaluation.Server!;
+
+    private string Tag => statement.IsVacuum ? "VACUUM" : "ANALYZE";
+
+    public async ValueTask<StatementResult> RunAsync(CancellationToken cancellationToken)
+    {
+        bool describesColumns = ReadOptions();
+        if (statement.IsVacuum && _server.Session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
+            throw new SqlException(RuntimeState.ActiveTransaction, "VACUUM cannot run inside a transaction block");
+        foreach ((Table table, IReadOnlyList<Column> columns) in FindTables().ToArray())
+        {
+            if (!plan.Catalog.Security.Owns(_server.User, CatalogObjects.OidOf(table.Id)))
+            {
+                Skip(table.Name, "only its owner can");
+                continue;
+            }
+
+            // Sessions that analyse one table take turns.
+            await store.GetToWriteAsync([StoredStatistics.KeyOf(table)], cancellationToken).ConfigureAwait(false);
+            long now = plan.Evaluation.StatementStart;
+            TableStatistics found = await new TableSampler(table, store.ScanAsync, cancellationToken)
+                .AnalyzeAsync(new SeededRandom((ulong)table.Id)).ConfigureAwait(false);
+            found = found with { AnalyzedAt = now };
+            StoredStatistics.Write(store, table, found, describesColumns ? columns : []);
+            _server.Session.Engine.Statistics.Get(table).Set(found, now);
+        }
+
+        return SessionStatements.Done(Tag);
+    }
+
+    /// <returns>Whether columns are to be described.</returns>
+    private bool ReadOptions()
+    {
+        foreach (OptionItem option in statement.Options)
+        {
+            bool isOfVacuum = option.Name is "analyze" or "analyse" or "full" or "freeze" or "disable_page_skipping" or "index_cleanup"
+                or "process_toast" or "truncate" or "parallel";
+            if (option.Name is not ("verbose" or "skip_locked") && !(isOfVacuum && statement.IsVacuum))
+                throw new SqlException(SqlState.SyntaxError, $"unrecognized {Tag} option \"{option.Name}\"", option.Position);
+        }
+
+        bool analyzes = !statement.IsVacuum
+            || statement.Options.Any(static option => option is { Name: "analyze" or "analyse", Value: not ("false" or "off" or "0") });
+        return analyzes || statement.Tables.All(static table => table.Columns.Count == 0) ? analyzes
+            : throw new SqlException(SqlState.FeatureNotSupported, "ANALYZE option must be specified when a column list is provided");
+    }
+
+    private IEnumerable<(Table, IReadOnlyList<Column>)> FindTables()
+    {
+        foreach (Table table in plan.Catalog.Tables.Where(table => statement.Tables.Count == 0 && !TemporarySchemas.IsOne(table.Schema)))
+            yield return (table, table.Columns);
+        foreach (AnalyzedTable named in statement.Tables)
+        {
+            if (plan.FindTable(named.Name) is null && plan.FindView(named.Name) is not null)
+            {
+                Skip(named.Name.Name, "it is a view, so nobody can");
+                continue;
+            }
+
+            Table table = plan.GetTable(named.Name);
+            yield return (table, named.Columns.Count == 0 ? table.Columns : [.. named.Columns.Select(name =>
+                table.Columns.ElementAtOrDefault(table.FindColumn(name))
+                    ?? throw new SqlException(SqlState.UndefinedColumn,
+                        $"column \"{name}\" of relation \"{table.Name}\" does not exist"))]);
+        }
+    }
+
+    private void Skip(string name, string reason) =>
+        _server.Session.Notices.Add("WARNING", "01000", $"skipping \"{name}\" --- {reason} {Tag.ToLowerInvariant()} it");
+}
