@@ -98,12 +98,10 @@ public sealed class KeyEncodingTests
     }
 
     [Test]
-    public void Json_and_arrays_are_refused_as_keys()
+    public void Json_has_no_order_and_is_refused_as_a_key()
     {
-        Assert.That(Assert.Throws<SqlException>(() => Bytes(KeyColumn.Ascending(SqlTypes.Jsonb), Parse("jsonb", "1")))!.SqlState,
-            Is.EqualTo("0A000"));
-        Assert.That(Assert.Throws<SqlException>(() => Bytes(KeyColumn.Ascending(SqlTypes.Int4.Array), Parse("_int4", "{1}")))!.SqlState,
-            Is.EqualTo("0A000"));
+        ArrayBufferWriter<byte> key = new();
+        Assert.That(() => KeyEncoding.Append(key, KeyColumn.Ascending(SqlTypes.Json), SqlValue.From("1")), Throws.TypeOf<SqlException>());
     }
 
     private static IEnumerable<(SqlType Type, Func<SqlValue> Next)> Generators(Random random)

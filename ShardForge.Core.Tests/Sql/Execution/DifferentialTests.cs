@@ -1,4 +1,5 @@
 using System.Data.Common;
+using Npgsql;
 using ShardForge.Tests.Sql.Planning;
 using ShardForge.Tests.Sql.Wire;
 
@@ -26,6 +27,8 @@ public sealed class DifferentialTests
         foreach (string statement in StatementGenerator.Setup.Concat(JoinGenerator.Setup))
             Assert.That(await CompareAsync(local, theirs, statement), Is.Null);
 
+        await ((NpgsqlConnection)theirs).ReloadTypesAsync();
+        await ((NpgsqlConnection)remote).ReloadTypesAsync();
         (StatementGenerator values, JoinGenerator joins) = (new(seed), new(seed));
         List<Difference> found = [];
         int done = 0;

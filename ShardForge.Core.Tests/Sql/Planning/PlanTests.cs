@@ -100,7 +100,7 @@ public sealed partial class PlanTests
         Task running = command.ExecuteScalarAsync(cancellation.Token);
         Assert.That(cancellation.IsCancellationRequested, Is.False);
         await cancellation.CancelAsync();
-        await Assert.ThatAsync(() => running, Throws.InstanceOf<OperationCanceledException>());
+        await Assert.ThatAsync(() => running, Throws.TypeOf<ShardForgeSqlException>().With.Property("SqlState").EqualTo("57014"));
     }
 
     [Test]

@@ -7,10 +7,13 @@ namespace ShardForge.Sql.Execution;
 /// <summary>One execution of a plan: what its steps share, apart from the plan itself, which others run at the same time.</summary>
 internal sealed class StatementRun : IAsyncDisposable
 {
-    private const int RowsBetweenYields = 32 * 1024;
+    private const int RowsBetweenLooks = 64;
+
+    private static readonly TimeSpan s_turn = TimeSpan.FromMilliseconds(10);
 
     private Dictionary<object, object>? _results;
-    private int _rowsSinceYield;
+    private int _rowsSinceLook;
+    private long? _turnBegun;
 
     /// <summary>For what depends on nothing.</summary>
     public static StatementRun ForConstants { get; } =
@@ -106,9 +109,14 @@ internal sealed class StatementRun : IAsyncDisposable
     public System.Runtime.CompilerServices.ConfiguredTaskAwaitable YieldIfDue(int rows = 16)
     {
         Cancellation.ThrowIfCancellationRequested();
-        bool isDue = (_rowsSinceYield += rows) >= RowsBetweenYields;
-        if (isDue)
-            _rowsSinceYield = 0;
+        bool isDue = false;
+        if ((_rowsSinceLook += rows) >= RowsBetweenLooks)
+        {
+            long now = TimeProvider.System.GetTimestamp();
+            isDue = TimeProvider.System.GetElapsedTime(_turnBegun ??= now, now) >= s_turn;
+            (_rowsSinceLook, _turnBegun) = (0, isDue ? null : _turnBegun);
+        }
+
         return Task.CompletedTask.ConfigureAwait(isDue ? ConfigureAwaitOptions.ForceYielding : ConfigureAwaitOptions.None);
     }
 

@@ -18,6 +18,9 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     {
         /// <summary>It gives single values, and not rows of one field.</summary>
         public bool IsScalar { get; init; } = Columns.Count == 1;
+
+        /// <summary>Of the types of its columns.</summary>
+        public IEnumerable<int> Modifiers { get; init; } = Columns.Select(static _ => TypeModifier.None);
     }
 
     public FunctionItem Bind(FunctionTable source, Scope scope)
@@ -33,9 +36,10 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         if (source.WithOrdinality)
             shown.Add(("ordinality", SqlTypes.Int8));
         FromBinder.CheckAliases(source.Alias, shown.Count, name);
+        int[] modifiers = [.. functions.SelectMany(static function => function.Modifiers), TypeModifier.None];
         ScopeTable table = new(name, [.. shown.Select((column, i) => new ScopeColumn(
             plan.Layout, source.Alias is { } alias && i < alias.Columns.Count
-                ? alias.Columns[i] : column.Name, column.Type, TypeModifier.None))]);
+                ? alias.Columns[i] : column.Name, column.Type, modifiers[i]))]);
 
         table.IsScalar = shown.Count == 1 && functions[0].IsScalar;
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
@@ -108,7 +112,11 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 function.Call.Body(arguments, context).Select(each => each[0].IsNull ? new SqlValue[fields.Count] : each[0].Record.Values),
             ColumnCount = fields.Count,
         };
-        return new Bound(spread, [.. fields.Select(static field => (field.Name, field.Type))]) { IsScalar = false };
+        return new Bound(spread, [.. fields.Select(static field => (field.Name, field.Type))])
+        {
+            IsScalar = false,
+            Modifiers = fields.Select(static field => field.Modifier),
+        };
     }
 
     /// <summary><c>json_to_record(…) as x(a int, b text)</c>.</summary>
@@ -135,6 +143,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             [.. columns.Select(static column => (column.Name, column.Type))])
         {
             IsScalar = false,
+            Modifiers = columns.Select(static column => column.Modifier),
         };
     }
 

@@ -45,7 +45,7 @@ internal sealed class JoinPlanner
         // it, since it may fail.
         Subquery[] first = [.. lazy._graph.Relations.Where(static relation => relation.Item is null)
             .SelectMany(static relation => relation.Queries).Where(static query => query.IsSingleValue).Distinct()];
-        if (first.Length == 0)
+        if (first.Length == 0 || conditions.Any(static condition => condition is ConstantValue { Value.Boolean: false }))
             return access;
         Access start = Check([], first);
         Access eager = new JoinPlanner(plan, new JoinGraph(plan, items, conditions, first)).Plan(goal, start.Node);

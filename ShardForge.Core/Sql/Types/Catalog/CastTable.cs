@@ -68,7 +68,7 @@ internal static class CastTable
 
     private static SqlCast? FindByText(SqlType source, SqlType target)
     {
-        if (source.IsPseudo && source != SqlTypes.Record)
+        if (source.IsPseudo && source != SqlTypes.Record && source != SqlTypes.AnyArray)
             return null;
         if (target.IsString)
             return new SqlCast(source, target, CastContext.Assignment,
