@@ -60,13 +60,13 @@ internal sealed class ObjectRunner(DefinitionContext context)
                 await new RoutineDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return create.IsProcedure ? "CREATE PROCEDURE" : "CREATE FUNCTION";
             default:
-                string tag = Run(statement);
+                string tag = Define(statement);
                 context.Change.Finish();
                 return tag;
         }
     }
 
-    private string Run(Statement statement)
+    private string Define(Statement statement)
     {
         switch (statement)
         {

@@ -20,7 +20,8 @@ internal sealed class InsertPlanner(PlanContext plan)
     public QueryPlan Plan(Insert insert, Scope? outer = null)
     {
         Scope around = _changes.CreateScope(insert.With, outer);
-        ChangeTarget target = new(plan, insert.Table, Privileges.Insert | (insert.OnConflict?.Assignments is null ? 0 : Privileges.Update));
+        Privileges needed = insert.OnConflict?.Assignments is null ? Privileges.Insert : Privileges.Insert | Privileges.Update;
+        ChangeTarget target = new(plan, insert.Table, needed);
         Table table = target.Item.Table;
         plan.Targets.Add(table.Id);
         int[] ordinals = BindColumns(target, insert);

@@ -77,8 +77,10 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
             _variables.Assign(assign.Target, await ComputeAsync(assign.Value).ConfigureAwait(false));
         else if (step is DiagnosticsStep get)
             _variables.Assign(get.Target, new StatementParameter(SqlTypes.Text, SqlValue.From(Diagnose(get.Item) ?? "")));
+        else if (step is RaiseStep raise)
+            await RaiseAsync(raise).ConfigureAwait(false);
         else
-            await (step is RaiseStep raise ? RaiseAsync(raise) : RunAsync((SqlStep)step)).ConfigureAwait(false);
+            await RunAsync((SqlStep)step).ConfigureAwait(false);
         return null;
     }
 
