@@ -18,6 +18,9 @@ public sealed class TransactionTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { OperationTimeout = TimeSpan.FromMinutes(1) });
         TransactionOptions options = new() { Timeout = TimeSpan.FromMinutes(1) };
+
+        // A get that is answered on the caller's thread is no call. One of a value that expires always takes a request.
+        await node.PutAsync(Bytes("read"), Bytes("1"), new WriteOptions { TimeToLive = TimeSpan.FromHours(1) });
         await using ShardForgeTransaction reading = await node.BeginTransactionAsync(options),
             writing = await node.BeginTransactionAsync(options), locking = await node.BeginTransactionAsync(options);
         await writing.PutAsync(Bytes("written"), Bytes("1"));

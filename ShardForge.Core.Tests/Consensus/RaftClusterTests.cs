@@ -374,6 +374,22 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
+    public async Task R34_A_leader_at_rest_learns_that_its_followers_have_room_again()
+    {
+        bool hasRoom = true;
+        await using DotNextHarness group = await DotNextHarness.CreateAsync(
+            3, preferredLeader: 0, DotNextHarness.CreateOptions() with { HasRoom = () => Volatile.Read(ref hasRoom) });
+        await group.WaitForAppliedAsync(await group.WriteAsync("one"));
+        Volatile.Write(ref hasRoom, false);
+        await group.WaitForAppliedAsync(await group.WriteAsync("two"));
+        await group.WaitElectionAsync();
+        int leader = await group.WaitForLeaderAsync();
+        Assert.That(group.Group(leader).HasRoom, Is.False);
+        Volatile.Write(ref hasRoom, true);
+        await group.WaitUntilAsync(() => group.Group(leader).HasRoom, "the leader to admit writes again");
+    }
+
+    [Test]
     public async Task A_state_machine_that_fails_stops_its_replica_only()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);

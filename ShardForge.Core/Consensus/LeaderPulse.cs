@@ -25,7 +25,7 @@ internal sealed class LeaderPulse(RaftGroup group)
 
     /// <summary>
     /// A heartbeat is due where this replica leads. For followers that are level it shares a message with those of all other groups. A
-    /// round begins where there is something to find out: whether a majority is still there, or what keeps an entry.
+    /// round begins where there is something to find out: whether a majority is still there or has room again, or what keeps an entry.
     /// </summary>
     /// <param name="isLogGrowing">Whether the node's log is longer than at the last beat.</param>
     public void Beat(bool isLogGrowing)
@@ -35,7 +35,7 @@ internal sealed class LeaderPulse(RaftGroup group)
         long now = Stopwatch.GetTimestamp();
         LogIndex last = _log.LastIndex, commit = group.Log.Committed;
         bool isSilent = !IsLogMoving(now, isLogGrowing), needsRound = commit < last
-            || !leadership.HasLease(now, Ticks.Of(group.Node.Patience / 2));
+            || !leadership.HasLease(now, Ticks.Of(group.Node.Patience / 2)) || !leadership.MajorityHasRoom;
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
             Follower follower = leadership.Of(peer.Ordinal);
@@ -73,7 +73,9 @@ internal sealed class LeaderPulse(RaftGroup group)
     /// Whether a round may count a follower without asking it: it answered what was sent a moment ago, and nobody waits for a round that
     /// must begin later than that. So a round for the sake of one follower costs no messages to the others.
     /// </summary>
-    public bool HasJustAnswered(Follower follower) => !group.Leader.IsConfirming
+    /// <remarks>A follower whose disk was full is always asked: the answer to a heartbeat does not say that it has room again, and a leader
+    /// that refuses writes for want of room sends no entries (R34).</remarks>
+    public bool HasJustAnswered(Follower follower) => !group.Leader.IsConfirming && !follower.HasNoRoom
         && follower.AnsweredSend > Stopwatch.GetTimestamp() - Ticks.Of(
             group.Node.Patience * Math.Min(1.25 * group.Options.HeartbeatFraction, 0.5));
 

@@ -29,7 +29,8 @@ internal sealed record Outcome(string Header, List<string?[]> Rows, DbException?
     }
 
     /// <summary>The two providers spell a numeric's scale and a type's schema differently.</summary>
-    private static string TypeOf(DbDataReader reader, int column) => reader.GetDataTypeName(column).Replace(", ", ",").Replace(",0)", ")").Replace("public.", "");
+    private static string TypeOf(DbDataReader reader, int column) =>
+        reader.GetDataTypeName(column).Replace(", ", ",").Replace(",0)", ")").Replace("public.", "");
 
     public override string ToString() =>
         string.Join('\n', Rows.Select(static row => string.Join('|', row.Select(static value => value ?? "NULL"))).Prepend(Header));

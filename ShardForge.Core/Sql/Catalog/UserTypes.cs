@@ -73,17 +73,17 @@ internal sealed class UserTypes
 
     public static SqlType CreateComposite(string schema, string name, uint oid, IReadOnlyList<TypeField> fields,
         UserType? definition = null) => new()
-    {
-        Schema = schema,
-        Name = name,
-        DisplayName = DisplayNameOf(schema, name),
-        Oid = oid,
-        ArrayOid = oid | ArrayBit,
-        Definition = definition,
-        Category = TypeCategory.Composite,
-        Fields = fields,
-        Format = new CompositeFormat(fields),
-    };
+        {
+            Schema = schema,
+            Name = name,
+            DisplayName = DisplayNameOf(schema, name),
+            Oid = oid,
+            ArrayOid = oid | ArrayBit,
+            Definition = definition,
+            Category = TypeCategory.Composite,
+            Fields = fields,
+            Format = new CompositeFormat(fields),
+        };
 
     /// <summary>Stands for the type of a parameter that a client has given by its oid, until the statement is planned.</summary>
     public static SqlType Unresolved(uint oid) =>

@@ -36,8 +36,11 @@ internal sealed class CompositeDefinitions(DefinitionContext context)
         if (!type.Parts.Any(part => part.Name == rename.Column))
             throw new SqlException(SqlState.UndefinedColumn, $"column \"{rename.Column}\" does not exist");
         RequireFree(type, rename.NewName);
-        return type with { Parts =
-            [.. type.Parts.Select(part => part.Name == rename.Column ? part with { Name = rename.NewName } : part)] };
+        return type with
+        {
+            Parts =
+            [.. type.Parts.Select(part => part.Name == rename.Column ? part with { Name = rename.NewName } : part)]
+        };
     }
 
     private static void RequireFree(UserType type, string name)

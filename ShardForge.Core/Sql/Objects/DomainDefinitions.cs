@@ -87,8 +87,11 @@ internal sealed class DomainDefinitions(DefinitionContext context)
         if (!domain.Checks.Any(check => check.Name == name))
             context.Skip(new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" of domain \"{domain.Name}\" does not exist"),
                 ifExists);
-        return domain with { Checks =
-            [.. domain.Checks.Select(check => check.Name == name ? change(check) : check).OfType<DomainCheck>()] };
+        return domain with
+        {
+            Checks =
+            [.. domain.Checks.Select(check => check.Name == name ? change(check) : check).OfType<DomainCheck>()]
+        };
     }
 
     private static void RequireFree(UserType domain, string name)

@@ -177,7 +177,8 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         Authorization.CheckOwner(context.Evaluation, NamedObject.Of(old));
         if (old.IsProcedure != routine.IsProcedure)
             throw new SqlException(SqlState.WrongObjectType,
-                "cannot change routine kind") { Detail = $"\"{old.Name}\" is a {old.KindName}." };
+                "cannot change routine kind")
+            { Detail = $"\"{old.Name}\" is a {old.KindName}." };
         if (old.Result != routine.Result || old.ReturnsSet != routine.ReturnsSet)
             throw Invalid("cannot change return type of existing function");
         if (old.Result == SqlTypes.Record.Oid && !OutputsOf(old).SequenceEqual(OutputsOf(routine)))

@@ -101,7 +101,8 @@ internal sealed class ChangeTarget
         int place = Names.Columns.TakeWhile(each => each != column).Count();
         if (_view is null ? place >= Item.Table.Columns.Count : column.Original is null)
             throw new SqlException(SqlState.FeatureNotSupported,
-                $"cannot change column \"{column.Name}\", which is not stored") { Detail = NotStored };
+                $"cannot change column \"{column.Name}\", which is not stored")
+            { Detail = NotStored };
         Authorization.CheckColumn(_plan, _view?.Id ?? Item.Table.Id, _view is null ? Item.Table.Columns[place].Id : place + 1, wanted);
         return _view is null ? place : Inside(() => _inner!.Find(column.Original!, wanted));
     }

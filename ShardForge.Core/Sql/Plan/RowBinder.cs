@@ -15,7 +15,8 @@ internal sealed class RowBinder(PlanContext plan)
     {
         BoundExpression[] written = BindFields(row, scope);
         return new RowValue(Array.ConvertAll(written, field => field is ParameterValue && field.Type == SqlTypes.Unknown
-            ? field : plan.Types.Settle(field))) { Written = written };
+            ? field : plan.Types.Settle(field)))
+        { Written = written };
     }
 
     /// <summary><c>row(t.*, 1)</c> has a field for each column of the table.</summary>

@@ -65,7 +65,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
         return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
-            Targets = plan.Targets, IsReusable = !plan.Types.HasReadClock,
+            Targets = plan.Targets,
+            IsReusable = !plan.Types.HasReadClock,
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ChangedTables = plan.ChangedTables,

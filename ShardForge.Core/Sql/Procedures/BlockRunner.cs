@@ -262,11 +262,11 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
     private async ValueTask<StatementParameter> ComputeAsync(string expression) =>
         _variables.TryCompute(expression)
             ?? await QueryAsync(new SqlStep($"select {expression}"), memory: null).ConfigureAwait(false) switch
-        {
-            { Count: > 1 } => throw new SqlException(SqlState.CardinalityViolation, "query returned more than one row"),
-            { Shape.Fields: [var only], Rows: var rows } => new StatementParameter(only.Type, rows is [var row] ? row[0] : SqlValue.Null),
-            _ => throw new SqlException(SqlState.SyntaxError, "query must return one column"),
-        };
+            {
+                { Count: > 1 } => throw new SqlException(SqlState.CardinalityViolation, "query returned more than one row"),
+                { Shape.Fields: [var only], Rows: var rows } => new StatementParameter(only.Type, rows is [var row] ? row[0] : SqlValue.Null),
+                _ => throw new SqlException(SqlState.SyntaxError, "query must return one column"),
+            };
 
     private async ValueTask RunAsync(SqlStep step)
     {

@@ -86,11 +86,11 @@ internal static class StoredStatistics
         {
             return fields[0].Integer != type.Oid ? null
                 : new ColumnStatistics(type, fields[1].Float, (int)fields[2].Integer, fields[3].Float)
-            {
-                CommonValues = FromTexts(type, fields[4]),
-                CommonFractions = Array.ConvertAll(fields[5].Array.Elements, static fraction => fraction.Float),
-                Bounds = FromTexts(type, fields[6]),
-            };
+                {
+                    CommonValues = FromTexts(type, fields[4]),
+                    CommonFractions = Array.ConvertAll(fields[5].Array.Elements, static fraction => fraction.Float),
+                    Bounds = FromTexts(type, fields[6]),
+                };
         }
         catch (SqlException)
         {

@@ -242,7 +242,8 @@ internal sealed class CatalogObjects
     {
         View? view = _image.FindMaterialized(table.Id);
         RelationEntry entry = WithRights(new RelationEntry(OidOf(table.Oid), table.Name, _schemas[table.Schema], view is null
-            ? 'r' : 'm') { Table = table, View = view });
+            ? 'r' : 'm')
+        { Table = table, View = view });
         entry.Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select((column, i) =>
             new ColumnEntry(entry, i + 1, column.Name, column.DeclaredType, column.Modifier, column.IsNotNull, column)
             {

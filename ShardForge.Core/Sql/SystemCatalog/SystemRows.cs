@@ -45,10 +45,10 @@ internal abstract class SystemRows
 
         return parts is [var only] ? only
             : new SystemRows<PartRow>(server => parts.SelectMany(part => part.Read(server), static (part, row) => new PartRow(part, row)))
-        {
-            IsKept = parts.All(static part => part.IsKept),
-            _cells = [.. Enumerable.Range(0, relation.Columns.Count).Select(PartRow.CellAt)],
-        };
+            {
+                IsKept = parts.All(static part => part.IsKept),
+                _cells = [.. Enumerable.Range(0, relation.Columns.Count).Select(PartRow.CellAt)],
+            };
     }
 
     /// <summary>A row of a relation that several groups fill, as built-in and user-defined functions fill <c>pg_proc</c>.</summary>

@@ -133,11 +133,11 @@ internal sealed class RoutineParser(Grammar grammar)
             throw SqlException.NotSupported($"{_tokens.Current.Text.ToUpperInvariant()} of a function", position);
         return !_tokens.IsAny("set", "reset")
             ? null : (_tokens.Is("set") ? grammar.Sessions.ParseSet() : grammar.Sessions.ParseReset()) switch
-        {
-            SetVariable { Name: "search_path" } set => new OptionItem(position, "search_path", null) { Values = set.Values },
-            ResetVariable { Name: "search_path" or null } => new OptionItem(position, "search_path", null),
-            _ => throw SqlException.NotSupported("A setting of a function other than search_path", position),
-        };
+            {
+                SetVariable { Name: "search_path" } set => new OptionItem(position, "search_path", null) { Values = set.Values },
+                ResetVariable { Name: "search_path" or null } => new OptionItem(position, "search_path", null),
+                _ => throw SqlException.NotSupported("A setting of a function other than search_path", position),
+            };
     }
 
     /// <summary>CALL is planned as a query that has the procedure behind FROM.</summary>

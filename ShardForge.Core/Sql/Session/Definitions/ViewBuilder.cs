@@ -124,8 +124,11 @@ internal sealed class ViewBuilder(DefinitionContext context)
     {
         View view = relation.View!;
         context.Change.Put(action is RenameColumn rename && relation.GetColumn(rename.Column).Name is var name
-            ? view with { Columns =
-                RequireDistinct([.. view.Columns.Select(each => each.Name == name ? each with { Name = rename.NewName } : each)]) }
+            ? view with
+            {
+                Columns =
+                RequireDistinct([.. view.Columns.Select(each => each.Name == name ? each with { Name = rename.NewName } : each)])
+            }
             : WithOptions(view, ((SetOptions)action).Options, missing: null));
     }
 

@@ -85,8 +85,11 @@ internal sealed class RowConversion : IScanProgram
                 await _checks.CheckAsync(row, shown, _run).ConfigureAwait(false);
             return row;
         }
-        catch (SqlException error) when (error is { SqlState: RuntimeState.NotNullViolation or RuntimeState.CheckViolation,
-            TableName: { } })
+        catch (SqlException error) when (error is
+        {
+            SqlState: RuntimeState.NotNullViolation or RuntimeState.CheckViolation,
+            TableName: { }
+        })
         {
             throw new SqlException(error.SqlState, error.ConstraintName is { } name
                 ? $"check constraint \"{name}\" of relation \"{Table.Name}\" is violated by some row"

@@ -25,8 +25,11 @@ internal sealed record BaseType(
         if (s_byOid.TryGetValue(type.Oid, out BaseType? found))
             return found;
         if (type is { IsArray: false, Parent: { } parent } && Of(parent) is var inherited)
-            return inherited with { Functions =
-                ["domain_in", inherited.Functions[1], "domain_recv", inherited.Functions[3], "-", "-", "-", "-"] };
+            return inherited with
+            {
+                Functions =
+                ["domain_in", inherited.Functions[1], "domain_recv", inherited.Functions[3], "-", "-", "-", "-"]
+            };
         if (type.Category is TypeCategory.Enum or TypeCategory.Composite)
             return s_byOid[type.IsRow ? SqlTypes.Record.Oid : SqlTypes.AnyEnum.Oid];
         return type.Element is { } element && Of(element) is var inner

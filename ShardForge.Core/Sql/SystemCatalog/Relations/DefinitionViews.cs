@@ -52,14 +52,14 @@ internal static class DefinitionViews
         }.With("viewowner", static (view, context) => OwnerOf(view, context)),
         ["pg_matviews"] =
             new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(static relation => relation.Kind == 'm'))
-        {
-            IsKept = true,
-            ["schemaname"] = static view => Text(view.Schema.Name),
-            ["matviewname"] = static view => Text(view.Name),
-            ["hasindexes"] = static view => Flag(view.Table!.Indexes.Any(static index => !index.IsHidden)),
-            ["ispopulated"] = static view => Flag(view.View!.IsPopulated),
-            ["definition"] = static view => Text(view.View!.Text),
-        }.With("matviewowner", OwnerOf),
+            {
+                IsKept = true,
+                ["schemaname"] = static view => Text(view.Schema.Name),
+                ["matviewname"] = static view => Text(view.Name),
+                ["hasindexes"] = static view => Flag(view.Table!.Indexes.Any(static index => !index.IsHidden)),
+                ["ispopulated"] = static view => Flag(view.View!.IsPopulated),
+                ["definition"] = static view => Text(view.View!.Text),
+            }.With("matviewowner", OwnerOf),
         ["pg_stat_all_tables"] = Statistics(static _ => true),
         ["pg_stat_user_tables"] = Statistics(static table => !CatalogObjects.IsSystem(table.Schema)),
         ["pg_stat_sys_tables"] = Statistics(static table => CatalogObjects.IsSystem(table.Schema)),

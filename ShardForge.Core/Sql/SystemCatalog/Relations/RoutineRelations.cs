@@ -84,14 +84,14 @@ internal static class RoutineRelations
             Text(context.Server!.Catalog.Defined.Extensions.Any(each => each.Name == name) ? ExtensionFunctions.All[name].Version : null)),
         ["pg_depend"] =
             new SystemRows<Entry>(static server => RoutinesOf(server).Where(static entry => entry.Routine.Extension is not null))
-        {
-            IsKept = true,
-            ["classid"] = static _ => Number(ProcClass),
-            ["objid"] = static entry => Number(entry.Routine.Oid),
-            ["refclassid"] = static _ => Number(ExtensionClass),
-            ["refobjid"] = static entry => Number(entry.Catalog.Defined.Extensions.First(each => each.Name == entry.Routine.Extension).Oid),
-            ["deptype"] = static _ => Letter('e'),
-        },
+            {
+                IsKept = true,
+                ["classid"] = static _ => Number(ProcClass),
+                ["objid"] = static entry => Number(entry.Routine.Oid),
+                ["refclassid"] = static _ => Number(ExtensionClass),
+                ["refobjid"] = static entry => Number(entry.Catalog.Defined.Extensions.First(each => each.Name == entry.Routine.Extension).Oid),
+                ["deptype"] = static _ => Letter('e'),
+            },
         ["information_schema.routines"] = new SystemRows<Entry>(UsableRoutinesOf)
         {
             ["specific_schema"] = static entry => Text(entry.Routine.Schema),

@@ -31,44 +31,44 @@ internal static class UserTypeRelations
         ["pg_type"] =
             new SystemRows<Entry>(static server => server.Catalog.Types.OfUsers.SelectMany(static type => new[] { type, type.Array },
             (_, type) => new Entry(type, server.Catalog)))
-        {
-            IsKept = true,
-            ["oid"] = static entry => Number(entry.Type.Oid),
-            ["typname"] = static entry => Text(entry.Type.Name),
-            ["typnamespace"] = static entry => Number(entry.SchemaOid),
-            ["typowner"] = static entry => Number(entry.Catalog.Security.OwnerOf(CatalogTypes.SourceOf(entry.Type.Oid))),
-            ["typlen"] = static entry => Number(entry.Type.Length),
-            ["typbyval"] = static entry => Flag(BaseType.Of(entry.Type).IsByValue),
-            ["typtype"] = static entry => Letter(entry.Type.IsArray ? 'b' : (char)(entry.Type.Definition?.Kind ?? UserTypeKind.Composite)),
-            ["typcategory"] = static entry => Letter((char)entry.Type.Category),
-            ["typisdefined"] = static _ => Flag(true),
-            ["typdelim"] = static _ => Letter(','),
-            ["typrelid"] = static entry => Number(entry.Type.Fields is null ? 0 : CatalogTypes.SourceOf(entry.Type.Oid)),
-            ["typsubscript"] = static entry => entry.FunctionAt(7),
-            ["typelem"] = static entry => Number(entry.Type.Element?.Oid ?? 0),
-            ["typarray"] = static entry => Number(entry.Type.ArrayOid),
-            ["typinput"] = static entry => entry.FunctionAt(0),
-            ["typoutput"] = static entry => entry.FunctionAt(1),
-            ["typreceive"] = static entry => entry.FunctionAt(2),
-            ["typsend"] = static entry => entry.FunctionAt(3),
-            ["typalign"] = static entry => Letter(BaseType.Of(entry.Type).Alignment),
-            ["typstorage"] = static entry => Letter(BaseType.Of(entry.Type).Storage),
-            ["typnotnull"] = static entry => Flag(entry.Type.Definition?.IsNotNull == true),
-            ["typbasetype"] = static entry => Number(entry.Parent?.Type ?? 0),
-            ["typtypmod"] = static entry => Number(entry.Parent?.Modifier ?? TypeModifier.None),
-            ["typcollation"] = static entry => Number(BaseType.Of(entry.Type).Collation),
-            ["typacl"] = static entry => AccessItems(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
-        }.With("typdefault", DefaultOf).With("typdefaultbin", DefaultOf),
+            {
+                IsKept = true,
+                ["oid"] = static entry => Number(entry.Type.Oid),
+                ["typname"] = static entry => Text(entry.Type.Name),
+                ["typnamespace"] = static entry => Number(entry.SchemaOid),
+                ["typowner"] = static entry => Number(entry.Catalog.Security.OwnerOf(CatalogTypes.SourceOf(entry.Type.Oid))),
+                ["typlen"] = static entry => Number(entry.Type.Length),
+                ["typbyval"] = static entry => Flag(BaseType.Of(entry.Type).IsByValue),
+                ["typtype"] = static entry => Letter(entry.Type.IsArray ? 'b' : (char)(entry.Type.Definition?.Kind ?? UserTypeKind.Composite)),
+                ["typcategory"] = static entry => Letter((char)entry.Type.Category),
+                ["typisdefined"] = static _ => Flag(true),
+                ["typdelim"] = static _ => Letter(','),
+                ["typrelid"] = static entry => Number(entry.Type.Fields is null ? 0 : CatalogTypes.SourceOf(entry.Type.Oid)),
+                ["typsubscript"] = static entry => entry.FunctionAt(7),
+                ["typelem"] = static entry => Number(entry.Type.Element?.Oid ?? 0),
+                ["typarray"] = static entry => Number(entry.Type.ArrayOid),
+                ["typinput"] = static entry => entry.FunctionAt(0),
+                ["typoutput"] = static entry => entry.FunctionAt(1),
+                ["typreceive"] = static entry => entry.FunctionAt(2),
+                ["typsend"] = static entry => entry.FunctionAt(3),
+                ["typalign"] = static entry => Letter(BaseType.Of(entry.Type).Alignment),
+                ["typstorage"] = static entry => Letter(BaseType.Of(entry.Type).Storage),
+                ["typnotnull"] = static entry => Flag(entry.Type.Definition?.IsNotNull == true),
+                ["typbasetype"] = static entry => Number(entry.Parent?.Type ?? 0),
+                ["typtypmod"] = static entry => Number(entry.Parent?.Modifier ?? TypeModifier.None),
+                ["typcollation"] = static entry => Number(BaseType.Of(entry.Type).Collation),
+                ["typacl"] = static entry => AccessItems(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
+            }.With("typdefault", DefaultOf).With("typdefaultbin", DefaultOf),
         ["pg_enum"] =
             new SystemRows<Label>(static server => server.Catalog.Defined.Types.Definitions.SelectMany(static type => type.Labels,
             static (type, label) => new Label(type, label)))
-        {
-            IsKept = true,
-            ["oid"] = static label => Number(CatalogObjects.OidOf(label.Value.Id)),
-            ["enumtypid"] = static label => Number(label.Type.Oid),
-            ["enumsortorder"] = static label => SqlValue.From(label.Value.SortOrder),
-            ["enumlabel"] = static label => Text(label.Value.Name),
-        },
+            {
+                IsKept = true,
+                ["oid"] = static label => Number(CatalogObjects.OidOf(label.Value.Id)),
+                ["enumtypid"] = static label => Number(label.Type.Oid),
+                ["enumsortorder"] = static label => SqlValue.From(label.Value.SortOrder),
+                ["enumlabel"] = static label => Text(label.Value.Name),
+            },
         ["pg_constraint"] = new SystemRows<Check>(ChecksOf)
         {
             IsKept = true,
@@ -107,13 +107,13 @@ internal static class UserTypeRelations
         }.InDatabase("constraint_catalog").With("check_clause", static (check, context) => Text(Describe(check, isPretty: false, context))),
         ["information_schema.column_domain_usage"] =
             new SystemRows<ColumnEntry>(static server => server.Objects.UserColumns.Where(static column => column.Type.IsDomain))
-        {
-            ["domain_schema"] = static column => Text(column.Type.Schema),
-            ["domain_name"] = static column => Text(column.Type.Name),
-            ["table_schema"] = static column => Text(column.Relation.Schema.Name),
-            ["table_name"] = static column => Text(column.Relation.Name),
-            ["column_name"] = static column => Text(column.Name),
-        }.InDatabase("domain_catalog", "table_catalog"),
+            {
+                ["domain_schema"] = static column => Text(column.Type.Schema),
+                ["domain_name"] = static column => Text(column.Type.Name),
+                ["table_schema"] = static column => Text(column.Relation.Schema.Name),
+                ["table_name"] = static column => Text(column.Relation.Name),
+                ["column_name"] = static column => Text(column.Name),
+            }.InDatabase("domain_catalog", "table_catalog"),
         ["information_schema.user_defined_types"] = new SystemRows<Entry>(static server => TypesOf(server, UserTypeKind.Composite))
         {
             ["user_defined_type_schema"] = static entry => Text(entry.Type.Schema),
@@ -124,15 +124,15 @@ internal static class UserTypeRelations
         ["information_schema.attributes"] =
             WithTypeFacts(new SystemRows<ColumnEntry>(static server =>
             server.Objects.Relations.Where(static each => each.Kind == 'c').SelectMany(static type => type.Columns))
-        {
-            ["udt_schema"] = static column => Text(column.Relation.Schema.Name),
-            ["udt_name"] = static column => Text(column.Relation.Name),
-            ["attribute_name"] = static column => Text(column.Name),
-            ["ordinal_position"] = static column => Number(column.Number),
-            ["is_nullable"] = static column => Word(column.Type.Definition?.IsNotNull != true),
-            ["attribute_udt_schema"] = static column => Text(column.Type.Schema),
-            ["attribute_udt_name"] = static column => Text(column.Type.Name),
-        }.InDatabase("udt_catalog", "attribute_udt_catalog"), static column => column.Type, static column => column.Modifier),
+            {
+                ["udt_schema"] = static column => Text(column.Relation.Schema.Name),
+                ["udt_name"] = static column => Text(column.Relation.Name),
+                ["attribute_name"] = static column => Text(column.Name),
+                ["ordinal_position"] = static column => Number(column.Number),
+                ["is_nullable"] = static column => Word(column.Type.Definition?.IsNotNull != true),
+                ["attribute_udt_schema"] = static column => Text(column.Type.Schema),
+                ["attribute_udt_name"] = static column => Text(column.Type.Name),
+            }.InDatabase("udt_catalog", "attribute_udt_catalog"), static column => column.Type, static column => column.Modifier),
     };
 
     /// <summary>The columns by which the standard describes a type.</summary>

@@ -23,7 +23,8 @@ internal sealed class NetworkFormat(bool isNetwork) : TypeFormat
             throw Invalid(text);
         return !isNetwork || address == address.Network ? address.ToValue()
             : throw new SqlException(SqlState.InvalidText,
-                $"invalid cidr value: \"{text}\"") { Detail = "Value has bits set to right of mask." };
+                $"invalid cidr value: \"{text}\"")
+            { Detail = "Value has bits set to right of mask." };
     }
 
     private NetworkAddress ParseVersion4(string host, int? prefix, string text)

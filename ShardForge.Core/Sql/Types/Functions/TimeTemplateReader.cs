@@ -126,8 +126,15 @@ internal sealed class TimeTemplateReader
 
     private void ReadField(string name, bool isFixed)
     {
-        int width = name switch { ['H', ..] or "TZH" or "TZM" => 2, "MS" or "IDDD" => 3, "US" => 6, "ID" => 1, ['F', 'F', var n] => n - '0',
-            _ => name.Length };
+        int width = name switch
+        {
+            ['H', ..] or "TZH" or "TZM" => 2,
+            "MS" or "IDDD" => 3,
+            "US" => 6,
+            "ID" => 1,
+            ['F', 'F', var n] => n - '0',
+            _ => name.Length
+        };
         int start = _at;
         long value = ReadNumber(name, isFixed ? width : null);
         int digits = _at - start;
