@@ -1,6 +1,7 @@
 using System.Data.Common;
 using System.Diagnostics;
 using System.Globalization;
+using Npgsql;
 
 namespace ShardForge.Benchmarks.Sql;
 
@@ -67,31 +68,37 @@ internal static class SqlBenchmark
 
     private static async Task LoadAsync(List<SqlDatabase> databases, int rows)
     {
-        List<double> loads = [], preparedLoads = [], indexes = [];
-        foreach (SqlDatabase database in databases)
+        async Task<List<double>> InTurnsAsync(int count, Func<DbConnection, Task> work)
         {
-            await using DbConnection connection = await database.OpenAsync();
+            List<double> speeds = [];
+            foreach (SqlDatabase database in databases)
+            {
+                await using DbConnection connection = await database.OpenAsync();
+                Stopwatch watch = Stopwatch.StartNew();
+                await work(connection);
+                speeds.Add(count / watch.Elapsed.TotalSeconds);
+            }
+
+            return speeds;
+        }
+
+        await InTurnsAsync(0, static async connection =>
+        {
             foreach (string table in SqlWorkload.Tables)
                 await RunAsync(connection, table);
             await SqlWorkload.FillAsync(connection, "groups", SqlWorkload.GroupCount, static id => $"({id},{id % 20})");
             await SqlWorkload.FillAsync(connection, "accounts", SqlWorkload.AccountCount, static id => $"({id},1000)");
+        });
+        Print("rows loaded, 1,000 in one text", 1, await InTurnsAsync(rows / 2, connection =>
+        {
             Random random = new(1);
-            Stopwatch watch = Stopwatch.StartNew();
-            await SqlWorkload.FillAsync(connection, "items", rows / 2,
+            return SqlWorkload.FillAsync(connection, "items", rows / 2,
                 id => $"({id},{rows - 1 - id},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
-            loads.Add(rows / 2 / watch.Elapsed.TotalSeconds);
-            watch.Restart();
-            await SqlWorkload.FillPreparedAsync(connection, rows / 2, rows, random);
-            preparedLoads.Add((rows - (rows / 2)) / watch.Elapsed.TotalSeconds);
-            watch.Restart();
-            await RunAsync(connection, "create index items_by_code on items (code)");
-            indexes.Add(rows / watch.Elapsed.TotalSeconds);
-            await RunAsync(connection, database.Name == "PostgreSQL" ? "vacuum analyze" : "analyze");
-        }
-
-        Print("rows loaded, prepared", 1, preparedLoads);
-        Print("rows loaded, 1,000 in one text", 1, loads);
-        Print("rows indexed", 1, indexes);
+        }));
+        Print("rows loaded, prepared", 1,
+            await InTurnsAsync(rows - (rows / 2), connection => SqlWorkload.FillPreparedAsync(connection, rows / 2, rows, new Random(2))));
+        Print("rows indexed", 1, await InTurnsAsync(rows, static connection => RunAsync(connection, "create index by_code on items (code)")));
+        await InTurnsAsync(0, static connection => RunAsync(connection, connection is NpgsqlConnection ? "vacuum analyze" : "analyze"));
     }
 
     private static async Task RunAsync(DbConnection connection, string text)

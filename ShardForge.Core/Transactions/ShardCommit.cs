@@ -24,6 +24,8 @@ namespace ShardForge.Transactions;
 /// them that the owner lives. Threads: one caller; the prewrites run side by side.</para></remarks>
 internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
 {
+    private const int SharedFlushWritesMax = 64;
+
     // What the question to the primary may take, out of the call's own time: a quarter of it is kept for that. Only calls whose whole time
     // is below a second take longer than they may.
     private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1), s_askLimitMin = TimeSpan.FromMilliseconds(250);
@@ -138,10 +140,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         _plan = new CommitPlan(spec, context.Router.Maps.Current!, context.IsLocal);
         _ending = new CommitEnding(context, spec, _plan, mayBeOneEntry);
         context.Open.Add(spec.Id, _plan.Primary, context.TimeProvider.GetTimestamp());
-        Task<Timestamp>[] prewrites = new Task<Timestamp>[_plan.Parts.Count];
-        for (int i = 0; i < prewrites.Length; i++)
-            prewrites[i] = PrewriteAsync(_plan.Parts[i], deadline);
-
+        Task<Timestamp>[] prewrites = StartPrewrites(deadline);
         if (!Rules.R15WaitsForAll && !spec.HasReads && await prewrites[0].ConfigureAwait(false) is { IsZero: false } first)
             return first;
         Attempt attempt = new(Task.WhenAll(prewrites), deadline, stop, cancellationToken);
@@ -169,6 +168,16 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         attempt.End();
         await LeaveToBackgroundAsync(_ending.FinishAsync(commit, isDecided: false)).ConfigureAwait(false);
         return commit;
+    }
+
+    // Those of a small commit in shards that this node leads share one flush. Large ones are flushed while the next is prepared.
+    private Task<Timestamp>[] StartPrewrites(Deadline deadline)
+    {
+        using DeferredWakes flush = spec.Writes.Length <= SharedFlushWritesMax ? DeferredWakes.Begin() : default;
+        Task<Timestamp>[] prewrites = new Task<Timestamp>[_plan.Parts.Count];
+        for (int i = 0; i < prewrites.Length; i++)
+            prewrites[i] = PrewriteAsync(_plan.Parts[i], deadline);
+        return prewrites;
     }
 
     // R16.

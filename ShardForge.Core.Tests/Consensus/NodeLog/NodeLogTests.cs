@@ -46,6 +46,41 @@ public sealed class NodeLogTests
     }
 
     [Test]
+    public async Task Entries_whose_writer_defers_the_wake_are_durable_after_its_scope_also_when_it_ends_by_an_error()
+    {
+        await using LogFixture fixture = new();
+        IReplicaLog[] logs = [await fixture.CreateAsync(1), await fixture.CreateAsync(2), await fixture.CreateAsync(3)];
+        foreach (IReplicaLog log in logs)
+            await log.SetHardStateAsync(new(1), default);
+
+        void AppendToAll(bool fails)
+        {
+            using DeferredWakes outer = DeferredWakes.Begin();
+            foreach (IReplicaLog log in logs)
+            {
+                using DeferredWakes inner = DeferredWakes.Begin();
+                Assert.That(log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(1, 100), out _));
+            }
+
+            if (fails)
+                throw new InvalidOperationException();
+        }
+
+        for (int round = 1; round <= 50; round++)
+        {
+            if (round % 2 == 0)
+                AppendToAll(fails: false);
+            else
+                Assert.Throws<InvalidOperationException>(() => AppendToAll(fails: true));
+            foreach (IReplicaLog log in logs)
+                await log.WaitDurableAsync(new(round)).AsTask().WaitAsync(TimeSpan.FromSeconds(20));
+        }
+
+        await fixture.CutPowerAndReopenAsync(seed: 1);
+        Assert.That(fixture.Log.Replicas.Select(static log => log.DurableIndex), Is.All.EqualTo(new LogIndex(50)));
+    }
+
+    [Test]
     public async Task What_was_appended_is_there_after_a_clean_reopen()
     {
         await using LogFixture fixture = new();

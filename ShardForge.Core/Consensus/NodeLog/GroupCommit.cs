@@ -1,20 +1,27 @@
+using ShardForge.Common;
+
 namespace ShardForge.Consensus.NodeLog;
 
 /// <summary>Where records of all replicas wait for the log thread, which takes all that is there for one write and one flush.</summary>
 /// <remarks>Threads: any adds, always under its replica's lock, so the order of one replica is kept; the log thread takes. The lock here is
 /// the last in the order, guards memory only, and no waiter is completed under it. Bounded by what the layer above admits (proposals in
 /// bytes).</remarks>
-internal sealed class GroupCommit
+internal sealed class GroupCommit : DeferredWakes.IWakeable
 {
     private readonly object _gate = new();                                  // a monitor: the log thread waits on it
     private List<PendingRecord> _waiting = [];
     private long _waitingBytes;
-    private bool _isWoken;
+    private int _companionCount;
+    private bool _isWoken, _isSleeping;
     private GroupCommitState _state;
     private Exception? _failure;
 
     /// <summary>Bytes of bodies that wait here or are with the log thread and not yet durable.</summary>
     public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
+
+    /// <summary>Of the log thread: how many of the records that it has taken came behind another one of the same writer. It counts them
+    /// off.</summary>
+    public int TakenCompanionCount { get; set; }
 
     public Exception? Failure => Volatile.Read(ref _failure);
 
@@ -38,16 +45,31 @@ internal sealed class GroupCommit
                 Throw(_failure);
             ObjectDisposedException.ThrowIf(_state != GroupCommitState.Open && !isOwn, typeof(NodeLog));
             _waiting.EnsureCapacity(_waiting.Count + records.Length);       // all or none, also without memory
-            bool wasEmpty = _waiting.Count == 0;
             foreach (ref readonly PendingRecord record in records)
             {
                 _waiting.Add(record);
                 Interlocked.Add(ref _waitingBytes, record.BodyBytes);
             }
 
-            if (wasEmpty)
-                Monitor.Pulse(_gate);
+            if (DeferredWakes.Holds(this))
+                _companionCount += records.Length;
+            else if (!DeferredWakes.TryDefer(this))
+                WakeForWorkLocked();
         }
+    }
+
+    public void WakeForWork()
+    {
+        lock (_gate)
+            WakeForWorkLocked();
+    }
+
+    private void WakeForWorkLocked()
+    {
+        if (!_isSleeping || _waiting.Count == 0)
+            return;
+        _isSleeping = false;
+        Monitor.Pulse(_gate);
     }
 
     /// <summary>For the log thread: appends all that waits to <paramref name="records"/>; waits up to <paramref name="patience"/> where
@@ -57,9 +79,11 @@ internal sealed class GroupCommit
     {
         lock (_gate)
         {
-            if (_waiting.Count == 0 && _state == GroupCommitState.Open && !_isWoken && patience != TimeSpan.Zero)
+            _isSleeping = _waiting.Count == 0 && _state == GroupCommitState.Open && !_isWoken && patience != TimeSpan.Zero;
+            if (_isSleeping)
                 Monitor.Wait(_gate, patience);
-            _isWoken = false;
+            _isWoken = _isSleeping = false;
+            (TakenCompanionCount, _companionCount) = (TakenCompanionCount + _companionCount, 0);
             if (_waiting.Count == 0)
                 return false;
             records.AddRange(_waiting);

@@ -165,7 +165,8 @@ internal sealed partial class LogWriter
             long begun = Stopwatch.GetTimestamp();
             WriteAndFlush();
             _options.Instruments.LogFlushed(begun);
-            _pace.Note(_batch.Placed.Count, begun, Stopwatch.GetTimestamp());
+            _pace.Note(Math.Max(1, _batch.Placed.Count - _queue.TakenCompanionCount), begun, Stopwatch.GetTimestamp());
+            _queue.TakenCompanionCount = 0;
             Complete();
             _owesPromise = true;
         }
