@@ -44,7 +44,16 @@ internal sealed class RowExpression
         return Value.Evaluate(row, StatementRun.ForConstants);
     }
 
-    private static bool IsImmutable(BoundExpression value) =>
-        value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable } or CastValue { IsImmutable: false })
-        && value.Operands.All(IsImmutable);
+    public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch
+    {
+        // These two are stable where they go through a value's text, for the sake of some types.
+        CastValue { IsImmutable: false } or FunctionValue { Function: { Name: "||", Schema: null, Volatility: Volatility.Stable } } =>
+            HasOneText(value.Type) && value.Operands.All(static operand => HasOneText(operand.Type)),
+        _ => value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable }),
+    };
+
+    /// <summary>Its input and output are immutable in PostgreSQL: they know no time zone, no date style and no catalog.</summary>
+    private static bool HasOneText(SqlType type) => !type.Base.Name.StartsWith("reg", StringComparison.Ordinal)
+        && type.Base.Category is TypeCategory.Boolean or TypeCategory.Numeric or TypeCategory.String or TypeCategory.Network
+            or TypeCategory.BitString or TypeCategory.User;
 }

@@ -52,7 +52,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             return new ConstantValue(SqlTypes.RegType, SqlValue.From((long)declared.Oid));
         if (call.IsVariadic)
             return BindVariadic(call, arguments);
-        if (arguments.Length == 1 && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0
+        if (arguments.Length == 1 && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).All(static each => each.Arguments.Count > 1)
             && SqlTypes.TryGet(call.Name.Name, out SqlType? type) && !type.IsPseudo)
         {
             // date(x) is a cast, as every name of a type with one argument.
@@ -94,13 +94,29 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
     /// <summary>The aggregate gets a place of the row, which the grouping step fills; the expression reads it.</summary>
     private SlotValue BindAggregate(FunctionCall call, Scope scope)
     {
+        AggregateLevel level = new(scope);
+        int firstInner = scope.Subqueries.Count;
+        (AggregateCall aggregate, SqlType type) = BindAggregateCall(call, scope);
+        List<Subquery> inner = scope.Subqueries[firstInner..];
+        scope.Subqueries.RemoveRange(firstInner, inner.Count);
+        if (level.TakeOuter() is { } outer)
+            return plan.TryReplan() ? scope.Refer(outer, BindAggregate(call, outer)) : throw StackGuard.TooDeep();
         if (scope.Aggregates is not { } list)
             throw new SqlException(SqlState.GroupingError, "aggregate functions are not allowed here", call.Position);
+        BoundExpression[] direct = [.. aggregate.Arguments.Take(call.WithinGroup.Count > 0 ? call.Arguments.Count : 0)];
+        if (scope.Groups is { Sets: not null } && SlotFinder.All(direct).Any())
+            throw SqlException.NotSupported("A column as a direct argument of an aggregate over grouping sets", call.Position);
+        list.DirectArguments.AddRange(direct);
+        list.AddInner(inner);
+        return new SlotValue(type, TypeModifier.None, list.Add(aggregate));
+    }
 
+    private (AggregateCall Call, SqlType Type) BindAggregateCall(FunctionCall call, Scope scope)
+    {
         // Arguments see the rows before they are grouped, and no other aggregate.
-        (WindowList? windows, SetCallList? sets, GroupList? groups) = (scope.Windows, scope.SetFunctions, scope.Groups);
+        (AggregateList? list, WindowList? windows, SetCallList? sets, GroupList? groups) =
+            (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups);
         (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups) = (null, null, null, null);
-        int firstInner = scope.Subqueries.Count;
         try
         {
             // What is sorted WITHIN GROUP comes behind the other arguments.
@@ -109,13 +125,6 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             bool isHypothetical = HypotheticalRank.Has(call.Name.Name);
             (ResolvedFunction function, arguments) = isHypothetical ? BindHypothetical(call, arguments) : BindArguments(call, arguments);
             CheckOrderedSet(call);
-            if (groups is null && arguments.Take(call.WithinGroup.Count > 0 ? call.Arguments.Count : 0)
-                .Any(static argument => SlotFinder.Any(argument, static _ => true)))
-            {
-                throw new SqlException(SqlState.GroupingError,
-                    "direct arguments of an ordered-set aggregate must use only grouped columns", call.Position);
-            }
-
             SortKey[] order = [.. call.OrderBy.Select(item => SortKeyBinder.Bind(item, expressions.BindValue(item.Value, scope))),
                 .. call.WithinGroup.Select((item, i) => SortKeyBinder.Bind(item, arguments[call.Arguments.Count + i]))];
             if (call.IsDistinct)
@@ -135,9 +144,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
                 OrderBy = order,
                 Slot = plan.Layout.Allocate(),
             };
-            list.AddInner(scope.Subqueries.Skip(firstInner));
-            scope.Subqueries.RemoveRange(firstInner, scope.Subqueries.Count - firstInner);
-            return new SlotValue(function.Result, TypeModifier.None, list.Add(aggregate));
+            return (aggregate, function.Result);
         }
         finally
         {

@@ -183,6 +183,8 @@ internal sealed class ChangePlanner(PlanContext plan)
                 BindStored(each.Item, plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope), position: 0)))];
         if (scope.Subqueries.Count > 0)
             throw SqlException.NotSupported("A function that runs statements, in a generated column,");
+        if (Array.Exists(generated, static each => !RowExpression.IsImmutable(each.Item2)))
+            throw new SqlException(RuntimeState.InvalidObjectDefinition, "generation expression is not immutable");
         (CheckRule, BoundExpression)[] checks =
             [.. table.Checks.Select(check =>
             (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];

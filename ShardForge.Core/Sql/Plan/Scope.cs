@@ -128,6 +128,9 @@ internal sealed class Scope(Scope? outer)
     /// <summary>How often something in it has looked at a query around it.</summary>
     public int OuterUses { get; private set; }
 
+    /// <summary>How often its own columns were named, by itself or by inner queries.</summary>
+    public int ColumnUses { get; private set; }
+
     /// <summary>Something in it looked at the row of a query around it, so it must run for each of them.</summary>
     public bool IsCorrelated => OuterUses > 0;
 
@@ -213,8 +216,10 @@ internal sealed class Scope(Scope? outer)
     public SlotValue Read(Scope owner, ScopeTable table, ScopeColumn column, int position) =>
         Refer(owner, column.Read(column.IsHidden ? null : table.Name, position, isStored: column.IsHidden));
 
-    private SlotValue Refer(Scope owner, SlotValue found)
+    /// <summary>Notes that this query reads a place of the row of <paramref name="owner"/>: itself, or one around it.</summary>
+    public SlotValue Refer(Scope owner, SlotValue found)
     {
+        owner.ColumnUses++;
         if (owner != this)
             owner.InnerReferences.Add(found);
         for (Scope inner = this; inner != owner; inner = inner.Outer!)
@@ -270,6 +275,8 @@ internal sealed class Scope(Scope? outer)
 
     public SqlException Missing(IReadOnlyList<string> parts, int position)
     {
+        if (parts[^1] is "ctid" or "tableoid" or "xmax" or "cmin" or "cmax" && Tables.Count > 0)
+            return SqlException.NotSupported($"The system column {parts[^1]}", position);
         if (parts.Count == 1)
             return new SqlException(SqlState.UndefinedColumn, $"column \"{parts[0]}\" does not exist", position);
         for (Scope? scope = this; scope is not null; scope = scope.Outer)

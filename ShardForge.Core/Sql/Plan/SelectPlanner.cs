@@ -63,6 +63,8 @@ internal sealed class SelectPlanner(PlanContext plan)
 
     private SelectOutput BindOutput(SelectBody select, Query syntax, Scope scope, bool keepsLiterals)
     {
+        if (select.Windows.CountBy(static window => window.Name).FirstOrDefault(static each => each.Value > 1).Key is { } twice)
+            throw new SqlException(RuntimeState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
         Begin();
         List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
         GroupList? groups = new GroupBinder(plan, scope, columns).Bind(select);
@@ -157,7 +159,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         {
             if (distinctOn.Count > 0)
             {
-                if (i < distinctOn.Count && !distinctOn.Exists(value => value.Matches(order[i].Value)))
+                if (i < distinctOn.Count && !distinctOn.Exists(value => value == order[i].Value || value.Matches(order[i].Value)))
                 {
                     throw new SqlException(RuntimeState.InvalidColumnReference,
                         "SELECT DISTINCT ON expressions must match initial ORDER BY expressions", select.DistinctOn[0].Position);

@@ -27,7 +27,7 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
         {
             (ScopeColumn left, ScopeColumn right) = (Find(lefts, name, "left"), Find(rights, name, "right"));
             on.AddRange(Conjunction.Split(plan.Expressions.Equal(left.Read(table: null), right.Read(table: null), join.Position)));
-            shown.Add(join.Kind switch { JoinKind.Full => Coalesce(left, right), JoinKind.Right => right, _ => left });
+            shown.Add(Merge(left, right));
             (left.IsMerged, right.IsMerged) = (left != shown[^1], right != shown[^1]);
         }
 
@@ -45,10 +45,32 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
 
     private static IEnumerable<string> NamesOf(ScopeColumn[] columns) => columns.Select(static column => column.Name);
 
-    private ScopeColumn Coalesce(ScopeColumn left, ScopeColumn right)
+    private static bool IsPlainText(SqlType type) => type == SqlTypes.Text || type == SqlTypes.VarChar;
+
+    private static int CommonModifier(ScopeColumn left, ScopeColumn right) =>
+        left.Type == right.Type && left.Modifier == right.Modifier ? left.Modifier : TypeModifier.None;
+
+    /// <summary>The one column has the type that both have in common.</summary>
+    private ScopeColumn Merge(ScopeColumn left, ScopeColumn right)
     {
         SqlType type = CommonType.Require("JOIN/USING", [left.Type, right.Type], join.Position);
-        int modifier = left.Type == right.Type && left.Modifier == right.Modifier ? left.Modifier : TypeModifier.None;
+        if (join.Kind == JoinKind.Full)
+            return Coalesce(left, right, type);
+        ScopeColumn present = join.Kind == JoinKind.Right || (join.Kind == JoinKind.Inner && left.Type != type) ? right : left;
+        int modifier = CommonModifier(left, right);
+        if (present.Type == type && present.Modifier == modifier)
+            return present;
+
+        // A narrower integer is a value of the wider type as it is, and text is one of varchar.
+        if (type != present.Type && type != SqlTypes.Int8 && type != SqlTypes.Int4 && !(IsPlainText(type) && IsPlainText(present.Type)))
+            throw SqlException.NotSupported($"USING in an outer join that turns {present.Type} into {type}", join.Position);
+        _computed.Add(new ScopeColumn(plan.Layout, present.Name, type, modifier) { Original = present });
+        return _computed[^1];
+    }
+
+    private ScopeColumn Coalesce(ScopeColumn left, ScopeColumn right, SqlType type)
+    {
+        int modifier = CommonModifier(left, right);
         Values.Add(new CoalesceValue(type, modifier,
             [plan.Types.CastImplicitly(left.Read(table: null), type), plan.Types.CastImplicitly(right.Read(table: null), type)]));
         _computed.Add(new ScopeColumn(plan.Layout, left.Name, type, modifier));

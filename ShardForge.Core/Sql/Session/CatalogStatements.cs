@@ -45,12 +45,15 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         Cursor cursor = new(ResultRows.Describe(plan), ResultRows.ReadAsync(plan, frozen is null ? run : run.With(frozen)),
             declare.CanScroll, run.Memory.Open())
         {
+            Name = declare.Name,
             IsHeld = declare.IsHeld,
+            Source = script.Text.Statements.First(each => ReferenceEquals(each.Statement, declare)).Text,
+            DeclaredAt = evaluation.StatementStart,
             Transaction = session.Transaction.Store,
         };
         if (frozen is null)
             await cursor.ReadAllAsync().ConfigureAwait(false);
-        session.Cursors.Add(declare.Name, cursor);
+        await session.Cursors.AddAsync(cursor).ConfigureAwait(false);
     }
 
     // ---- locks

@@ -153,12 +153,12 @@ internal sealed class SequenceCache(StoreClient client, PeerBroadcast peers) : I
 internal sealed class SessionSequences(SequenceCache cache) : ISequences
 {
     private readonly Dictionary<long, long> _last = [];
-    private long? _lastOfAll;
+    private long? _lastSequence;
 
     public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
     {
         long number = await cache.NextAsync(sequence, cancellationToken).ConfigureAwait(false);
-        _lastOfAll = _last[sequence.Id] = number;
+        (_lastSequence, _last[sequence.Id]) = (sequence.Id, number);
         return number;
     }
 
@@ -175,10 +175,21 @@ internal sealed class SessionSequences(SequenceCache cache) : ISequences
             _last[sequence.Id] = state.Last;
     }
 
+    /// <summary>So that the next user of a pooled connection is not told the numbers of the last one.</summary>
+    public void Forget()
+    {
+        _last.Clear();
+        _lastSequence = null;
+    }
+
     public long GetCurrent(Sequence? sequence)
     {
         if (sequence is null)
-            return _lastOfAll ?? throw new SqlException(RuntimeState.NotInRequiredState, "lastval is not yet defined in this session");
+        {
+            return _lastSequence is { } id
+                ? _last[id] : throw new SqlException(RuntimeState.NotInRequiredState, "lastval is not yet defined in this session");
+        }
+
         return _last.TryGetValue(sequence.Id, out long number)
             ? number
             : throw new SqlException(RuntimeState.NotInRequiredState,

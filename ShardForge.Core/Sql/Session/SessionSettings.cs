@@ -13,7 +13,7 @@ namespace ShardForge.Sql.Session;
 /// it.</summary>
 internal sealed class SessionSettings
 {
-    private static readonly ImmutableSortedDictionary<string, string> s_defaults = new Dictionary<string, string>(StringComparer.Ordinal)
+    private static readonly ImmutableSortedDictionary<string, string> s_defaults = new Dictionary<string, string>(TuningSettings.All)
     {
         ["application_name"] = "",
         ["bytea_output"] = "hex",

@@ -23,7 +23,7 @@ internal static class SessionStatements
                 if (IsInBlock(transaction))
                     session.Notices.Add("WARNING", RuntimeState.ActiveTransaction, "there is already a transaction in progress");
                 transaction.Begin(begin.Modes, isImplicit: false);
-                return Done("BEGIN");
+                return Done(begin.IsStart ? "START TRANSACTION" : "BEGIN");
             case Commit commit:
                 return await EndAsync(session, commits: true, commit.Chains, cancellationToken).ConfigureAwait(false);
             case Rollback rollback:
@@ -80,6 +80,8 @@ internal static class SessionStatements
                     await session.Locks.ReleaseAllAsync().ConfigureAwait(false);
                 }
 
+                if (discard.Target is DiscardTarget.All or DiscardTarget.Sequences)
+                    session.Sequences.Forget();
                 if (discard.Target is DiscardTarget.All or DiscardTarget.Temporary)
                     await session.Temporary.DiscardAsync(cancellationToken).ConfigureAwait(false);
                 return Done($"DISCARD {discard.Target.ToString().ToUpperInvariant()}".Replace("TEMPORARY", "TEMP"));

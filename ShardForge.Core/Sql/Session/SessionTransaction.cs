@@ -86,8 +86,6 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
         if (IsReadOnly && modes.IsReadOnly == false && IsUsed)
             throw new SqlException(RuntimeState.ActiveTransaction, "transaction read-write mode must be set before any query");
-        if (modes.IsReadOnly == false && IsReadOnly && IsUsed)
-            throw new SqlException(RuntimeState.ActiveTransaction, "transaction read-write mode must be set before any query");
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
     }
 
@@ -210,7 +208,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         RequireBlock("SAVEPOINT");
         TransactionStore store = await GetStoreAsync(cancellationToken).ConfigureAwait(false);
-        _savepoints.Add((name, store.SetSavepoint() + session.Remember()));
+        bool wasReadOnly = IsReadOnly;
+        _savepoints.Add((name, store.SetSavepoint() + session.Remember() + session.Cursors.SetSavepoint() + (() => IsReadOnly = wasReadOnly)));
     }
 
     public void Release(string name)

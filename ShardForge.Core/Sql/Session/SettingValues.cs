@@ -55,7 +55,7 @@ internal static partial class SettingValues
             or "transaction_timeout" or "schema_change_wait" =>
             Show(ToMilliseconds(key, value), s_times),
         "work_mem" or "temp_file_limit" => Show(ToKilobytes(key, value), s_sizes),
-        _ => value,
+        _ => TuningSettings.IsFlag(key) ? ToFlag(key, value) : value,
     };
 
     /// <summary><c>a, "B c"</c> gives <c>a</c> and <c>B c</c>.</summary>

@@ -15,8 +15,9 @@ cursor = db.cursor()
 cursor.executemany("insert into t values (%s, %s, %s)", [(i, f"n{i}", i / 2) for i in range(5)])
 try:
     cursor.executemany("insert into t values (%s)", [[10], [1]])
-except psycopg.errors.UniqueViolation as error:
-    print(error.sqlstate)
+except psycopg.Error as error:
+    # Where the error comes before psycopg has sent its Sync, it reports the aborted pipeline, with the error as its context.
+    print(error.sqlstate or error.__context__.sqlstate)
 with db.transaction():
     with cursor.copy("copy t from stdin binary") as copy:
         copy.set_types(["int4", "text", "numeric"])

@@ -29,7 +29,7 @@ internal sealed class SessionParser(Grammar grammar)
             _tokens.Expect("transaction");
         else
             AcceptTransaction();
-        return new BeginTransaction(word.Position, ParseModes());
+        return new BeginTransaction(word.Position, ParseModes()) { IsStart = word.Text == "start" };
     }
 
     private void AcceptTransaction()

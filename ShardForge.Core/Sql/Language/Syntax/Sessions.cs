@@ -14,7 +14,11 @@ internal enum SqlIsolationLevel
 internal sealed record TransactionModes(int Position, SqlIsolationLevel? Isolation, bool? IsReadOnly, bool? IsDeferrable)
     : SyntaxNode(Position);
 
-internal sealed record BeginTransaction(int Position, TransactionModes Modes) : Statement(Position);
+internal sealed record BeginTransaction(int Position, TransactionModes Modes) : Statement(Position)
+{
+    /// <summary>Written START TRANSACTION, which is then its tag.</summary>
+    public bool IsStart { get; init; }
+}
 
 /// <summary><paramref name="Chains"/>: AND CHAIN: the next transaction begins at once, with the same modes.</summary>
 internal sealed record Commit(int Position, bool Chains) : Statement(Position);

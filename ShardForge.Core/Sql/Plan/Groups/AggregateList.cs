@@ -1,5 +1,6 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Aggregates;
+using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Groups;
 
@@ -11,6 +12,9 @@ internal sealed class AggregateList
     private readonly List<Subquery> _inner = [];
 
     public IReadOnlyList<AggregateCall> Calls => _calls;
+
+    /// <summary>What stands before WITHIN GROUP: one value for a whole group.</summary>
+    public List<BoundExpression> DirectArguments { get; } = [];
 
     /// <summary>Inner queries in arguments: their values are needed before rows are grouped.</summary>
     public void AddInner(IEnumerable<Subquery> queries) => _inner.AddRange(queries);

@@ -16,7 +16,7 @@ internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Group
     /// <summary>In a grouped query they must be the same for a whole group.</summary>
     public IEnumerable<BoundExpression> Values =>
         [.. Columns.Select(static column => column.Value), .. Order.Select(static key => key.Value), .. DistinctOn,
-            .. Having is null ? [] : new[] { Having }, .. Windows.Values, .. Functions.Arguments];
+            .. Having is null ? [] : new[] { Having }, .. Windows.Values, .. Functions.Arguments, .. Aggregates.DirectArguments];
 
     /// <summary>Gives volatile columns places of the row, so that order, DISTINCT and every reader see one value.</summary>
     public List<(BoundExpression Value, int Slot)> PinVolatileColumns(RowLayout layout)

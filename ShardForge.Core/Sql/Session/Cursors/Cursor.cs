@@ -26,6 +26,19 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, IAsyncEnumerab
     /// <summary>WITH HOLD: it stays if its transaction is committed.</summary>
     public bool IsHeld { get; init; }
 
+    /// <summary>The transaction went back to a savepoint from before it.</summary>
+    public bool IsRolledBack { get; set; }
+
+    public bool CanScroll => canScroll != false;
+
+    public required string Name { get; init; }
+
+    /// <summary>The statement that declared it.</summary>
+    public required string Source { get; init; }
+
+    /// <summary>In microseconds, as a timestamp.</summary>
+    public required long DeclaredAt { get; init; }
+
     private long KnownCount => _droppedCount + _rows.Count;
 
     public async ValueTask<List<SqlValue[]>> FetchAsync(Fetch fetch)

@@ -19,9 +19,27 @@ internal sealed class CursorList(SessionTransaction transaction)
             throw new SqlException(RuntimeState.DuplicateCursor, $"cursor \"{declare.Name}\" already exists");
     }
 
-    public void Add(string name, Cursor cursor) => _cursors[name] = cursor;
+    public IEnumerable<Cursor> All => _cursors.Keys.Select(Find).OfType<Cursor>();
 
-    public Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor)
+    public async ValueTask AddAsync(Cursor cursor)
+    {
+        if (_cursors.Remove(cursor.Name, out Cursor? ended))
+            await ended.DisposeAsync().ConfigureAwait(false);
+        _cursors.Add(cursor.Name, cursor);
+    }
+
+    /// <returns>Ends the cursors that are declared from now on.</returns>
+    public Action SetSavepoint()
+    {
+        Cursor[] before = [.. _cursors.Values];
+        return () =>
+        {
+            foreach (Cursor cursor in _cursors.Values.Except(before))
+                cursor.IsRolledBack = true;
+        };
+    }
+
+    public Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor) && !cursor.IsRolledBack
         && (cursor.Transaction is null || cursor.Transaction == transaction.Store) ? cursor : null;
 
     private Cursor Get(string name) =>
@@ -59,7 +77,7 @@ internal sealed class CursorList(SessionTransaction transaction)
         {
             if (cursor.Transaction is null)
                 continue;
-            if (isCommitted && cursor.IsHeld && cursor.Transaction == transaction.Store)
+            if (isCommitted && cursor is { IsHeld: true, IsRolledBack: false } && cursor.Transaction == transaction.Store)
             {
                 cursor.Transaction = null;
                 continue;

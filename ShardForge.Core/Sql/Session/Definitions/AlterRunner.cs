@@ -48,9 +48,21 @@ internal sealed class AlterRunner(DefinitionContext context)
             return;
         }
 
+        RefuseUseOfChangedColumns([.. alter.Actions.OfType<SetColumnType>()]);
         foreach (AlterAction action in alter.Actions)
             table = await RunAsync(table, action).ConfigureAwait(false);
         context.Change.Finish();
+    }
+
+    /// <summary>In PostgreSQL every USING of a statement reads the old row. Here it would read what an earlier action has made of it.</summary>
+    private static void RefuseUseOfChangedColumns(SetColumnType[] changes)
+    {
+        for (int i = 1; i < changes.Length; i++)
+        {
+            if (changes[i].Using is { } value && ExpressionText.Write(value) is var text
+                && Array.Exists(changes[..i], earlier => ExpressionColumns.Mentions(text, earlier.Column)))
+                throw SqlException.NotSupported("USING with a column whose type the same statement changes", value.Position);
+        }
     }
 
     private async ValueTask<Table> RunAsync(Table table, AlterAction action)
@@ -256,6 +268,7 @@ internal sealed class AlterRunner(DefinitionContext context)
     private Table Rename(Table table, RenameColumn rename)
     {
         int ordinal = Find(table, rename.Column, rename.Position);
+        ColumnClauses.RequireFreeName(rename.NewName, rename.Position);
         if (table.FindColumn(rename.NewName) >= 0)
         {
             throw new SqlException(SqlState.DuplicateColumn, $"column \"{rename.NewName}\" of relation \"{table.Name}\" already exists",

@@ -18,7 +18,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         switch (constraint)
         {
             case CheckConstraint check:
-                return await AddCheckAsync(table, check, columnName).ConfigureAwait(false);
+                return await AddCheckAsync(table, check).ConfigureAwait(false);
             case KeyConstraint { UsingIndex: { } index } key:
                 return await UseIndexAsync(table, key, index).ConfigureAwait(false);
             case KeyConstraint key:
@@ -36,15 +36,11 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         }
     }
 
-    private async ValueTask<Table> AddCheckAsync(Table table, CheckConstraint check, string? columnName)
+    private async ValueTask<Table> AddCheckAsync(Table table, CheckConstraint check)
     {
         string condition = ExpressionText.Write(check.Condition);
-
-        // As PostgreSQL names it: by its column, if there is one alone.
-        string[] mentioned = columnName is not null ? [columnName]
-            : [.. table.Columns.Select(static column => column.Name).Where(column => ExpressionColumns.Mentions(condition, column))];
-        string name = check.Name ?? context.ChooseName(table.Schema,
-            mentioned.Length == 1 ? [table.Name, mentioned[0], "check"] : [table.Name, "check"], ForeignKeyBuilder.NamesOf(table));
+        string name = check.Name
+            ?? context.ChooseName(table.Schema, TableBuilder.NameOfCheck(table, condition), ForeignKeyBuilder.NamesOf(table));
         RequireFree(table, name);
         CheckRule rule = new(table.NextPartId, name, condition) { IsValidated = !check.IsNotValid };
         Table changed = table with { Checks = [.. table.Checks, rule], NextPartId = table.NextPartId + 1 };

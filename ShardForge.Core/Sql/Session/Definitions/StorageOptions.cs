@@ -10,8 +10,10 @@ internal static class StorageOptions
 {
     public const string PlacedBy = "placed_by";
 
-    public static List<string> Read(IEnumerable<OptionItem> options) => [.. options.Select(static option =>
+    public static List<string> Read(IEnumerable<OptionItem> options) => [.. options
+        .Where(static option => option is not { Name: "oids", Value: "false" or "off" }).Select(static option =>
         option.Name is PlacedBy or "fillfactor" or "deduplicate_items" or "toast_tuple_target" or "parallel_workers" or "vacuum_truncate"
+            or "vacuum_index_cleanup" or "user_catalog_table" or "log_autovacuum_min_duration"
         || option.Name.StartsWith("autovacuum_", StringComparison.Ordinal) || option.Name.StartsWith("toast.", StringComparison.Ordinal)
             ? $"{option.Name}={option.Value ?? "true"}"
             : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter \"{option.Name}\""))];

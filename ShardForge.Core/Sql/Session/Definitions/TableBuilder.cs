@@ -173,6 +173,7 @@ internal sealed class TableBuilder
         if (definition.Collation is { Name: not ("C" or "POSIX" or "default") } collation)
             throw SqlException.NotSupported($"Collation \"{collation.Name}\"", collation.Position);
         SqlType? serial = SerialType(definition.Type);
+        ColumnClauses.Check(definition, isSerial: serial is not null, _table);
         SqlType type = serial ?? _context.CreatePlan().Types.Resolve(definition.Type);
         if (type.IsPseudo || type == SqlTypes.Unknown)
         {
@@ -196,13 +197,9 @@ internal sealed class TableBuilder
                 case NullConstraint @null:
                     column = column with { IsNotNull = !@null.IsNullable || column.IsNotNull };
                     break;
-                case DefaultConstraint @default when column is { SequenceId: null, Generated: null }:
+                case DefaultConstraint @default:
                     column = new SequenceRunner(_context).WithDefault(column, @default.Value);
                     break;
-                case DefaultConstraint when column.Generated is null:
-                    throw new SqlException(
-                        SqlState.SyntaxError, $"multiple default values specified for column \"{column.Name}\" of table \"{_table}\"",
-                            constraint.Position);
                 case IdentityConstraint identity:
                     column = column with
                     {
@@ -211,11 +208,6 @@ internal sealed class TableBuilder
                         SequenceId = AddSequence(id, column.Name, type, identity.Options),
                     };
                     break;
-                case GeneratedConstraint when column.Default is not null:
-                case DefaultConstraint when column.Generated is not null:
-                    throw new SqlException(SqlState.SyntaxError,
-                        $"both default and generation expression specified for column \"{column.Name}\" of table \"{_table}\"",
-                        constraint.Position);
                 case GeneratedConstraint generated:
                     column = column with { Generated = ExpressionText.Write(generated.Value) };
                     break;
@@ -265,19 +257,24 @@ internal sealed class TableBuilder
                 AddKey(key, key.Columns.Count > 0 ? key.Columns : [columnName!]);
                 break;
             case CheckConstraint check:
-                string name = check.Name ?? _context.ChooseName(
-                    _schema, columnName is null
-                        ? [_table, "check"] : [_table, columnName, "check"], _checks.Select(static other => other.Name));
+                string condition = ExpressionText.Write(check.Condition);
+                string name = check.Name
+                    ?? _context.ChooseName(_schema, NameOfCheck(SoFar, condition), _checks.Select(static other => other.Name));
                 if (_checks.Exists(other => other.Name == name))
                 {
                     throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for relation \"{_table}\" already exists",
                         check.Position);
                 }
 
-                _checks.Add(new CheckRule(_nextPartId++, name, ExpressionText.Write(check.Condition)));
+                _checks.Add(new CheckRule(_nextPartId++, name, condition));
                 break;
         }
     }
+
+    /// <summary>As PostgreSQL names a check: by its column, if it reads one alone, wherever it is written.</summary>
+    public static string[] NameOfCheck(Table table, string condition) =>
+        table.Columns.Where(column => ExpressionColumns.Mentions(condition, column.Name)).ToArray() is [var only]
+            ? [table.Name, only.Name, "check"] : [table.Name, "check"];
 
     private void AddKey(KeyConstraint key, IReadOnlyList<string> names)
     {

@@ -3,6 +3,7 @@ using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.SystemCatalog.Cell;
@@ -46,6 +47,15 @@ internal static class SessionRelations
             ["backend_type"] = static client => Text(client.State is null ? null : "client backend"),
             ["datname"] = static client => Text(client.Database),
         }.With("usesysid", static (client, context) => Optional(context.Server!.Catalog.Security.Find(client.User)?.Oid)),
+        ["pg_cursors"] = new SystemRows<Cursor>(static server => [.. server.Session.Cursors.All])
+        {
+            ["name"] = static cursor => Text(cursor.Name),
+            ["statement"] = static cursor => Text(cursor.Source),
+            ["is_holdable"] = static cursor => Flag(cursor.IsHeld),
+            ["is_binary"] = static _ => Flag(false),
+            ["is_scrollable"] = static cursor => Flag(cursor.CanScroll),
+            ["creation_time"] = static cursor => Number(cursor.DeclaredAt),
+        },
         ["pg_prepared_statements"] = new SystemRows<PreparedStatement>(static server => [.. server.Session.Prepared.All])
         {
             ["name"] = static statement => Text(statement.Name),

@@ -107,12 +107,12 @@ internal sealed class TimeTzFormat : TypeFormat
 
 internal sealed class IntervalFormat : TypeFormat
 {
-    public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(IntervalParser.Parse(text));
+    public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(IntervalParser.Parse(text, context.IntervalStyle));
 
     public override SqlValue Parse(string text, int modifier, EvaluationContext context)
     {
         int fields = modifier < 0 ? 0 : (modifier >> 16) & 0x7FFF;
-        return SqlValue.From(IntervalParser.Parse(text, fields == 0x7FFF ? IntervalFields.All : (IntervalFields)fields));
+        return SqlValue.From(IntervalParser.Parse(text, context.IntervalStyle, fields == 0x7FFF ? IntervalFields.All : (IntervalFields)fields));
     }
 
     public override string Format(SqlValue value, EvaluationContext context) => IntervalText.Format(value.Interval, context.IntervalStyle);

@@ -50,13 +50,14 @@ internal static class BitStrings
         ];
         foreach ((string symbol, string name, Func<bool, bool, bool> combine) in all)
         {
-            catalog.AddOperator($"{symbol}(bit, bit) bit", (arguments, _) =>
-            {
-                (string left, string right) = (arguments[0].Text, arguments[1].Text);
-                return left.Length == right.Length
-                    ? SqlValue.From(string.Concat(left.Select((bit, i) => combine(bit == '1', right[i] == '1') ? '1' : '0')))
-                    : throw new SqlException(SqlState.StringLengthMismatch, $"cannot {name} bit strings of different sizes");
-            });
+            catalog.AddOperator($"{symbol}(bit, bit) bit", (arguments, _) => SqlValue.From(Combine(arguments[0].Text, arguments[1].Text)));
+            catalog.AddAggregate($"bit_{name.ToLowerInvariant()}(bit) bit", _ => () => new Fold<string?>(null,
+                (bits, arguments, _) => bits is null ? arguments[0].Text : Combine(bits, arguments[0].Text),
+                static (bits, _) => bits is null ? SqlValue.Null : SqlValue.From(bits)));
+
+            string Combine(string left, string right) => left.Length == right.Length
+                ? string.Concat(left.Select((bit, i) => combine(bit == '1', right[i] == '1') ? '1' : '0'))
+                : throw new SqlException(SqlState.StringLengthMismatch, $"cannot {name} bit strings of different sizes");
         }
     }
 

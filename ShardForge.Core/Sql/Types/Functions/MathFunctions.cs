@@ -91,14 +91,16 @@ internal static class MathFunctions
         catalog.Add("power(numeric, numeric) numeric", power);
         catalog.Add("pow(numeric, numeric) numeric", power);
         catalog.AddOperator("^(numeric, numeric) numeric", power);
-        catalog.Add("div(numeric, numeric) numeric", static (arguments, _) =>
-            SqlValue.From(((arguments[0].Numeric - (arguments[0].Numeric % arguments[1].Numeric)) / arguments[1].Numeric).Round(0)));
+        catalog.Add("div(numeric, numeric) numeric", static (arguments, _) => SqlValue.From(Divide(arguments[0].Numeric, arguments[1].Numeric)));
         catalog.Add("scale(numeric) int4", static (arguments, _) =>
             arguments[0].Numeric.IsFinite ? SqlValue.From((long)arguments[0].Numeric.DecimalPlaces) : SqlValue.Null);
         catalog.Add("min_scale(numeric) int4", static (arguments, _) =>
             arguments[0].Numeric.IsFinite ? SqlValue.From((long)arguments[0].Numeric.WithoutTrailingZeros().DecimalPlaces) : SqlValue.Null);
         catalog.Add("factorial(int8) numeric", static (arguments, _) => SqlValue.From(Factorial(arguments[0].Integer)));
     }
+
+    private static SqlNumeric Divide(SqlNumeric dividend, SqlNumeric divisor) =>
+        dividend.IsFinite ? ((dividend - (dividend % divisor)) / divisor).Round(0) : dividend / divisor;
 
     private static SqlNumeric Factorial(long number)
     {
@@ -116,7 +118,8 @@ internal static class MathFunctions
     {
         AddFloat(catalog, "sqrt", SquareRoot);
         AddFloat(catalog, "cbrt", Math.Cbrt);
-        AddFloat(catalog, "exp", Math.Exp);
+        catalog.Add("exp(float8) float8", static (arguments, _) => NumberFunctions.Check(
+            Math.Exp(arguments[0].Float), arguments, isSingle: false, mayBeZero: double.IsInfinity(arguments[0].Float)));
         AddFloat(catalog, "ln", static value => Math.Log(CheckLogarithm(value)));
         AddFloat(catalog, "log", static value => Math.Log10(CheckLogarithm(value)));
         AddFloat(catalog, "log10", static value => Math.Log10(CheckLogarithm(value)));
@@ -128,7 +131,7 @@ internal static class MathFunctions
         catalog.Add("pi() float8", static (_, _) => SqlValue.From(Math.PI));
         FunctionBody power = static (arguments, _) => NumberFunctions.Check(
             Power(arguments[0].Float, arguments[1].Float), arguments, isSingle: false, mayBeZero: arguments[0].Float == 0
-                || !double.IsFinite(arguments[1].Float));
+                || !double.IsFinite(arguments[0].Float) || !double.IsFinite(arguments[1].Float));
         catalog.Add("power(float8, float8) float8", power);
         catalog.Add("pow(float8, float8) float8", power);
         catalog.AddOperator("^(float8, float8) float8", power);

@@ -10,6 +10,8 @@ namespace ShardForge.Sql.Types.Functions;
 /// unless the template has a place for it.</remarks>
 internal sealed class NumberTemplate
 {
+    private const string EscapedQuote = "\\\"";
+
     private static readonly string[] s_pieces =
         ["EEEE", "MI", "PL", "SG", "PR", "RN", "TH", "FM", "9", "0", ".", "D", ",", "G", "S", "L", "V", "B"];
 
@@ -33,7 +35,8 @@ internal sealed class NumberTemplate
         bool isBehindShift = false;
         for (int at = 0; at < template.Length;)
         {
-            string piece = template[at] == '"' ? Quoted(template, at) : Find(template.AsSpan(at)) ?? template[at].ToString();
+            string piece = template[at] == '"' ? Quoted(template, at)
+                : template.AsSpan(at).StartsWith(EscapedQuote) ? EscapedQuote : Find(template.AsSpan(at)) ?? template[at].ToString();
             at += piece.Length;
             _isUnpadded |= piece == "FM";
             isBehindPoint |= piece is "." or "D";
@@ -64,7 +67,7 @@ internal sealed class NumberTemplate
     private static string Unquoted(string piece)
     {
         int at = 0;
-        return piece[0] == '"' ? TimeTemplate.ReadQuoted(piece, ref at) : piece;
+        return piece[0] == '"' ? TimeTemplate.ReadQuoted(piece, ref at) : piece == EscapedQuote ? "\"" : piece;
     }
 
     private static string? Find(ReadOnlySpan<char> rest)
@@ -103,7 +106,7 @@ internal sealed class NumberTemplate
         SqlNumeric rounded = value.IsFinite
             ? (value * SqlNumeric.From((long)Math.Pow(10, _shift))).Round(_fractionPlaces)
             : SqlNumeric.Zero;
-        bool isNegative = rounded.Sign < 0;
+        bool isNegative = (value.IsFinite ? rounded.Sign : value.IsNaN ? 0 : value.Sign) < 0;
         string digits = BigInteger.Abs(rounded.Digits).ToString(CultureInfo.InvariantCulture).PadLeft(_fractionPlaces + 1, '0');
         string whole = digits[..(digits.Length - _fractionPlaces)].TrimStart('0');
         string fraction = digits[(digits.Length - _fractionPlaces)..];
@@ -111,10 +114,12 @@ internal sealed class NumberTemplate
             whole = "0";
         if (value.IsNaN && _wholePlaces >= 3)
             (whole, fraction) = ("NaN", "");
+        else if (!value.IsFinite && !value.IsNaN && _wholePlaces >= "Infinity".Length)
+            (whole, fraction) = ("Infinity", "");
         else if (whole.Length > _wholePlaces || !value.IsFinite)
             (whole, fraction) = (new string('#', _wholePlaces), new string('#', _fractionPlaces));
         if (_isUnpadded)
-            fraction = fraction[..Math.Max(fraction.TrimEnd('0').Length, _lastZero + 1)];
+            fraction = fraction[..Math.Clamp(_lastZero + 1, fraction.TrimEnd('0').Length, fraction.Length)];
         // Something must be left of a zero.
         if (_isUnpadded && whole.Length == 0 && fraction.Length == 0 && _wholePlaces > 0)
             whole = "0";
@@ -158,17 +163,17 @@ internal sealed class NumberTemplate
                     place++;
                     break;
                 case "." or "D":
-                    text.Append(pending).Append('.');
+                    text.Append(pending).Append(_fractionPlaces > 0 && !whole.AsSpan().ContainsAny('N', 'I') ? "." : "");
                     pending = "";
                     isBehindPoint = true;
                     break;
                 case "," or "G":
-                    text.Append(place > firstDigit ? "," : _isUnpadded ? "" : " ");
+                    text.Append(place > firstDigit || isBehindPoint ? "," : _isUnpadded ? "" : " ");
                     break;
                 case "S" when text.Length == 0 && place == 0:
                     break;
                 case "TH" or "th" or "Th" or "tH":
-                    text.Append(Ordinal(piece, whole, isNegative));
+                    text.Append(isBehindPoint ? "" : Ordinal(piece, whole, isNegative));
                     break;
                 default:
                     text.Append(FormatSign(piece, isNegative) ?? Unquoted(piece));

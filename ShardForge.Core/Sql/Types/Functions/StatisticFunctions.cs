@@ -48,7 +48,9 @@ internal static class StatisticFunctions
             return SqlValue.Null;
         SqlNumeric number = SqlNumeric.From(count);
         SqlNumeric dividend = (number * moments.Squares) - (moments.Sum * moments.Sum);
-        if (dividend.Sign <= 0 && !dividend.IsNaN)
+        if (dividend.IsNaN)
+            return SqlValue.From(dividend);
+        if (dividend.Sign <= 0)
             return SqlValue.From(SqlNumeric.Zero);
         SqlNumeric variance = dividend / (number * SqlNumeric.From(isSample ? count - 1 : count));
         return SqlValue.From(isRoot ? NumericSeries.Sqrt(variance, variance.DecimalPlaces) : variance);
@@ -59,7 +61,8 @@ internal static class StatisticFunctions
         double count = moments.Count + 1;
         double sum = moments.Sum + value;
         double distance = (value * count) - sum;
-        return new FloatMoments(count, sum, moments.Count > 0 ? moments.Distances + (distance * distance / (count * moments.Count)) : 0);
+        return new FloatMoments(count, sum, !double.IsFinite(value) ? double.NaN
+            : moments.Count > 0 ? moments.Distances + (distance * distance / (count * moments.Count)) : 0);
     }
 
     private static SqlValue Finish(FloatMoments moments, bool isSample, bool isRoot)

@@ -35,6 +35,9 @@ internal static class TimeFunctions
                 : throw new SqlException(SqlState.DateTimeOverflow, "cannot subtract infinite dates"));
         catalog.AddOperator("+(date, time) timestamp", static (arguments, _) => At(arguments[0].Integer, arguments[1].Integer));
         catalog.AddOperator("+(time, date) timestamp", static (arguments, _) => At(arguments[1].Integer, arguments[0].Integer));
+        catalog.Add("timestamptz(date, timetz) timestamptz", static (arguments, _) => At(arguments[0].Integer, arguments[1].TimeWithZone));
+        catalog.Add("timestamptz(date, time) timestamptz", static (arguments, context) =>
+            SqlValue.From(context.TimeZone.ToUtc(At(arguments[0].Integer, arguments[1].Integer).Integer)), Volatility.Stable);
         catalog.AddOperator("+(date, timetz) timestamptz", static (arguments, _) => At(arguments[0].Integer, arguments[1].TimeWithZone));
         catalog.AddOperator("+(timetz, date) timestamptz", static (arguments, _) => At(arguments[1].Integer, arguments[0].TimeWithZone));
         catalog.AddOperator("+(date, interval) timestamp",

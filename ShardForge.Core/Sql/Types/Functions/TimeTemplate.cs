@@ -278,7 +278,7 @@ internal static class TimeTemplate
     // ---- from text
 
     /// <summary>The parts of the template say which type it is.</summary>
-    public static (SqlType Type, SqlValue Value) ParseAny(string text, string template, EvaluationContext context)
+    public static (SqlType Type, SqlValue Value, int SecondsEast) ParseAny(string text, string template)
     {
         string[] names =
             [.. Split(template).Where(static piece => piece.Name.Length > 0).Select(static piece => piece.Name.ToUpperInvariant())];
@@ -289,10 +289,12 @@ internal static class TimeTemplate
         long timestamp = read.Local;
         (long days, long time) = Calendar.Split(timestamp);
         if (!hasTime)
-            return (SqlTypes.Date, SqlValue.From(days));
-        if (!hasDate)
-            return (SqlTypes.Time, SqlValue.From(time));
-        return Array.Exists(names, static name => name is "TZH" or "TZ" or "OF")
-            ? (SqlTypes.TimestampTz, SqlValue.From(read.ToUtc(context.TimeZone))) : (SqlTypes.Timestamp, SqlValue.From(timestamp));
+            return (SqlTypes.Date, SqlValue.From(days), 0);
+        if (!Array.Exists(names, static name => name is "TZH" or "TZ" or "OF"))
+            return hasDate ? (SqlTypes.Timestamp, SqlValue.From(timestamp), 0) : (SqlTypes.Time, SqlValue.From(time), 0);
+        long utc = read.ToUtc(SqlTimeZone.Utc);
+        int secondsEast = (int)((timestamp - utc) / Calendar.MicrosecondsPerSecond);
+        return hasDate ? (SqlTypes.TimestampTz, SqlValue.From(utc), secondsEast)
+            : (SqlTypes.TimeTz, SqlValue.From(new TimeWithZone(time, -secondsEast)), secondsEast);
     }
 }

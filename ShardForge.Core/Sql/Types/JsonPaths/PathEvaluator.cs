@@ -96,7 +96,8 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
                 _ignoresMissing = true;
                 if (descendants.First == 0)
                     found.Add(item);
-                TakeDescendants(descendants, item, 1, found);
+                if (descendants.Last > 0)
+                    TakeDescendants(descendants, item, 1, found);
                 break;
             case MethodStep call:
                 found.AddRange(_items.Call(call, item, _isStrict && !_ignoresMissing));

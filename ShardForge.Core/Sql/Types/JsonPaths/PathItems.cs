@@ -2,6 +2,7 @@ using System.Text;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Json;
+using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.JsonPaths;
 
@@ -171,8 +172,8 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
             throw Invalid("jsonpath item method .datetime() can only be applied to a string");
         if (template is not null)
         {
-            (SqlType type, SqlValue value) = Functions.TimeTemplate.ParseAny(text.Value, template, context);
-            return Create(type, value);
+            (SqlType type, SqlValue value, int secondsEast) = Functions.TimeTemplate.ParseAny(text.Value, template);
+            return Create(type, value, secondsEast);
         }
 
         // By its form: a date has hyphens, a time colons, and a zone stands behind a time.
@@ -192,7 +193,9 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
         {
             try
             {
-                return Create(wanted, wanted.Format.Parse(text.Value, context));
+                SqlValue value = wanted.Format.Parse(text.Value, context);
+                long local = wanted == SqlTypes.TimestampTz ? SqlTypes.Timestamp.Format.Parse(text.Value, context).Integer : value.Integer;
+                return Create(wanted, value, (int)((local - value.Integer) / Calendar.MicrosecondsPerSecond));
             }
             catch (SqlException)
             {
@@ -205,5 +208,7 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
 
     private static SqlException Invalid(string message) => new(SqlState.InvalidJsonTime, message);
 
-    private JsonTime Create(SqlType type, SqlValue value) => new(type, value, JsonWriter.ToJson(type, value, context));
+    /// <summary>A moment is shown with the offset that it was written with.</summary>
+    private static JsonTime Create(SqlType type, SqlValue value, int secondsEast) =>
+        new(type, value, JsonWriter.ToJson(type, value, new EvaluationContext { TimeZone = SqlTimeZone.Fixed(secondsEast) }));
 }

@@ -160,13 +160,13 @@ internal static class IntervalMath
     /// <summary>30 days become a month.</summary>
     public static SqlInterval JustifyDays(SqlInterval value)
     {
-        int months = value.Months + (value.Days / DaysPerMonth);
+        long months = (long)value.Months + (value.Days / DaysPerMonth);
         int days = value.Days % DaysPerMonth;
         if (months > 0 && days < 0)
             (months, days) = (months - 1, days + DaysPerMonth);
         else if (months < 0 && days > 0)
             (months, days) = (months + 1, days - DaysPerMonth);
-        return value with { Months = months, Days = days };
+        return value with { Months = ToMonths(months), Days = days };
     }
 
     /// <summary>Both, with one sign for all parts.</summary>
@@ -174,8 +174,11 @@ internal static class IntervalMath
     {
         Int128 all = ToMicroseconds(value);
         Int128 days = all / Calendar.MicrosecondsPerDay;
-        return new SqlInterval((long)(all % Calendar.MicrosecondsPerDay), (int)(days % DaysPerMonth), (int)(days / DaysPerMonth));
+        return new SqlInterval((long)(all % Calendar.MicrosecondsPerDay), (int)(days % DaysPerMonth), ToMonths(days / DaysPerMonth));
     }
+
+    private static int ToMonths(Int128 count) =>
+        count >= int.MinValue && count <= int.MaxValue ? (int)count : throw Calendar.OutOfRange("interval");
 
     // ---- fields
 

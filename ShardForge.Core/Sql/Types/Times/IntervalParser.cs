@@ -16,6 +16,8 @@ internal ref struct IntervalParser
     private decimal _microseconds;
     private decimal _days;
     private decimal _months;
+    private Units _seen;
+    private bool _negatesAll;
 
     private IntervalParser(string text, IntervalFields fields)
     {
@@ -24,11 +26,35 @@ internal ref struct IntervalParser
         _rest = text.AsSpan().Trim(" \t\n\r\f\v");
     }
 
+    /// <summary>Each may be given once.</summary>
+    [Flags]
+    private enum Units
+    {
+        None = 0,
+        Microsecond = 1 << 0,
+        Millisecond = 1 << 1,
+        Second = 1 << 2,
+        Minute = 1 << 3,
+        Hour = 1 << 4,
+        Day = 1 << 5,
+        Week = 1 << 6,
+        Month = 1 << 7,
+        Year = 1 << 8,
+        Decade = 1 << 9,
+        Century = 1 << 10,
+        Millennium = 1 << 11,
+        Time = Microsecond | Millisecond | Second | Minute | Hour,
+    }
+
     /// <summary><paramref name="fields"/>: of the type: the smallest one is the unit of a number that has none, as in <c>interval '5'
     /// day</c>.</summary>
-    public static SqlInterval Parse(string text, IntervalFields fields = IntervalFields.All)
+    public static SqlInterval Parse(string text, IntervalStyle style, IntervalFields fields = IntervalFields.All)
     {
         IntervalParser parser = new(text, fields);
+
+        // In the SQL standard a leading minus counts for all parts, unless another one has a sign of its own.
+        parser._negatesAll = style == IntervalStyle.SqlStandard && parser._rest.StartsWith('-')
+            && !text.Contains('+', StringComparison.Ordinal) && !parser._rest.Contains(" -", StringComparison.Ordinal);
         if (parser._rest.Length > 1 && parser._rest[0] is 'P' && parser._rest[1] != ' ')
             parser.ReadIso();
         else
@@ -70,16 +96,18 @@ internal ref struct IntervalParser
 
     private void ReadPiece()
     {
-        int length = _rest[1..].IndexOfAnyExcept(Texts.NumberSigns) + 1;
-        ReadOnlySpan<char> number = length == 0 ? _rest : _rest[..length];
-        _rest = _rest[number.Length..];
-        bool isNegative = number[0] == '-';
-        ReadOnlySpan<char> digits = number[0] is '-' or '+' ? number[1..] : number;
+        bool isNegative = _rest[0] == '-' || _negatesAll;
+        if (_rest[0] is '-' or '+')
+            _rest = _rest[1..].TrimStart(" \t\n");
+        int length = _rest.IndexOfAnyExcept(Texts.NumberSigns);
+        ReadOnlySpan<char> digits = length < 0 ? _rest : _rest[..length];
+        _rest = _rest[digits.Length..];
         if (digits.IsEmpty || !(char.IsAsciiDigit(digits[0]) || digits[0] == '.'))
             throw Invalid();
         if (digits.Contains(':'))
         {
             _microseconds += ReadTime(digits) * (isNegative ? -1 : 1);
+            See(Units.Time);
         }
         else if (digits.Contains('-'))
         {
@@ -91,12 +119,18 @@ internal ref struct IntervalParser
                 throw month >= 12 ? FieldOutOfRange() : Invalid();
             decimal months = (ParseNumber(digits[..dash]) * 12) + month;
             _months += isNegative ? -months : months;
+            See(Units.Month);
         }
         else
         {
-            Add(ParseNumber(digits) * (isNegative ? -1 : 1), ReadUnit());
+            decimal count = ParseNumber(digits);
+            Units unit = UnitOf(ReadUnit());
+            Add(isNegative ? -count : count, unit);
+            See(unit == Units.Second && count % 1 != 0 ? Units.Second | Units.Millisecond | Units.Microsecond : unit);
         }
     }
+
+    private void See(Units units) => _seen = (_seen & units) == Units.None ? _seen | units : throw Invalid();
 
     private readonly decimal ReadTime(ReadOnlySpan<char> text)
     {
@@ -144,50 +178,48 @@ internal ref struct IntervalParser
             : _fields.HasFlag(IntervalFields.Day) ? "day" : _fields.HasFlag(IntervalFields.Month) ? "month" : "year";
     }
 
+    /// <summary>As in PostgreSQL, ten letters of a word count.</summary>
+    private readonly Units UnitOf(string word) => word[..Math.Min(word.Length, 10)] switch
+    {
+        "us" or "usec" or "usecs" or "usecond" or "useconds" or "microsecon" => Units.Microsecond,
+        "ms" or "msec" or "msecs" or "msecond" or "mseconds" or "millisecon" => Units.Millisecond,
+        "s" or "sec" or "secs" or "second" or "seconds" => Units.Second,
+        "m" or "min" or "mins" or "minute" or "minutes" => Units.Minute,
+        "h" or "hr" or "hrs" or "hour" or "hours" => Units.Hour,
+        "d" or "day" or "days" => Units.Day,
+        "w" or "week" or "weeks" => Units.Week,
+        "mon" or "mons" or "month" or "months" => Units.Month,
+        "y" or "yr" or "yrs" or "year" or "years" => Units.Year,
+        "dec" or "decs" or "decade" or "decades" => Units.Decade,
+        "c" or "cent" or "century" or "centuries" => Units.Century,
+        "mil" or "mils" or "millennium" or "millennia" => Units.Millennium,
+        _ => throw Invalid(),
+    };
+
     /// <summary>The fraction of a unit flows down: half a month is 15 days, half a day 12 hours; but half a year is six months.</summary>
-    private void Add(decimal count, string unit)
+    private void Add(decimal count, Units unit)
     {
         switch (unit)
         {
-            case "us" or "usec" or "usecs" or "useconds" or "microsecond" or "microseconds" or "microsecon":
-                _microseconds += count;
+            case Units.Microsecond or Units.Millisecond:
+                _microseconds += count * (unit == Units.Millisecond ? 1000 : 1);
                 break;
-            case "ms" or "msec" or "msecs" or "mseconds" or "millisecond" or "milliseconds" or "millisecon":
-                _microseconds += count * 1000;
-                break;
-            case "s" or "sec" or "secs" or "second" or "seconds":
+            case Units.Second:
                 _microseconds += Math.Round(count * Calendar.MicrosecondsPerSecond);
                 break;
-            case "m" or "min" or "mins" or "minute" or "minutes":
-                _microseconds += count * Calendar.MicrosecondsPerMinute;
+            case Units.Minute or Units.Hour:
+                _microseconds += count * (unit == Units.Hour ? Calendar.MicrosecondsPerHour : Calendar.MicrosecondsPerMinute);
                 break;
-            case "h" or "hr" or "hrs" or "hour" or "hours":
-                _microseconds += count * Calendar.MicrosecondsPerHour;
+            case Units.Day or Units.Week:
+                AddDays(count * (unit == Units.Week ? 7 : 1));
                 break;
-            case "d" or "day" or "days":
-                AddDays(count);
-                break;
-            case "w" or "week" or "weeks":
-                AddDays(count * 7);
-                break;
-            case "mon" or "mons" or "month" or "months":
+            case Units.Month:
                 _months += Math.Truncate(count);
                 AddDays((count - Math.Truncate(count)) * IntervalMath.DaysPerMonth);
                 break;
-            case "y" or "yr" or "yrs" or "year" or "years":
-                AddYears(count);
-                break;
-            case "dec" or "decs" or "decade" or "decades":
-                AddYears(count * 10);
-                break;
-            case "c" or "cent" or "century" or "centuries":
-                AddYears(count * 100);
-                break;
-            case "mil" or "mils" or "millennium" or "millennia":
-                AddYears(count * 1000);
-                break;
             default:
-                throw Invalid();
+                AddYears(count * unit switch { Units.Decade => 10, Units.Century => 100, Units.Millennium => 1000, _ => 1 });
+                break;
         }
     }
 
@@ -234,7 +266,7 @@ internal ref struct IntervalParser
                 ('S', true) => "second",
                 _ => throw Invalid(),
             };
-            Add(count, unit);
+            Add(count, UnitOf(unit));
             GetResult();
             _rest = _rest[(length + 1)..];
         }
@@ -248,7 +280,7 @@ internal ref struct IntervalParser
         if (parts.Length == 1 && length == (isTime ? 6 : 8))
             parts = [text[..^4], text[^4..^2], text[^2..]];
         foreach ((string part, string unit) in parts.Zip<string, string>(isTime ? ["hour", "minute", "second"] : ["year", "month", "day"]))
-            Add(ParseNumber(part), unit);
+            Add(ParseNumber(part), UnitOf(unit));
         GetResult();
         _rest = _rest[length..];
     }

@@ -30,7 +30,7 @@ internal static class IntervalText
             text.Append('-');
         else if (isAfterNegative)
             text.Append('+');
-        TimeText.AppendTime(text, Math.Abs(value.Microseconds));
+        TimeText.AppendTime(text, value.Microseconds);
         return text.ToString();
     }
 
@@ -88,7 +88,7 @@ internal static class IntervalText
         {
             text.Append(CultureInfo.InvariantCulture, $"{SignOf(value.Months)}{Math.Abs(value.Months / 12)}-{Math.Abs(value.Months % 12)} ")
                 .Append(CultureInfo.InvariantCulture, $"{SignOf(value.Days)}{Math.Abs((long)value.Days)} {SignOf(value.Microseconds)}");
-            AppendShortTime(text, Math.Abs(value.Microseconds));
+            AppendShortTime(text, value.Microseconds);
             return text.ToString();
         }
 
@@ -97,7 +97,7 @@ internal static class IntervalText
             return text.Append(CultureInfo.InvariantCulture, $"{Math.Abs(value.Months / 12)}-{Math.Abs(value.Months % 12)}").ToString();
         if (value.Days != 0)
             text.Append(Math.Abs((long)value.Days)).Append(' ');
-        AppendShortTime(text, Math.Abs(value.Microseconds));
+        AppendShortTime(text, value.Microseconds);
         return text.ToString();
     }
 

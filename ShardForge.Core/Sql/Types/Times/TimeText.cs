@@ -24,9 +24,11 @@ internal static class TimeText
         return text.ToString();
     }
 
+    /// <summary>Without its sign.</summary>
     public static void AppendTime(StringBuilder text, long microseconds)
     {
-        text.Append(CultureInfo.InvariantCulture, $"{microseconds / Calendar.MicrosecondsPerHour:D2}:")
+        (long hours, microseconds) = (Math.Abs(microseconds / Calendar.MicrosecondsPerHour), Math.Abs(microseconds % Calendar.MicrosecondsPerHour));
+        text.Append(CultureInfo.InvariantCulture, $"{hours:D2}:")
             .Append(CultureInfo.InvariantCulture, $"{microseconds / Calendar.MicrosecondsPerMinute % 60:D2}:")
             .Append(CultureInfo.InvariantCulture, $"{microseconds / Calendar.MicrosecondsPerSecond % 60:D2}");
         AppendFraction(text, microseconds % Calendar.MicrosecondsPerSecond);
