@@ -57,9 +57,9 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         if (Options.PessimisticLockWait <= TimeSpan.Zero)
             return false;
 
-        // As long again as it has waited: who is in a deadlock finds out soon, and who waits for long asks seldom.
+        // As long again as it has waited: who is in a deadlock finds out soon, and who waits behind a few commits does not ask at all.
         TimeSpan waited = Options.TimeProvider.GetElapsedTime(position.EnteredAt), longest = Options.PessimisticLockWait;
-        TimeSpan wait = waited < longest / 8 ? longest / 8 : waited > longest ? longest : waited;
+        TimeSpan wait = waited < longest / 2 ? longest / 2 : waited > longest ? longest : waited;
         leader.PessimisticLocks.NoteWaiter(position, 1);
         long begun = Options.TimeProvider.GetTimestamp();
         try
