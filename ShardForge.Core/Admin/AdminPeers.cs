@@ -7,8 +7,8 @@ namespace ShardForge.Admin;
 /// <summary>What a node asks the others for an overview, and how they answer.</summary>
 /// <remarks><code>
 /// question | version 1 | question 1 |
-/// answer   | JSON, UTF-8: <see cref="NodeReport"/>, or a list of <see cref="LockOverview"/>; nothing: not known here, or not for the one
-/// who asks
+/// answer   | JSON, UTF-8: <see cref="NodeReport"/>, or a list of <see cref="LockOverview"/>;
+///            nothing: not known here, or not for the one who asks
 /// </code>
 /// A node of an older build has no handler for the service, and is asked again each time. Versions: 1 (this one).</remarks>
 internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler

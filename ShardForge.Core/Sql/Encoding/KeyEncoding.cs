@@ -12,21 +12,19 @@ namespace ShardForge.Sql.Encodings;
 /// <summary>Values as bytes that compare as the values do, one behind the other without lengths. For ever: keys on disk are made of
 /// them.</summary>
 /// <remarks><code>
-/// integers, boolean, dates, times   80+n, n significant bytes; negative: 7F-n, n bytes of the two's complement      300 = 82 01 2C   -1
-/// = 7F
-/// text, char without blanks         UTF-8, in it 01 → 02 01 and 02 → 02 02; end 01                                  'a' = 61 01
-/// bytea                             80, then as text, and 00 → 02 00                                                \x00ff = 80 02 00 FF
-/// 01
-/// uuid                              80, its 16 bytes
-/// real, double precision            80, the double's bits: sign flipped, negative ones complemented                 1.5 = 80 BF F8 00 00
-/// 00 00 00 00
-/// numeric                           see <see cref="NumericKey"/>                                                    12.5 = 8F 81 01 0E
-/// 34 01
-/// interval                          16 bytes of microseconds, sign flipped; a month has 30 days
-/// enum                              its place, as an integer
-/// inet, cidr; arrays, jsonb, …      as bytea: see NetworkAddress and ContainerKey
-/// NULL                              FF, above all; where it comes first 00
-/// descending                        every byte complemented                                                         1 = 7E FE   NULL = 00
+/// integers, boolean,       80+n, n significant bytes;                          300 = 82 01 2C
+///   dates, times           negative: 7F-n, n bytes of the two's complement     -1 = 7F
+/// text, char (no blanks)   UTF-8, in it 01 → 02 01 and 02 → 02 02; end 01      'a' = 61 01
+/// bytea                    80, then as text, and 00 → 02 00                    \x00ff = 80 02 00 FF 01
+/// uuid                     80, its 16 bytes
+/// real, double precision   80, the double's bits: sign flipped,                1.5 = 80 BF F8 00 00 00 00 00 00
+///                          negative ones complemented
+/// numeric                  see <see cref="NumericKey"/>                        12.5 = 8F 81 01 0E 34 01
+/// interval                 16 bytes of microseconds, sign flipped; a month has 30 days
+/// enum                     its place, as an integer
+/// inet, cidr; arrays, …    as bytea: see NetworkAddress and ContainerKey
+/// NULL                     FF, above all; where it comes first 00
+/// descending               every byte complemented                             1 = 7E FE   NULL = 00
 /// </code>
 /// Some values do not come back as they were: the scale of a numeric, -0, the blanks of a char, intervals. See <see cref="IsLossy"/>.
 /// All integers share one form, so that a column may grow from integer to bigint without a new key.</remarks>

@@ -11,8 +11,7 @@ namespace ShardForge.Sql.Encodings;
 /// </code>
 /// The slot is at the end, so keys of one shard are in the order of their columns; and it is a function of the columns, so equal rows have
 /// equal keys. Tables and indexes are left out of the hash: <c>customers(42)</c> and <c>orders(42, 7)</c>, both placed by the customer,
-/// share a
-/// shard.</remarks>
+/// share a shard.</remarks>
 internal static class TableKey
 {
     public const int SlotBytes = 2;

@@ -116,6 +116,11 @@ internal sealed class Lexer
             string digits = _strings.ReadPlain(_at + 1, out int end);
             Add(first is 'b' or 'B' ? TokenKind.BitString : TokenKind.HexString, digits, _at, end);
         }
+        else if (second == '\'' && first is 'n' or 'N')
+        {
+            // N'text' is short for nchar 'text'.
+            Add(TokenKind.Keyword, "nchar", _at, _at + 1);
+        }
         else if (second == '&' && first is 'u' or 'U' && At(_at + 2) == '\'')
         {
             string raw = _strings.ReadPlain(_at + 2, out int end);

@@ -13,10 +13,11 @@ namespace ShardForge.Sql.Objects;
 /// <summary>SQL that a definition keeps, with what its names mean.</summary>
 internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects, IReadOnlyList<UsedRelation> Relations)
 {
-    public IEnumerable<uint> Needs => Objects.Select(static used => CatalogTypes.SourceOf(used.Oid))
+    public IEnumerable<uint> Needs => Objects.Where(static used => used.Time is null)
+        .Select(static used => CatalogTypes.SourceOf(used.Oid))
         .Concat(Relations.Select(static used => CatalogObjects.OidOf(used.Id)));
 
-    /// <summary>The text with a schema before each name, so that it means the same under every search path.</summary>
+    /// <summary>The text with a schema before each name, and its times fixed, so that it means the same in every session.</summary>
     public string Qualify() => Rename(oid: 0, "", "");
 
     /// <summary>The same, with another name for one object.</summary>
@@ -37,8 +38,16 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
                 ? Join(schema, name) + alias : Join(used.Schema, used.Name);
         }
 
-        return Replace(Text, (tokens, at) => names.GetValueOrDefault(tokens[at].Position));
+        return Replace(Text, (tokens, at) => names.GetValueOrDefault(tokens[at].Position) ?? FindTime(tokens[at]));
     }
+
+    /// <summary>The text with dates and times spelled so that no time zone, date style or later day changes what they mean.</summary>
+    public string FixTimes() => Replace(Text, (tokens, at) => FindTime(tokens[at]));
+
+    private string? FindTime(Token token) => token.Kind == TokenKind.String
+        && Objects.FirstOrDefault(used => used.Position == token.Position) is { Time: { } time, LiteralType: { } type }
+            ? ExpressionText.Write(new StringLiteral(0, type.Format.Format(time, EvaluationContext.Default)))
+            : null;
 
     public string ReplaceLiterals(Func<SqlType, string, string> change) => Replace(Text, (tokens, at) =>
         tokens[at].Kind == TokenKind.String && Objects.FirstOrDefault(used => used.Position == tokens[at].Position)?.LiteralType is { } type

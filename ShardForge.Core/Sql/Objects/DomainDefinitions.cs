@@ -44,7 +44,7 @@ internal sealed class DomainDefinitions(DefinitionContext context)
             return domain with { Default = null };
         PlanContext plan = context.CreatePlan();
         plan.Types.Assign(plan.Expressions.Bind(value, new Scope(outer: null)), BaseOf(domain), TypeModifier.None, value.Position);
-        return domain with { Default = context.Write(value) };
+        return domain with { Default = context.Write(value, [], BaseOf(domain)) };
     }
 
     private UserType WithCheck(UserType domain, CheckConstraint check)
@@ -52,7 +52,7 @@ internal sealed class DomainDefinitions(DefinitionContext context)
         string name = check.Name
             ?? context.ChooseName(domain.Schema, [domain.Name, "check"], domain.Checks.Select(static each => each.Name));
         RequireFree(domain, name);
-        string condition = context.Write(check.Condition);
+        string condition = context.Write(check.Condition, [new Column { Id = 1, Name = "value", Type = BaseOf(domain) }]);
         DomainBinder.BindCondition(context.CreatePlan(), condition, BaseOf(domain));
         return domain with { Checks = [.. domain.Checks, new DomainCheck(context.Change.TakeId(), name, condition, !check.IsNotValid)] };
     }

@@ -100,7 +100,7 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
     {
         SqlType type = _plan.Types.Resolve(written.Type);
         RoutineParameter parameter =
-            new(written.Name, written.Mode, type.Oid, written.Default is null ? null : context.Write(written.Default));
+            new(written.Name, written.Mode, type.Oid, written.Default is null ? null : context.Write(written.Default, [], type));
         string? fault = parameter switch
         {
             _ when written.Type.IsSetOf => "functions cannot accept set arguments",

@@ -127,6 +127,8 @@ internal sealed class TypeBinder(PlanContext plan)
         try
         {
             SqlValue value = type.Format.Parse(literal.Value.Text, modifier, plan.Evaluation);
+            if (!type.IsUserDefined && (type.Element ?? type.RangeElement ?? type).Category == TypeCategory.DateTime)
+                plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type, Time = value });
             return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
         }
         catch (SqlException error)

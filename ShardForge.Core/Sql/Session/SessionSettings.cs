@@ -16,6 +16,7 @@ internal sealed class SessionSettings
     private static readonly ImmutableSortedDictionary<string, string> s_defaults = new Dictionary<string, string>(TuningSettings.All)
     {
         ["application_name"] = "",
+        ["array_nulls"] = "on",
         ["bytea_output"] = "hex",
         ["check_function_bodies"] = "on",
         ["client_encoding"] = "UTF8",
@@ -25,6 +26,7 @@ internal sealed class SessionSettings
         ["default_tablespace"] = "",
         ["default_transaction_isolation"] = "read committed",
         ["default_transaction_read_only"] = "off",
+        ["default_with_oids"] = "off",
         ["escape_string_warning"] = "on",
         ["extra_float_digits"] = "1",
         ["idle_in_transaction_session_timeout"] = "0",
@@ -46,8 +48,10 @@ internal sealed class SessionSettings
         ["max_index_keys"] = "32",
         ["max_prepared_transactions"] = "0",
         ["password_encryption"] = "scram-sha-256",
+        ["quote_all_identifiers"] = "off",
         ["role"] = NoRole,
         ["row_security"] = "on",
+        ["session_replication_role"] = "origin",
         ["scram_iterations"] = "4096",
         ["search_path"] = "\"$user\", public",
         ["server_encoding"] = "UTF8",
@@ -62,6 +66,7 @@ internal sealed class SessionSettings
         ["timezone"] = "UTC",
         ["transaction_isolation"] = "read committed",
         ["transaction_read_only"] = "off",
+        ["transform_null_equals"] = "off",
         ["work_mem"] = "64MB",
         ["xmloption"] = "content",
     }.ToImmutableSortedDictionary(StringComparer.Ordinal);

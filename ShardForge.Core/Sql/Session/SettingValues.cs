@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text.RegularExpressions;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Session;
@@ -33,6 +34,7 @@ internal static partial class SettingValues
     {
         "timezone" when double.TryParse(value, CultureInfo.InvariantCulture, out double hours) && Math.Abs(hours) < 16 =>
             SqlTimeZone.Fixed((int)(hours * 3_600)).Name,
+        "timezone" when value.StartsWith("INTERVAL '", StringComparison.OrdinalIgnoreCase) => ZoneOfInterval(value).Name,
         "timezone" => SqlTimeZone.Find(value).Name,
         "client_encoding" => NormalizeEncoding(value),
         "intervalstyle" => OneOf("IntervalStyle", value, "postgres", "postgres_verbose", "sql_standard", "iso_8601"),
@@ -45,7 +47,9 @@ internal static partial class SettingValues
         "synchronous_commit" when value is "local" or "remote_write" or "remote_apply" => value,
         "check_function_bodies" or "default_transaction_read_only" or "escape_string_warning" or "jit" or "row_security"
             or "synchronize_seqscans" or "synchronous_commit" or "transaction_read_only" => ToFlag(key, value),
-        "standard_conforming_strings" => RequireDefault(key, ToFlag(key, value)),
+        "session_replication_role" => RequireDefault(key, OneOf(key, value, "origin", "replica", "local")),
+        "standard_conforming_strings" or "array_nulls" or "default_with_oids" or "transform_null_equals" or "quote_all_identifiers" =>
+            RequireDefault(key, ToFlag(key, value)),
         "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),
         "default_table_access_method" or "default_tablespace" or "password_encryption" => RequireDefault(key, value),
         "lc_messages" when value.StartsWith("en_", StringComparison.Ordinal) => value,
@@ -71,6 +75,13 @@ internal static partial class SettingValues
 
     private static string OneOf(string key, string value, params string[] allowed) =>
         Array.Find(allowed, each => each.Equals(value, StringComparison.OrdinalIgnoreCase)) ?? throw Invalid(key, value);
+
+    // An interval counts east of Greenwich, unlike the same digits in the name of a zone.
+    private static SqlTimeZone ZoneOfInterval(string value) =>
+        IntervalParser.Parse(value.Split('\'')[1], IntervalStyle.Postgres) is { Months: 0, Days: 0 } offset
+        && offset.Microseconds / 1_000_000 is > -16 * 3_600 and < 16 * 3_600 and long seconds
+            ? SqlTimeZone.Fixed((int)seconds)
+            : throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"TimeZone\": \"{value}\"");
 
     private static string RequireDefault(string key, string value) =>
         value == SessionSettings.DefaultOf(key) ? value : throw SqlException.NotSupported($"{key} = {value}");

@@ -13,8 +13,8 @@ namespace ShardForge.Sql.Session;
 
 /// <summary>SQL on one node: what its sessions share. Safe for concurrent use.</summary>
 /// <remarks><code>
-/// SqlSession ─► StatementCache (parsed) ─► CatalogReader (definitions) ─► StatementCache (planned) ─► StatementRun ─► TransactionStore
-/// ─► StoreClient
+/// SqlSession ─► StatementCache (parsed) ─► CatalogReader (definitions) ─► StatementCache (planned)
+///            ─► StatementRun ─► TransactionStore ─► StoreClient
 /// </code></remarks>
 internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers, PeerBroadcast broadcast)
 {

@@ -1,6 +1,6 @@
 namespace ShardForge.Sql.Session;
 
-/// <summary>Settings by which scripts and drivers tune PostgreSQL's planner, memory and sockets, with its defaults.</summary>
+/// <summary>Settings by which scripts and drivers tune PostgreSQL's planner, memory, log and sockets, with its defaults.</summary>
 /// <remarks>None of them changes an answer there. A session keeps and shows them, and they steer nothing here.</remarks>
 internal static class TuningSettings
 {
@@ -17,6 +17,7 @@ internal static class TuningSettings
         parallel_tuple_cost=0.1 min_parallel_table_scan_size=8MB min_parallel_index_scan_size=512kB
         maintenance_work_mem=64MB hash_mem_multiplier=2 temp_buffers=8MB vacuum_cost_delay=0 deadlock_timeout=1s
         tcp_keepalives_count=0 tcp_keepalives_idle=0 tcp_keepalives_interval=0 tcp_user_timeout=0 client_connection_check_interval=0
+        log_statement=none log_min_duration_statement=-1 log_min_messages=warning log_min_error_statement=error log_duration=off
         default_transaction_deferrable=off transaction_deferrable=off
         """;
 

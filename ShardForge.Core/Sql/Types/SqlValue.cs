@@ -17,8 +17,8 @@ namespace ShardForge.Sql.Types;
 /// numeric                                       digits                            their scale; or all of it, see SqlNumeric
 /// enum                                          place among the labels            the label
 /// text, varchar, char, name                     0                                 string
-/// bytea, uuid, interval, jsonb, array, record   0                                 byte[], Guid, SqlInterval, JsonValue, SqlArray,
-/// SqlRecord
+/// bytea, uuid, interval, jsonb, array, record   0                                 byte[], Guid, SqlInterval, JsonValue,
+///                                                                                 SqlArray, SqlRecord
 /// </code>
 /// So the default is NULL, and numbers and times need no allocation.</remarks>
 internal readonly struct SqlValue

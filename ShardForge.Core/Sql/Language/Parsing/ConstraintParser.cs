@@ -147,7 +147,8 @@ internal sealed class ConstraintParser(Grammar grammar)
         }
 
         List<OptionItem> options = _tokens.Accept("with") ? _grammar.Options.ParseAssigned() : [];
-        RefuseTablespace();
+        if (_tokens.Accept("using", "index"))
+            ParseTablespace();
         return new KeyConstraint(position, name, isPrimary, columns)
         {
             Include = include,
@@ -157,10 +158,13 @@ internal sealed class ConstraintParser(Grammar grammar)
         };
     }
 
-    private void RefuseTablespace()
+    /// <summary>Scripts that tools write name the default one, which is all there is.</summary>
+    public void ParseTablespace()
     {
-        if (_tokens.Is("using", "index"))
-            throw SqlException.NotSupported("USING INDEX TABLESPACE", _tokens.Position);
+        _tokens.Expect("tablespace");
+        int position = _tokens.Position;
+        if (_tokens.Name() != "pg_default")
+            throw SqlException.NotSupported("A TABLESPACE other than pg_default", position);
     }
 
     public bool ParseNullsNotDistinct()

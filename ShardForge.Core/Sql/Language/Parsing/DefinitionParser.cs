@@ -172,7 +172,9 @@ internal sealed class DefinitionParser(Grammar grammar)
                 _tokens.Expect("preserve", "rows");
         }
 
-        return _tokens.Is("tablespace") ? throw SqlException.NotSupported("TABLESPACE", _tokens.Position) : options;
+        if (_tokens.Is("tablespace"))
+            _grammar.Constraints.ParseTablespace();
+        return options;
     }
 
     private CreateTableAs ParseTableAs(int position, TablePersistence persistence, bool isMaterializedView)
@@ -226,7 +228,7 @@ internal sealed class DefinitionParser(Grammar grammar)
             Options = _tokens.Accept("with") ? _grammar.Options.ParseAssigned() : [],
         };
         if (_tokens.Is("tablespace"))
-            throw SqlException.NotSupported("TABLESPACE", _tokens.Position);
+            _grammar.Constraints.ParseTablespace();
         return _tokens.Accept("where") ? index with { Where = _grammar.Expressions.Parse() } : index;
     }
 

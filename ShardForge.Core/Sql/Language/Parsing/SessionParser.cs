@@ -218,7 +218,7 @@ internal sealed class SessionParser(Grammar grammar)
             return _grammar.Options.ParseValue();
         string offset = _tokens.String();
         _grammar.Types.ParseIntervalFields(TypeReference.BuiltIn(_tokens.Position, "interval"));
-        return offset;
+        return offset.TrimStart('+', '-').All(char.IsAsciiDigit) ? offset : $"INTERVAL '{offset}'";
     }
 
     private string ParseVariable()

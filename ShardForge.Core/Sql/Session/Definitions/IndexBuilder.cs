@@ -29,7 +29,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
             IsNullsNotDistinct = create.IsNullsNotDistinct,
             Columns = [.. create.Items.Select(item => ToColumn(table, item))],
             Included = [.. create.Include.Select(name => Find(table, name, position: 0))],
-            Condition = create.Where is null ? null : context.Write(create.Where),
+            Condition = create.Where is null ? null : context.Write(create.Where, table.Columns),
             Options = StorageOptions.Read(create.Options),
         };
         index = StorageOptions.Place(table, index with
@@ -102,7 +102,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
         item.Value is ColumnReference column ? Find(table, column.Name, item.Position) : 0, item.IsDescending,
         item.IsNullsFirst ?? item.IsDescending)
     {
-        Expression = item.Value is ColumnReference ? null : context.Write(item.Value),
+        Expression = item.Value is ColumnReference ? null : context.Write(item.Value, table.Columns),
         OperatorClass = item.OperatorClass?.Name is { } name && name.EndsWith("_pattern_ops", StringComparison.Ordinal) ? name : null,
     };
 

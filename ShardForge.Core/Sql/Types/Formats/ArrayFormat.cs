@@ -74,8 +74,8 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
     }
 
     /// <summary><code>
-    /// dimensions 4 | has NULLs 4 | oid of elements 4 | length 4, lower bound 4, for each dimension | length 4 (-1: NULL), bytes, for
-    /// each element
+    /// dimensions 4 | has NULLs 4 | oid of elements 4 | length 4, lower bound 4, for each dimension |
+    /// length 4 (-1: NULL), bytes, for each element
     /// </code></summary>
     public override void Write(SqlValue value, IBufferWriter<byte> output)
     {
