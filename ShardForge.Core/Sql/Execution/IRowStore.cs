@@ -32,6 +32,10 @@ internal interface IRowStore
     ValueTask<byte[]?[]> GetToInsertAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         GetToWriteAsync(keys, cancellationToken);
 
+    /// <summary>The same for keys of <see cref="NextRowId"/>: nobody else wants them, so they are checked at the commit and not locked.</summary>
+    ValueTask<byte[]?[]> GetUncontendedAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        GetToInsertAsync(keys, cancellationToken);
+
     /// <summary>Gives a statement that has written nothing yet a newer snapshot, under which its plan still holds (R45).</summary>
     /// <returns>False: it has to begin again, by a <see cref="StatementOutdatedException"/>.</returns>
     ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken) => new(result: false);

@@ -287,7 +287,8 @@ internal sealed class TableScanNode : PlanNode
             (rowKeys ??= []).Add(Layout.RowKeyOf(key, value));
     }
 
-    private void AddRow(List<SqlValue[]> rows, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+    /// <summary>Adds a stored row, if it passes the filter.</summary>
+    public void AddRow(List<SqlValue[]> rows, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
     {
         run.Cancellation.ThrowIfCancellationRequested();
         SqlValue[] row = Copy(seed);

@@ -39,6 +39,7 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     private readonly SnapshotReads _reads = client.Context.Reads;
     private Timestamp _readAt = transaction.Start;
     private SortedMap? _frozen;
+    private long _uncontendedCount;
     private bool _hasCatalogChanged;
     private (SharedKey Key, byte[]? Value)? _shared;        // what the statement was planned by
     private long? _putsBeforeStatement;                     // null: no statement has begun
@@ -53,8 +54,9 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public SnapshotUse Use => use;
 
-    /// <summary>It has taken so many locks that its inserts take none, and has changed no definition.</summary>
-    public bool IsLoading => use == SnapshotUse.Statement && Transaction.LockCount >= InsertLocksMax && Schema is null && !_hasCatalogChanged;
+    /// <summary>It has inserted or locked so much that its inserts take no locks, and has changed no definition.</summary>
+    public bool IsLoading =>
+        use == SnapshotUse.Statement && Transaction.LockCount + _uncontendedCount >= InsertLocksMax && Schema is null && !_hasCatalogChanged;
 
     /// <summary>A statement sees what a statement alone would see.</summary>
     public bool SeesCommittedOnly => use != SnapshotUse.Transaction && Transaction.Writes.Count == 0 && Schema is null;
@@ -165,6 +167,12 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public ValueTask<byte[]?[]> GetToInsertAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         GetToWriteAsync(keys, InsertLocksMax, cancellationToken);
+
+    public ValueTask<byte[]?[]> GetUncontendedAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    {
+        _uncontendedCount += keys.Count;
+        return GetToWriteAsync(keys, locksMax: 0, cancellationToken);
+    }
 
     /// <summary>Keys beyond the bound are read at the statement's snapshot, and the commit fails where one has changed since.</summary>
     private ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int locksMax, CancellationToken cancellationToken)

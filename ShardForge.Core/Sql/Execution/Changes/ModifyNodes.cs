@@ -80,11 +80,15 @@ internal static class FoundRows
             return found;
 
         // Others queue for the row while this statement holds it, and beginning again by an exception takes longer than the statement.
-        if (source is not TableScanNode { IsPureLookup: true }
+        if (source is not TableScanNode { IsPureLookup: true } lookup
             || !await run.Store.TryRenewSnapshotAsync(run.Cancellation).ConfigureAwait(false))
             throw new StatementOutdatedException();
-        found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        await LockRowsNode.LockAsync(found, keySlot, valueSlot, run).ConfigureAwait(false);
+
+        // The lock has the newest value, which is that of the new snapshot.
+        byte[] key = found[0][keySlot].Bytes;
+        found.Clear();
+        if (await run.Store.GetToWriteAsync([key], run.Cancellation).ConfigureAwait(false) is [{ } newest])
+            lookup.AddRow(found, key, newest, run, seed);
         return found;
     }
 }

@@ -19,6 +19,8 @@ internal sealed class TableWriter(Table table, StatementRun run)
 
     private TableStorage Storage => table.Storage;
 
+    private bool HasOnlyHiddenKey => _unique.Length == 0 && table.Columns.Any(static column => column.IsHidden);
+
     /// <summary>Reads, and locks where that is wanted, every key that the rows will need.</summary>
     /// <remarks><paramref name="failsOnConflict"/>: the statement fails where one of the keys is taken.</remarks>
     public ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows, bool failsOnConflict = false)
@@ -80,9 +82,9 @@ internal sealed class TableWriter(Table table, StatementRun run)
     {
         if (asked.Count == 0)
             return;
-        byte[]?[] values = failsOnConflict
-            ? await run.Store.GetToInsertAsync(asked, run.Cancellation).ConfigureAwait(false)
-            : await run.Store.GetToWriteAsync(asked, run.Cancellation).ConfigureAwait(false);
+        byte[]?[] values = await (!failsOnConflict ? run.Store.GetToWriteAsync(asked, run.Cancellation)
+            : HasOnlyHiddenKey ? run.Store.GetUncontendedAsync(asked, run.Cancellation)
+            : run.Store.GetToInsertAsync(asked, run.Cancellation)).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
         {
             if (values[i] is not null)
