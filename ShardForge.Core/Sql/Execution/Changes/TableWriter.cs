@@ -82,9 +82,9 @@ internal sealed class TableWriter(Table table, StatementRun run)
     {
         if (asked.Count == 0)
             return;
-        byte[]?[] values = await (!failsOnConflict ? run.Store.GetToWriteAsync(asked, run.Cancellation)
-            : HasOnlyHiddenKey ? run.Store.GetUncontendedAsync(asked, run.Cancellation)
-            : run.Store.GetToInsertAsync(asked, run.Cancellation)).ConfigureAwait(false);
+        byte[]?[] values = !failsOnConflict ? await run.Store.GetToWriteAsync(asked, run.Cancellation).ConfigureAwait(false)
+            : HasOnlyHiddenKey ? await run.Store.GetUncontendedAsync(asked, run.Cancellation).ConfigureAwait(false)
+            : await run.Store.GetToInsertAsync(asked, run.Cancellation).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
         {
             if (values[i] is not null)
