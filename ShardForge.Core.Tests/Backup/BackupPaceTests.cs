@@ -7,10 +7,10 @@ namespace ShardForge.Tests.Backup;
 [Parallelizable(ParallelScope.All)]
 public sealed class BackupPaceTests
 {
-    // Each piece of 64 KiB takes a millisecond of work on 1.4 threads.
+    // Each piece of 64 KiB takes a millisecond of work on 2.4 threads.
     [TestCase(0.0, 55, 68, TestName = "Alone it is as fast as its rate")]
-    [TestCase(1.5, 6, 11, TestName = "Beside others it takes a sixteenth of the processors")]
-    [TestCase(0.5, 6, 16, 1.5, TestName = "It makes way for others who come later and get little beside it")]
+    [TestCase(1.5, 4, 6, TestName = "Beside others it takes a twenty-fifth of the processors")]
+    [TestCase(0.5, 4, 12, 1.5, TestName = "It makes way for others who come later and get little beside it")]
     public void Pace(double othersUse, int megabytesMin, int megabytesMax, double othersFrom = 0)
     {
         const int Bytes = 64 * 1024;
@@ -20,7 +20,7 @@ public sealed class BackupPaceTests
         long bytes = 0;
         while (now < end)
         {
-            Pass(TimeSpan.FromMilliseconds(0.7), own: 1.4);
+            Pass(TimeSpan.FromMilliseconds(1 / 2.4), own: 2.4);
             bytes += Bytes;
             TimeSpan pause = pace.Take(Bytes, Ticks(now), used);
             if (pause == TimeSpan.Zero)

@@ -6,17 +6,17 @@ namespace ShardForge.Backup.Produce;
 /// <summary>Says how long a backup pauses: for its rate in bytes, and for those who use the process meanwhile.</summary>
 /// <remarks>
 /// A rate of bytes alone says little about processors: on a small machine the default rate takes half of them. So while others work, the
-/// backup takes a sixteenth; where it is alone, all that its rate allows. Others work where the process uses processors during the
-/// backup's pauses; so that it notices them, it pauses a little even below its rate.
+/// backup takes a twenty-fifth, which costs them about twice that; where it is alone, all that its rate allows. Others work where the
+/// process uses processors during the backup's pauses; so that it notices them, it pauses a little even below its rate.
 /// <para>Decides only, in real time. One caller.</para></remarks>
 /// <param name="bytesPerSecond">Null: as fast as it goes, whoever works beside it.</param>
 /// <param name="processors">Of the process.</param>
 internal sealed class BackupPace(long? bytesPerSecond, int processors)
 {
-    private const double Share = 1.0 / 16, OthersMin = 0.25, PausedMin = 0.05;
+    private const double Share = 1.0 / 25, OthersMin = 0.25, PausedMin = 0.05;
 
-    // One thread reads, one makes tables, one sends them; they hardly ever work all at once.
-    private const double ThreadsMean = 1.4;
+    // Processor time for each second in which the caller makes tables: pages are read ahead and tables are sent, also during the pauses.
+    private const double ThreadsMean = 2.4;
 
     // Shorter ones are put together: a timer is not that exact.
     private static readonly TimeSpan s_pauseMin = TimeSpan.FromMilliseconds(5), s_window = TimeSpan.FromMilliseconds(15);
