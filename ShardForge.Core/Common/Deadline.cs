@@ -8,17 +8,12 @@ namespace ShardForge.Common;
 /// <see cref="ObjectDisposedException"/>, the limit a typed error.</remarks>
 internal sealed class Deadline : IDisposable
 {
-    // Sources whose time did not come are used again: with its timer and its registrations, a new one for each call is a good part of the
-    // garbage of short calls.
-    private const int FreeSourcesMax = 1_024;
-    private static readonly ConcurrentQueue<CancellationTokenSource> s_freeSources = new();
-
-    private readonly CancellationTokenSource _source;
-    private readonly CancellationTokenRegistration _callerRegistration, _ownerRegistration;
     private readonly TimeProvider _timeProvider;
     private readonly long _started;
     private readonly CancellationToken _caller, _owner;
-    private int _isDisposed;
+
+    // Made when the token is first asked for: many calls wait for nothing.
+    private Alarm? _alarm;
 
     public Deadline(TimeSpan limit, TimeProvider timeProvider, CancellationToken caller, CancellationToken owner = default)
     {
@@ -27,9 +22,6 @@ internal sealed class Deadline : IDisposable
         _started = timeProvider.GetTimestamp();
         _caller = caller;
         _owner = owner;
-        _source = StartSource(limit == TimeSpan.MaxValue ? Timeout.InfiniteTimeSpan : limit, timeProvider);
-        _callerRegistration = caller.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _source);
-        _ownerRegistration = owner.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _source);
     }
 
     /// <summary>The bound of a call that may take as long as it takes: only its caller and the end of the node end it.</summary>
@@ -44,8 +36,9 @@ internal sealed class Deadline : IDisposable
         get
         {
             // Its source may be somebody else's by then.
-            ObjectDisposedException.ThrowIf(Volatile.Read(ref _isDisposed) != 0, this);
-            return _source.Token;
+            Alarm alarm = Volatile.Read(ref _alarm) ?? SetAlarm();
+            ObjectDisposedException.ThrowIf(alarm == Alarm.Ended, this);
+            return alarm.Token;
         }
     }
 
@@ -90,22 +83,61 @@ internal sealed class Deadline : IDisposable
 
     public void Dispose()
     {
-        if (Interlocked.Exchange(ref _isDisposed, 1) != 0)
-            return;
-        // These first, so that nobody cancels it any more.
-        _callerRegistration.Dispose();
-        _ownerRegistration.Dispose();
-        if (s_freeSources.Count < FreeSourcesMax && _source.TryReset())
-            s_freeSources.Enqueue(_source);
-        else
-            _source.Dispose();
+        if (Interlocked.Exchange(ref _alarm, Alarm.Ended) is { } alarm && alarm != Alarm.Ended)
+            alarm.End();
     }
 
-    private static CancellationTokenSource StartSource(TimeSpan limit, TimeProvider timeProvider)
+    private Alarm SetAlarm()
     {
-        if (timeProvider != TimeProvider.System || limit <= TimeSpan.Zero || !s_freeSources.TryDequeue(out CancellationTokenSource? source))
-            return new CancellationTokenSource(limit, timeProvider);
-        source.CancelAfter(limit);
-        return source;
+        // A timer cuts off what is less than a millisecond, and would ring while there is time left.
+        TimeSpan left = Limit == TimeSpan.MaxValue || Limit == Timeout.InfiniteTimeSpan ? Timeout.InfiniteTimeSpan
+            : TimeSpan.FromMilliseconds(Math.Ceiling(Remaining.TotalMilliseconds));
+        Alarm alarm = new(left, _timeProvider, _caller, _owner);
+        if (Interlocked.CompareExchange(ref _alarm, alarm, null) is not { } earlier)
+            return alarm;
+        alarm.End();
+        return earlier;
+    }
+
+    private sealed class Alarm
+    {
+        // Sources whose time did not come are used again: with its timer and its registrations, a new one for each call is a good part of
+        // the garbage of short calls.
+        private const int FreeSourcesMax = 1_024;
+        private static readonly ConcurrentQueue<CancellationTokenSource> s_freeSources = new();
+
+        private readonly CancellationTokenSource _source;
+        private readonly CancellationTokenRegistration _callerRegistration, _ownerRegistration;
+
+        public Alarm(TimeSpan limit, TimeProvider timeProvider, CancellationToken caller, CancellationToken owner)
+        {
+            _source = StartSource(limit, timeProvider);
+            _callerRegistration = caller.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _source);
+            _ownerRegistration = owner.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _source);
+        }
+
+        /// <summary>Stands for that of a deadline that is disposed.</summary>
+        public static Alarm Ended { get; } = new(Timeout.InfiniteTimeSpan, TimeProvider.System, default, default);
+
+        public CancellationToken Token => _source.Token;
+
+        public void End()
+        {
+            // These first, so that nobody cancels it any more.
+            _callerRegistration.Dispose();
+            _ownerRegistration.Dispose();
+            if (s_freeSources.Count < FreeSourcesMax && _source.TryReset())
+                s_freeSources.Enqueue(_source);
+            else
+                _source.Dispose();
+        }
+
+        private static CancellationTokenSource StartSource(TimeSpan limit, TimeProvider timeProvider)
+        {
+            if (timeProvider != TimeProvider.System || limit <= TimeSpan.Zero || !s_freeSources.TryDequeue(out CancellationTokenSource? source))
+                return new CancellationTokenSource(limit, timeProvider);
+            source.CancelAfter(limit);
+            return source;
+        }
     }
 }

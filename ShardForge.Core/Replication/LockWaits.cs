@@ -17,6 +17,11 @@ internal sealed class LockWaits(
     ReplicaCore core, ReplicaLocks locks, CommitHints hints, LockEnds lockEnds, PessimisticLocks pessimistic,
     Func<ShardCall, CancellationToken, ValueTask<ShardResponse>> execute) : ReplicaPart(core)
 {
+    /// <summary>Reads do not wait here: the primary knows of a commit before the other leaders do, so they are sooner through by asking
+    /// there. Hints and heartbeats meet no lock.</summary>
+    public static bool Concerns(ShardRequest request) => request is not (GetRequest or GetManyRequest or ScanRequest
+        or TransactionRequest { Question: TransactionQuestion.Hint or TransactionQuestion.Heartbeat });
+
     /// <summary>Answers a request, after it was tried again where that helps.</summary>
     /// <param name="first">The first try.</param>
     /// <param name="call">The request.</param>
@@ -34,9 +39,6 @@ internal sealed class LockWaits(
         if (response.Status != ShardStatus.Locked || Options.LockWait <= TimeSpan.Zero)
             return response;
 
-        // The primary knows of the commit before the other leaders do: a read is sooner through by asking there.
-        if (request is GetRequest or GetManyRequest or ScanRequest)
-            return response;
         long begun = Options.TimeProvider.GetTimestamp();
         while (response is { Status: ShardStatus.Locked, LockedKey: { } key, Lock: { } met } && MayWait(request, met))
         {

@@ -42,6 +42,9 @@ internal sealed class PessimisticLockTable(
     /// <summary>Nobody holds or waits.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
 
+    /// <summary>See <see cref="WaitForDrainAsync"/>.</summary>
+    public bool IsDraining => Volatile.Read(ref _drain) is not null;
+
     /// <summary>Locks that are held or waited for.</summary>
     public int Count => Volatile.Read(ref _count);
 

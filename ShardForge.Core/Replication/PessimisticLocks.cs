@@ -7,6 +7,26 @@ namespace ShardForge.Replication;
 /// and every write respects it.</remarks>
 internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : ReplicaPart(core)
 {
+    // So many of its usual waits a waiter stays here while the key goes from hand to hand; well below the life of a silent waiter.
+    private const int WaitsInMovingQueueMax = 4;
+
+    /// <summary>As <see cref="LockAsync"/> for a caller on this node, where nothing has to be waited for.</summary>
+    /// <returns>Null: the caller goes on with the request, which finds its place in the queue if it has got one here.</returns>
+    public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch)
+    {
+        ShardShape shape = Core.Shape;
+        if (Core.Leader is not { IsServing: true, PessimisticLocks.IsDraining: false } leader || Core.Fault is not null
+            || CheckKey(shape, epoch, request.Key.Span) is not null
+            || Enter(leader, request, out _) is not { Granted: { IsCompleted: true, Result: true } })
+        {
+            return null;
+        }
+
+        return TryBeginRead(leader, request, out Timestamp at, out ReadWaiter? waiter) && waiter is null
+            && Read(shape, request, at) is { Status: ShardStatus.Ok } read && Core.Group!.HasLease(leader.Term) && !leader.IsLost
+            ? read : null;
+    }
+
     /// <summary>Takes a lock, or a place in its queue, and reads the key.</summary>
     public async ValueTask<ShardResponse> LockAsync(PessimisticLockRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
@@ -20,10 +40,7 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
             if (CheckKey(shape, epoch, request.Key.Span) is { } wrong)
                 return wrong;
 
-            // Its snapshot is above its age where it runs again, and where it has moved up to a lock that it holds.
-            Timestamp order = request.Start > request.Age ? request.Age : Timestamps.LastKnown;
-            QueuePosition? position = leader.PessimisticLocks.EnterUnlessReleased(
-                request.Key.Span, request.Transaction, request.Age, order, out bool wasReleased, request.IsShared);
+            QueuePosition? position = Enter(leader, request, out bool wasReleased);
             if (position is null)
             {
                 if (wasReleased)
@@ -41,7 +58,16 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
                     return Responses.PessimisticallyLocked(position.Key, holder.Id, holder.Age);
             }
 
-            return await ReadLockedAsync(leader, shape, request, cancellationToken).ConfigureAwait(false);
+            if (!TryBeginRead(leader, request, out Timestamp at, out ReadWaiter? waiter)
+                || (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false)))
+            {
+                return NotLeader();
+            }
+
+            ShardResponse read = Read(shape, request, at);
+            if (read.Status == ShardStatus.Conflict)
+                leader.PessimisticLocks.Release(request.Transaction, request.Key.Span);
+            return read.Status != ShardStatus.Ok || await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) ? read : NotLeader();
         }
         catch (OperationCanceledException error)
         {
@@ -64,8 +90,17 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         long begun = Options.TimeProvider.GetTimestamp();
         try
         {
-            return await TryWaitAsync(position.Granted, wait, cancellationToken).ConfigureAwait(false)
-                && await position.Granted.ConfigureAwait(false);
+            // Behind a holder that has just come there is no deadlock to tell of yet.
+            LockOwner? holder = leader.PessimisticLocks.FindHolder(position);
+            for (int waits = 1; !await TryWaitAsync(position.Granted, wait, cancellationToken).ConfigureAwait(false); waits++)
+            {
+                LockOwner? before = holder;
+                holder = leader.PessimisticLocks.FindHolder(position);
+                if (holder == before || waits == WaitsInMovingQueueMax || cancellationToken.IsCancellationRequested)
+                    return false;
+            }
+
+            return await position.Granted.ConfigureAwait(false);
         }
         finally
         {
@@ -113,35 +148,41 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
     // read, and highestRead is there: who was registered by then is waited for, and who comes later lands above it (R06) and is a conflict
     // at the commit. The lock keeps others out besides, unless it got lost. The moment is no later than the oracle's last, so that a lease
     // after it says that no other leader has begun below it.
-    private async ValueTask<ShardResponse> ReadLockedAsync(
-        LeaderState leader, ShardShape shape, PessimisticLockRequest request, CancellationToken cancellationToken)
+    private bool TryBeginRead(LeaderState leader, PessimisticLockRequest request, out Timestamp at, out ReadWaiter? waiter)
     {
-        Timestamp at = Timestamp.Later(request.Start, Timestamps.LastKnown);
-        ReadWaiter? waiter;
+        at = Timestamp.Later(request.Start, Timestamps.LastKnown);
+        waiter = null;
         lock (Core.Gate)
         {
             if (leader.IsLost)
-                return NotLeader();
+                return false;
             RaiseHighestReadLocked(leader, at);
             waiter = leader.WaitForKeyLocked(request.Key.Span);
+            return true;
         }
+    }
 
-        if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false))
-            return NotLeader();
+    private ShardResponse Read(ShardShape shape, PessimisticLockRequest request, Timestamp at)
+    {
         ShardResponse read = reads.ReadChecked(shape, request.Key.Span, Timestamp.Max, request.Decided, out Timestamp expiry);
         if (read.Status != ShardStatus.Ok)
             return read;
         if (!request.MayMove && read.Timestamp > request.Start)
         {
-            leader.PessimisticLocks.Release(request.Transaction, request.Key.Span);
             return Responses.Conflict(
                 request.Key.Span,
                 $"a version at {read.Timestamp}, above the snapshot at {request.Start} at which its transaction has read");
         }
 
         at = Timestamp.Later(at, read.Timestamp);
-        if (!expiry.IsZero && expiry <= at)
-            read = read with { Value = null };
-        return await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) ? read with { Timestamp = at } : NotLeader();
+        return read with { Timestamp = at, Value = !expiry.IsZero && expiry <= at ? null : read.Value };
+    }
+
+    private QueuePosition? Enter(LeaderState leader, PessimisticLockRequest request, out bool wasReleased)
+    {
+        // Its snapshot is above its age where it runs again, and where it has moved up to a lock that it holds.
+        Timestamp order = request.Start > request.Age ? request.Age : Timestamps.LastKnown;
+        return leader.PessimisticLocks.EnterUnlessReleased(
+            request.Key.Span, request.Transaction, request.Age, order, out wasReleased, request.IsShared);
     }
 }

@@ -1,8 +1,8 @@
 namespace ShardForge.Replication;
 
 /// <summary>
-/// An upper bound of each key's newest version, so that most writes need not read the engine to be above it (R06). Guarded by the replica's
-/// gate.
+/// An upper bound of each key's newest version, so that most writes need not read the engine to be above it (R06). Changed under the
+/// replica's gate, read by any.
 /// </summary>
 /// <remarks>
 /// One timestamp per bucket of keys. Invariant: every version of a key, applied or fixed, is at or below its bucket. It holds at the start,
@@ -18,11 +18,11 @@ internal sealed class RecentVersions
 
     public void Start(Timestamp above) => Array.Fill(_buckets, above.Value);
 
-    public Timestamp Bound(ulong keyHash) => new(_buckets[keyHash % BucketCount]);
+    public Timestamp Bound(ulong keyHash) => new(Volatile.Read(ref _buckets[keyHash % BucketCount]));
 
     public void Note(ulong keyHash, Timestamp version)
     {
         ref ulong bucket = ref _buckets[keyHash % BucketCount];
-        bucket = Math.Max(bucket, version.Value);
+        Volatile.Write(ref bucket, Math.Max(bucket, version.Value));
     }
 }

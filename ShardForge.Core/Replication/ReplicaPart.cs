@@ -31,7 +31,10 @@ internal abstract class ReplicaPart(ReplicaCore core)
 #endif
 
     /// <summary>Whether the replica can look at a request at all; a wait for its own first entry (R10) is part of it.</summary>
-    protected async ValueTask<(LeaderState? Leader, ShardResponse? Refusal)> EnterAsync(CancellationToken cancellationToken)
+    protected ValueTask<(LeaderState? Leader, ShardResponse? Refusal)> EnterAsync(CancellationToken cancellationToken) =>
+        Core is { Leader: { IsServing: true } leader, Fault: null } ? new((leader, null)) : WaitToEnterAsync(cancellationToken);
+
+    private async ValueTask<(LeaderState? Leader, ShardResponse? Refusal)> WaitToEnterAsync(CancellationToken cancellationToken)
     {
         LeaderState? leader = Core.Leader;
         if (Core.Fault is { } fault)

@@ -199,17 +199,28 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     {
         // Looked at before the request begins: without a lock there is nothing to wait for. One that comes meanwhile is answered to the
         // sender.
-        bool mayMeetLock = !_locks.IsEmpty || (call.Request is WriteRequest && _core.Leader is { PessimisticLocks.IsEmpty: false });
+        bool mayMeetLock = LockWaits.Concerns(call.Request)
+            && (!_locks.IsEmpty || (call.Request is WriteRequest && _core.Leader is { PessimisticLocks.IsEmpty: false }));
         ValueTask<ShardResponse> first = ExecuteOnceAsync(call, cancellationToken);
         return mayMeetLock ? _lockWaits.WaitAsync(first, call, cancellationToken) : first;
     }
 
-    /// <summary>A plain get, where nothing has to be waited for: see <see cref="PointReads.TryGetNow"/>.</summary>
+    /// <summary>A plain get, where nothing has to be waited for: see <see cref="PointReads"/>.</summary>
     public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, out byte[]? value) => TryGetNow(key, epoch, Timestamp.Max, out value);
 
     /// <summary>The same as of a timestamp.</summary>
     public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt, out byte[]? value) =>
         _pointReads.TryGetNow(key, epoch, readAt, out value);
+
+    /// <summary>The same of a key that is seldom written.</summary>
+    public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value) =>
+        _pointReads.TryGetNow(known, epoch, readAt, out value);
+
+    /// <summary>See <see cref="PointReads.Peek"/>.</summary>
+    public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) => _pointReads.Peek(key, epoch, readAt);
+
+    /// <summary>See <see cref="PessimisticLocks.TryLockNow"/>.</summary>
+    public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch) => _pessimisticLocks.TryLockNow(request, epoch);
 
     /// <summary>A scan, where nothing has to be waited for: see <see cref="ScanReads.TryOpen"/>.</summary>
     public bool TryOpenRange(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>

@@ -19,6 +19,22 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             && replica.TryGetNow(key, route.Epoch, readAt, out value);
     }
 
+    /// <summary>The same of a key that is seldom written.</summary>
+    public bool TryGet(KnownVersion known, Timestamp readAt, out byte[]? value)
+    {
+        value = null;
+        return maps.Current?.Find(known.Key) is { } route && findReplica(route.Shard) is { } replica
+            && replica.TryGetNow(known, route.Epoch, readAt, out value);
+    }
+
+    /// <summary>See <see cref="PointReads.Peek"/>; null: absent, or not known here and now.</summary>
+    public byte[]? Peek(ReadOnlySpan<byte> key, Timestamp readAt) =>
+        maps.Current?.Find(key) is { } route ? findReplica(route.Shard)?.Peek(key, route.Epoch, readAt) : null;
+
+    /// <summary>Locks a key and reads it; null: the request has to be sent.</summary>
+    public ShardResponse? TryLock(PessimisticLockRequest request) =>
+        maps.Current?.Find(request.Key.Span) is { } route ? findReplica(route.Shard)?.TryLockNow(request, route.Epoch) : null;
+
     /// <summary>The first entries of a range, merged over its shards, of which none reads more than is needed.</summary>
     /// <returns>Null: not here, or not now.</returns>
     public List<KeyValuePair<byte[], byte[]>>? TryScan(

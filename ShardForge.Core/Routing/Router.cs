@@ -134,6 +134,11 @@ internal sealed partial class Router(RouterOptions options)
                 {
                     call.OnNotSent(target, "the replica was closed");
                 }
+                catch (ObjectDisposedException) when (IsLocal(target))
+                {
+                    call.OnBrokenLink(request, target, "the replica was closed", mayHaveLeft: request is WriteRequest);
+                    _breaker.Failed(target);
+                }
                 catch (OverloadedException error)
                 {
                     call.OnQueueFull(request, target, error.Message);
@@ -208,19 +213,10 @@ internal sealed partial class Router(RouterOptions options)
         return _options.Link.SendAsync(target, call, mayRelay, limit, deadline.Token);
     }
 
-    private async ValueTask<ShardResponse> ExecuteHereAsync(ShardCall call, CancellationToken cancellationToken)
-    {
-        if (_options.Replicas.Find(call.Shard) is not { } replica)
-            return new ShardResponse { Status = ShardStatus.NotLeader, Message = "no replica here" };
-        try
-        {
-            return await replica.ExecuteAsync(call, cancellationToken).ConfigureAwait(false);
-        }
-        catch (ObjectDisposedException error)
-        {
-            throw new ShardLinkException("the replica was closed", mayHaveLeft: call.Request is WriteRequest, error);
-        }
-    }
+    private ValueTask<ShardResponse> ExecuteHereAsync(ShardCall call, CancellationToken cancellationToken) =>
+        _options.Replicas.Find(call.Shard) is { } replica
+            ? replica.ExecuteAsync(call, cancellationToken)
+            : new(new ShardResponse { Status = ShardStatus.NotLeader, Message = "no replica here" });
 
     private string ChooseTarget(ShardRoute route, RoutedCall call)
     {

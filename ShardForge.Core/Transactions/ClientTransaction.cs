@@ -229,30 +229,34 @@ internal sealed class ClientTransaction
             ownKeys[i] = keys[i].ToArray();
         }
 
-        await LockAsync(ownKeys, cancellationToken).ConfigureAwait(false);
+        Deadline? deadline = null;
+        try
+        {
+            // In key order, so that those who lock the same ones do not wait for each other in a circle.
+            foreach (byte[] key in ownKeys.Length == 1 ? ownKeys : [.. ownKeys.Order(ByteOrder.Instance)])
+            {
+                if (_locks.TryGet(key, out TransactionLocks.HeldKey held) && !held.IsShared)
+                    continue;
+                TransactionLocks.HeldKey? taken = (IsInTime ? _locks.TryTakeNow(key, _start, !_reads.HasRead, isShared: false) : null)
+                    ?? await _locks.TakeAsync(
+                        key, _start, !_reads.HasRead, waits: true, isShared: false, deadline ??= StartDeadline(cancellationToken))
+                        .ConfigureAwait(false);
+                MoveTo(taken!.Value.At);
+            }
+        }
+        catch (ShardForgeException error) when (error is ShardUnavailableException or TransactionConflictException && IsOverdue)
+        {
+            throw TransactionContext.TimedOut(_options, error);
+        }
+        finally
+        {
+            deadline?.Dispose();
+        }
+
         byte[]?[] values = new byte[]?[ownKeys.Length];
         for (int i = 0; i < values.Length; i++)
             values[i] = (_writes.TryGet(ownKeys[i], out byte[]? own) ? own : _locks.Held[ownKeys[i]].Value)?.ToArray();
         return values;
-    }
-
-    // In key order, so that those who lock the same ones do not wait for each other in a circle.
-    private async ValueTask LockAsync(IReadOnlyList<byte[]> keys, CancellationToken cancellationToken)
-    {
-        using Deadline deadline = StartDeadline(cancellationToken);
-        try
-        {
-            foreach (byte[] key in InOrder(keys))
-            {
-                if (!_locks.TryGet(key, out TransactionLocks.HeldKey held) || held.IsShared)
-                    await TakeAsync(key, deadline).ConfigureAwait(false);
-            }
-        }
-        catch (ShardForgeException error) when (error is ShardUnavailableException or TransactionConflictException
-            && _context.TimeLeft(_options, _begun) == TimeSpan.Zero)
-        {
-            throw TransactionContext.TimedOut(_options, error);
-        }
     }
 
     /// <summary>Locks a key and reads it, unless another transaction has it locked and the caller does not wait.</summary>
@@ -275,9 +279,6 @@ internal sealed class ClientTransaction
         return (true, (_writes.TryGet(ownKey, out byte[]? own) ? own : held.Value)?.ToArray());
     }
 
-    private async ValueTask TakeAsync(byte[] key, Deadline deadline) =>
-        MoveTo((await _locks.TakeAsync(key, _start, mayMove: !_reads.HasRead, deadline).ConfigureAwait(false)).At);
-
     /// <summary>Moves the snapshot to a later moment, unless something was read from it.</summary>
     public void MoveTo(Timestamp later)
     {
@@ -286,14 +287,6 @@ internal sealed class ClientTransaction
             return;
         _start = later;
         _reads.DropAhead();
-    }
-
-    private static byte[][] InOrder(IReadOnlyList<byte[]> keys)
-    {
-        byte[][] inOrder = [.. keys];
-        if (inOrder.Length > 1)
-            Array.Sort(inOrder, ByteOrder.Instance);
-        return inOrder;
     }
 
     // What is locked was read with its lock.

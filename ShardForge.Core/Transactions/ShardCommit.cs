@@ -61,7 +61,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         bool mayBeOneEntry = spec.IsInDoubt;
         using (Deadline deadline = context.StartCallOf(spec.IsPatient, limit, cancellationToken))
         {
-            ShardMap map = await GetMapAsync(deadline).ConfigureAwait(false);
+            ShardMap map = context.Router.Maps.Current ?? await GetMapAsync(deadline).ConfigureAwait(false);
             if (SingleShard.TryFind(spec.Writes, spec.ReadKeys, spec.ReadRanges, map) is not null)
             {
                 try

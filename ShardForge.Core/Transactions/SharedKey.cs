@@ -1,4 +1,5 @@
 using System.Runtime.ExceptionServices;
+using ShardForge.Replication.Reads;
 
 namespace ShardForge.Transactions;
 
@@ -8,13 +9,21 @@ namespace ShardForge.Transactions;
 /// 101 to 120 in one answer of the oracle cost one request. Its value never expires. Safe for concurrent use.</remarks>
 internal sealed class SharedKey(byte[] key)
 {
+    private readonly KnownVersion _known = new(key);
     private Question? _last;
 
     public byte[] Key => key;
 
     /// <summary>The value as of a timestamp; null: it is absent. Nobody changes the array.</summary>
     public ValueTask<byte[]?> GetAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken) =>
-        context.Reads.TryGet(key, readAt, out byte[]? value) ? new(value) : JoinAsync(context, readAt, cancellationToken);
+        TryGet(context, readAt, out byte[]? value) ? new(value) : JoinAsync(context, readAt, cancellationToken);
+
+    /// <summary>False: not known here and now. <paramref name="readAt"/>: <see cref="Timestamp.Max"/> for the newest value.</summary>
+    public bool TryGet(TransactionContext context, Timestamp readAt, out byte[]? value)
+    {
+        value = null;
+        return context.Local is { } local && local.TryGet(_known, readAt, out value) && !context.Stopping.IsCancellationRequested;
+    }
 
     private async ValueTask<byte[]?> JoinAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken)
     {

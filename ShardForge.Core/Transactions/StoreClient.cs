@@ -459,7 +459,8 @@ internal sealed class StoreClient
         OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown, at);
         try
         {
-            Timestamp start = at ?? await _timestamps.TakeAsync(deadline).ConfigureAwait(false);
+            Timestamp start = at ?? (_context.Timestamps.NextAtOnce() is { IsZero: false } now
+                ? now : await _timestamps.TakeAsync(deadline).ConfigureAwait(false));
             return new ClientTransaction(_context, options, start, age ?? start, begun, snapshot) { YieldsToRetries = yieldsToRetries };
         }
         catch

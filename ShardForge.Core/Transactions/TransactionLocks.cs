@@ -57,31 +57,30 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         return moments;
     }
 
+    /// <summary>Takes a lock that this node keeps and that nobody has.</summary>
+    /// <returns>Null: <see cref="TakeAsync"/> has to follow, which also gives up the place that this may have taken in a queue.</returns>
+    public HeldKey? TryTakeNow(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
+        _held.Count < context.Limits.TransactionLocksMax && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared)) is { } response
+            ? Add(key, response, isShared) : null;
+
+    private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
+        new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove, IsShared = isShared };
+
     /// <summary>Takes a lock, behind who came before.</summary>
     /// <param name="key">Owned by the locks from now on.</param>
     /// <param name="start">The snapshot.</param>
     /// <param name="mayMove">The snapshot may move to a newer version; else one is a conflict.</param>
+    /// <param name="waits">Whether it waits for another transaction.</param>
+    /// <param name="isShared">Others may hold it in the same way.</param>
     /// <param name="deadline">Bound.</param>
+    /// <returns>Null: it does not wait, and another transaction has the key, or is before this one in its queue.</returns>
     /// <exception cref="DeadlockException">This one is the youngest of transactions that wait in a circle.</exception>
     /// <exception cref="TransactionConflictException">A version above the snapshot; or others held the key for all of the time.</exception>
-    public async ValueTask<HeldKey> TakeAsync(byte[] key, Timestamp start, bool mayMove, Deadline deadline) =>
-        (await TakeAsync(key, start, mayMove, waits: true, isShared: false, deadline).ConfigureAwait(false))!.Value;
-
-    /// <summary>The same for who does not want to wait, or shares the lock.</summary>
-    /// <returns>Null: another transaction has the key, or is before this one in its queue.</returns>
     public async ValueTask<HeldKey?> TakeAsync(byte[] key, Timestamp start, bool mayMove, bool waits, bool isShared, Deadline deadline)
     {
         if (_held.Count >= context.Limits.TransactionLocksMax)
             throw new LimitExceededException(nameof(Limits.TransactionLocksMax), context.Limits.TransactionLocksMax, _held.Count + 1);
-        PessimisticLockRequest request = new()
-        {
-            Transaction = id,
-            Age = age,
-            Key = key,
-            Start = start,
-            MayMove = mayMove,
-            IsShared = isShared,
-        };
+        PessimisticLockRequest request = RequestOf(key, start, mayMove, isShared);
         ShardResponse? met = null;
         bool isHeld = false;
         try
@@ -93,10 +92,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                 switch (response.Status)
                 {
                     case ShardStatus.Ok:
-                        HeldKey held = new(response.Value, response.Timestamp, isShared);
-                        Add(key, held);
                         isHeld = true;
-                        return held;
+                        return Add(key, response, isShared);
                     case ShardStatus.Conflict:
                         throw new TransactionConflictException(
                             $"The lock of key {ByteOrder.Show(key)} would show what the transaction's snapshot does not: "
@@ -158,6 +155,9 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         _isOpen = false;
         context.Ended.Add(id);
         context.OpenLocks.TryRemove(id, out _);
+        // Each key that is written is one fewer to check, so none is left where all locked keys were written.
+        if (committed.Length > 0 && _checkedFrom is { Count: 0 })
+            return;
         Dictionary<ShardId, List<ReadOnlyMemory<byte>>> left = ByShard();
         ShardMap map = context.Router.Maps.Current!;
         foreach (KeyWrite write in committed)
@@ -186,15 +186,16 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             context.Background.Track(SendAsync(TransactionQuestion.Heartbeat, [keys[0]]));
     }
 
-    private void Add(byte[] key, HeldKey held)
+    private HeldKey Add(byte[] key, ShardResponse read, bool isShared)
     {
+        HeldKey held = new(read.Value, read.Timestamp, isShared);
         lock (_gate)
             _held[key] = held;
         CheckFrom(key, held.At);
-        if (_isOpen)
-            return;
+        if (!_isOpen)
+            context.OpenLocks[id] = this;
         _isOpen = true;
-        context.OpenLocks[id] = this;
+        return held;
     }
 
     private Dictionary<ShardId, List<ReadOnlyMemory<byte>>> ByShard()

@@ -20,6 +20,10 @@ internal static class DescriptorSession
         });
         await node.PutAsync("before", "1");
 
+        // A thread that is wanted before anybody has met the lack is beyond the node's help, so the pool has some to spare until then.
+        using (Barrier spare = new(Environment.ProcessorCount + 2))
+            await Task.WhenAll(Enumerable.Range(0, spare.ParticipantCount).Select(_ => Task.Run(() => spare.SignalAndWait())));
+
         // Printed before they are gone: the console needs one, too.
         await Console.Error.WriteLineAsync("The descriptors are used up now.");
         List<FileStream> others = [];

@@ -50,6 +50,19 @@ public sealed class DifferentialTests
         Assert.That(found, Is.Empty, $"SHARDFORGE_SEED={seed}");
     }
 
+    [TestCase("case when 1 > 2 then s else s::varchar(2) end", "s character varying(2)")]
+    [TestCase("coalesce(null, 1.5::numeric(4,2), n)", "coalesce numeric(4,2)")]
+    [TestCase("coalesce(n::numeric(3,1), null + n)", "coalesce numeric(3,1)")]
+    [TestCase("nullif(case when n > 0 and false then n else n::numeric(5,1) end, 3)", "nullif numeric(5,1)")]
+    [TestCase("case when n > 0 then n else n::numeric(5,1) end", "n numeric")]
+    public async Task A_column_has_the_type_of_the_branch_that_constants_choose(string column, string header)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using DbConnection connection = await node.Sql.OpenConnectionAsync();
+        Outcome outcome = await Outcome.OfAsync(connection, $"select {column} from (values ('abc', 1.25), ('d', 2)) v (s, n)");
+        Assert.That(outcome.Header, Is.EqualTo(header));
+    }
+
     private sealed record Difference(string Statement, Outcome Ours, Outcome Theirs)
     {
         public override string ToString() => $"\n{Statement}\nPostgreSQL: {Only(Theirs, Ours)}\nhere: {Only(Ours, Theirs)}\n";

@@ -77,25 +77,61 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     /// <returns>False: not known; ask with a request, which also says what is wrong.</returns>
     public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt, out byte[]? value)
     {
-        value = null;
-        if (readAt != Timestamp.Max && readAt > Timestamps.LastKnown)
-            return false;
-        LeaderState? leader = Core.Leader;
+        VersionRead version = default;
         ShardShape shape = Core.Shape;
-        if (leader is not { IsServing: true } || Core.Fault is not null || !Rules.R08NeedsLease || !Core.Group!.HasLease(leader.Term))
+        bool isRead = FindLeaderOfSettled(shape, key, epoch, readAt) is { } leader && TryRead(leader, shape, key, readAt, out version);
+        value = version.Value;
+        return isRead;
+    }
+
+    /// <summary>The same of a key that is seldom written: the engine is not read while no version can be newer than a known one.</summary>
+    public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value)
+    {
+        value = null;
+        ShardShape shape = Core.Shape;
+        Timestamp upTo = Timestamp.Earlier(readAt, Timestamps.LastKnown);
+        if (FindLeaderOfSettled(shape, known.Key, epoch, readAt) is not { } leader)
             return false;
-        if (key.Length > Options.Limits.KeyBytesMax || epoch > shape.Epoch || !shape.Contains(key))
+        if (known.TryGet(leader, readAt, out value))
+            return IsStillRight(leader, shape, readAt);
+        if (!TryRead(leader, shape, known.Key, readAt, out VersionRead version))
             return false;
-        if ((!leader.IsIdle && IsRegistered(leader, key)) || !TryEnterEngine(out EngineHandle? engine))
+        known.Keep(leader, version, upTo);
+        value = version.Value;
+        return true;
+    }
+
+    /// <summary>A value that the key had at or before a timestamp, and that no delete is known to follow. It may be outdated.</summary>
+    /// <remarks>For who locks the key next and reads it then: it waits for no write, and asks about no lock.</remarks>
+    public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt)
+    {
+        ShardShape shape = Core.Shape;
+        return FindLeader(shape, key, epoch) is { } leader && !(locks.TryGet(key, out HeldLock? held) && held.Lock.Value is null)
+            && TryRead(leader, shape, key, readAt, out VersionRead version) ? version.Value : null;
+    }
+
+    private LeaderState? FindLeader(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch) =>
+        Core.Leader is { IsServing: true } leader && Core.Fault is null && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term)
+        && key.Length <= Options.Limits.KeyBytesMax && epoch <= shape.Epoch && shape.Contains(key) ? leader : null;
+
+    // Null: a write or a lock may be in the way. Before the engine is read: see ReplicaLocks.
+    private LeaderState? FindLeaderOfSettled(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
+        (readAt == Timestamp.Max || readAt <= Timestamps.LastKnown) && FindLeader(shape, key, epoch) is { } leader
+        && (leader.IsIdle || !IsRegistered(leader, key)) && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
+            ? leader : null;
+
+    private bool IsStillRight(LeaderState leader, ShardShape shape, Timestamp readAt) =>
+        !leader.IsLost && Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
+
+    private bool TryRead(LeaderState leader, ShardShape shape, ReadOnlySpan<byte> key, Timestamp readAt, out VersionRead version)
+    {
+        version = default;
+        if (!TryEnterEngine(out EngineHandle? engine))
             return false;
         try
         {
-            // Before the engine is read: see ReplicaLocks.
-            if (locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
-                return false;
-            VersionRead version = MvccReader.Read(engine.Engine, key, readAt);
-            value = version.Value;
-            return !leader.IsLost && Core.Shape == shape && version.Header.Expiry.IsZero && readAt >= Core.Applied.HistoryLimit;
+            version = MvccReader.Read(engine.Engine, key, readAt);
+            return version.Header.Expiry.IsZero && IsStillRight(leader, shape, readAt);
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {

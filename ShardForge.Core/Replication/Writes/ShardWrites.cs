@@ -87,7 +87,23 @@ internal sealed class ShardWrites(
         }
 
         proposals.Propose(write.Leader);
-        return await OutcomeAsync(write, shape, cancellationToken).ConfigureAwait(false);
+        CommandFate fate;
+        long begun = Options.Instruments.ProposalBegins();
+        try
+        {
+            fate = await write.WaitForFateAsync(cancellationToken).ConfigureAwait(false);
+            Options.Instruments.ProposalEnded(begun);
+        }
+        catch (OperationCanceledException)
+        {
+#if RULE_SWITCHES
+            if (!Rules.R09StaysRegistered)
+                TakeOut(write);
+#endif
+            return Responses.OutcomeUnknown();
+        }
+
+        return AnswerOf(write, shape, fate);
     }
 
     // What ends locks fixes no M and is not judged by the horizon: it does something only where it meets the lock. A decision to commit is
@@ -137,24 +153,8 @@ internal sealed class ShardWrites(
         released.Wake();
     }
 
-    private async ValueTask<ShardResponse> OutcomeAsync(RegisteredWrite write, ShardShape shape, CancellationToken cancellationToken)
+    private ShardResponse AnswerOf(RegisteredWrite write, ShardShape shape, CommandFate fate)
     {
-        CommandFate fate;
-        long begun = Options.Instruments.ProposalBegins();
-        try
-        {
-            fate = await write.WaitForFateAsync(cancellationToken).ConfigureAwait(false);
-            Options.Instruments.ProposalEnded(begun);
-        }
-        catch (OperationCanceledException)
-        {
-#if RULE_SWITCHES
-            if (!Rules.R09StaysRegistered)
-                TakeOut(write);
-#endif
-            return Responses.OutcomeUnknown();
-        }
-
         // A transaction of one shard ends here, and so do its pessimistic locks.
         if (write.Request is { Step: WriteStep.Commit, Start: not null })
             write.Leader.PessimisticLocks.Release(write.Request.Id);

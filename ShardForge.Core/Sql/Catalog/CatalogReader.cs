@@ -22,6 +22,13 @@ internal sealed class CatalogReader
     /// <summary>Of the row that every change of the catalog writes.</summary>
     public byte[] VersionKey => _version.Key;
 
+    /// <summary>The version row, as all statements read it.</summary>
+    public SharedKey Version => _version;
+
+    /// <summary>Whether this node can tell at once that a catalog is the one of a timestamp.</summary>
+    public bool IsCurrent(CatalogImage catalog, TransactionContext context, Timestamp readAt) =>
+        _version.TryGet(context, readAt, out byte[]? row) && IsVersionOf(row, catalog);
+
     /// <summary>Whether a version row is known to be that of a catalog.</summary>
     public bool IsVersionOf(byte[]? row, CatalogImage catalog) =>
         _last is { } last && last.Item2 == catalog && last.Item1.AsSpan().SequenceEqual(row);

@@ -26,16 +26,22 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
 
     public override string Describe() => "Values Scan";
 
+    public SqlValue[] RowOf(int index, StatementRun run, SqlValue[] seed)
+    {
+        BoundExpression[] expressions = rows[index];
+        SqlValue[] row = Copy(seed);
+        for (int i = 0; i < slots.Length; i++)
+            row[slots[i]] = expressions[i].Evaluate(seed, run);
+        return row;
+    }
+
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         await default(ValueTask).ConfigureAwait(false);
         List<SqlValue[]> batch = [];
-        foreach (BoundExpression[] expressions in rows)
+        for (int index = 0; index < rows.Count; index++)
         {
-            SqlValue[] row = Copy(seed);
-            for (int i = 0; i < slots.Length; i++)
-                row[slots[i]] = expressions[i].Evaluate(seed, run);
-            batch.Add(row);
+            batch.Add(RowOf(index, run, seed));
             if (batch.Count < BatchRowsMax)
                 continue;
             yield return batch;

@@ -36,6 +36,11 @@ internal interface IRowStore
     ValueTask<byte[]?[]> GetUncontendedAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         GetToInsertAsync(keys, cancellationToken);
 
+    /// <summary>A value of a key that is about to be locked, without a wait. It may be older than the snapshot's, so there is one only
+    /// where <see cref="TryRenewSnapshotAsync"/> can follow.</summary>
+    /// <returns>Null: the key has to be read.</returns>
+    byte[]? Peek(byte[] key) => null;
+
     /// <summary>Gives a statement that has written nothing yet a newer snapshot, under which its plan still holds (R45).</summary>
     /// <returns>False: it has to begin again, by a <see cref="StatementOutdatedException"/>.</returns>
     ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken) => new(result: false);

@@ -79,15 +79,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tab
     /// <exception cref="StatementOutdatedException">A row is not what it was in the statement's snapshot.</exception>
     public static async ValueTask LockAsync(List<SqlValue[]> rows, int keySlot, int valueSlot, StatementRun run)
     {
-        if (!await LockAndCompareAsync(rows, keySlot, valueSlot, run).ConfigureAwait(false))
-            throw new StatementOutdatedException();
-    }
-
-    /// <returns>False: all are locked, and one is not what it was in the statement's snapshot.</returns>
-    public static async ValueTask<bool> LockAndCompareAsync(List<SqlValue[]> rows, int keySlot, int valueSlot, StatementRun run)
-    {
         if (!run.Store.LocksRows)
-            return true;
+            return;
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[rows.Count];
         for (int i = 0; i < keys.Length; i++)
             keys[i] = rows[i][keySlot].IsNull ? default : rows[i][keySlot].Bytes;
@@ -97,9 +90,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tab
         for (int i = 0; i < keys.Length; i++)
         {
             if (!keys[i].IsEmpty && !rows[i][valueSlot].Bytes.AsSpan().SequenceEqual(values[next++]))
-                return false;
+                throw new StatementOutdatedException();
         }
-
-        return true;
     }
 }

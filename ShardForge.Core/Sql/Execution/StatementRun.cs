@@ -121,11 +121,11 @@ internal sealed class StatementRun : IAsyncDisposable
     }
 
     /// <summary>Ends what was begun and not read to its end.</summary>
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync() => _results is null ? default : EndAllAsync(_results);
+
+    private static async ValueTask EndAllAsync(Dictionary<object, object> results)
     {
-        if (_results is null)
-            return;
-        foreach (object result in _results.Values)
+        foreach (object result in results.Values)
         {
             if (result is IAsyncDisposable open)
                 await open.DisposeAsync().ConfigureAwait(false);
@@ -133,7 +133,7 @@ internal sealed class StatementRun : IAsyncDisposable
                 (result as IDisposable)?.Dispose();
         }
 
-        _results.Clear();
+        results.Clear();
     }
 }
 

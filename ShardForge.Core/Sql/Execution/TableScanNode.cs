@@ -100,6 +100,8 @@ internal sealed class TableScanNode : PlanNode
     // The entries of the index have all that is needed, so no row is read.
     private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Places);
 
+    public bool HasFilter => _filter.Count > 0;
+
     private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
 
     public override bool RunsStages => _range.Index.IsPrimary && !_range.IsExact && KeySlot < 0 && Wanted.Limit is null && IsFilterPure;
@@ -287,15 +289,20 @@ internal sealed class TableScanNode : PlanNode
             (rowKeys ??= []).Add(Layout.RowKeyOf(key, value));
     }
 
-    /// <summary>Adds a stored row, if it passes the filter.</summary>
-    public void AddRow(List<SqlValue[]> rows, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+    private void AddRow(List<SqlValue[]> rows, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+    {
+        if (RowOf(key, value, run, seed) is { } row)
+            rows.Add(row);
+    }
+
+    /// <summary>A stored row as the step gives it on; null: it does not pass the filter.</summary>
+    public SqlValue[]? RowOf(ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
     {
         run.Cancellation.ThrowIfCancellationRequested();
         SqlValue[] row = Copy(seed);
         if (KeySlot >= 0)
             (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
-        if (TryRead(key, value, row, run))
-            rows.Add(row);
+        return TryRead(key, value, row, run) ? row : null;
     }
 
     private async IAsyncEnumerable<List<SqlValue[]>> ScanAsync(List<byte[]> prefixes, StatementRun run, SqlValue[] seed)

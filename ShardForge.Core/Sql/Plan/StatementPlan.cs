@@ -4,6 +4,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
@@ -18,6 +19,12 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
 
     /// <summary>Its columns as clients are told of them, once one has asked.</summary>
     public IReadOnlyList<Session.ResultColumn>? Description { get; set; }
+
+    /// <summary>Of its columns, as clients are told: see <see cref="ConstantChoices"/>.</summary>
+    public IReadOnlyList<int> Modifiers { get; private init; } = [];
+
+    /// <summary>That of a constant in its columns: it fails with it as soon as it runs.</summary>
+    public SqlException? ConstantError { get; private init; }
 
     /// <summary>The statement itself changes or locks rows.</summary>
     public bool Writes { get; private init; }
@@ -63,10 +70,14 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
 
         // What nothing has given a type is text.
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
+        ConstantChoices constants = new(plan.Layout.Count, types.Length);
+        int[] modifiers = [.. query.Columns.Select(column => constants.ModifierOf(column.Value))];
         return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
+            Modifiers = modifiers,
+            ConstantError = constants.Error,
             Targets = plan.Targets,
-            IsReusable = !plan.Types.HasReadClock,
+            IsReusable = !plan.Types.HasReadClock && constants.Error is null,
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ChangedTables = plan.ChangedTables,

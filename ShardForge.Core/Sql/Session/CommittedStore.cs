@@ -1,5 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Replication.Reads;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Storage;
@@ -58,9 +59,6 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     public bool IsLoading =>
         use == SnapshotUse.Statement && Transaction.LockCount + _uncontendedCount >= InsertLocksMax && Schema is null && !_hasCatalogChanged;
 
-    /// <summary>A statement sees what a statement alone would see.</summary>
-    public bool SeesCommittedOnly => use != SnapshotUse.Transaction && Transaction.Writes.Count == 0 && Schema is null;
-
     /// <summary>The insert that it ran last, while it <see cref="IsLoading"/>.</summary>
     public RepeatedInsert? Repeated { get; set; }
 
@@ -90,29 +88,40 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         _putsBeforeStatement = Transaction.Writes.PutCount;
     }
 
-    /// <summary>Takes a statement's snapshot without a wait. False: not now, or the catalog is not that of the statement before.</summary>
-    public bool TryBeginStatementNow()
+    /// <summary>Takes a statement's snapshot without a wait. False: not now, or its catalog is another one.</summary>
+    public bool TryBeginStatementNow(CatalogReader catalogs, CatalogImage planned)
     {
-        if (client.Context.Timestamps.NextAtOnce() is not { IsZero: false } now || _shared is not { } before
-            || TryGetOwn(before.Key.Key, out _) || !_reads.TryGet(before.Key.Key, now, out byte[]? version))
+        Timestamp now = IsFresh || use == SnapshotUse.Alone ? _readAt : client.Context.Timestamps.NextAtOnce();
+        if (now.IsZero || !HasCommittedCatalog(catalogs) || !catalogs.Version.TryGet(client.Context, now, out byte[]? version)
+            || !catalogs.IsVersionOf(version, planned))
         {
             return false;
         }
 
-        _readAt = now;
-        return version.AsSpan().SequenceEqual(before.Value);
+        (_readAt, IsFresh, _putsBeforeStatement) = (now, false, Transaction.Writes.PutCount);
+        NoteShared(catalogs.Version, version);
+        return true;
     }
+
+    /// <summary>A statement is planned as a statement alone would be.</summary>
+    public bool HasCommittedCatalog(CatalogReader catalogs) =>
+        use != SnapshotUse.Transaction && Schema is null && !Transaction.Writes.Contains(catalogs.VersionKey);
 
     /// <summary>False: the statement sees a value, or it is not known without a wait.</summary>
     public bool IsKnownAbsent(byte[] key) => (TryGetOwn(key, out byte[]? value) || _reads.TryGet(key, _readAt, out value)) && value is null;
 
+    private bool CanRenewSnapshot => use == SnapshotUse.Statement && _putsBeforeStatement == Transaction.Writes.PutCount && _shared is not null;
+
+    public byte[]? Peek(byte[] key) =>
+        CanRenewSnapshot && Schema is null && !TryGetOwn(key, out _) ? client.Context.Local?.Peek(key, _readAt) : null;
+
     public async ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken)
     {
-        if (use != SnapshotUse.Statement || _putsBeforeStatement != Transaction.Writes.PutCount || _shared is not { } before)
+        if (!CanRenewSnapshot)
             return false;
+        (SharedKey key, byte[]? before) = _shared!.Value;
         await BeginStatementAsync(cancellationToken).ConfigureAwait(false);
-        byte[]? now = await GetSharedAsync(before.Key, cancellationToken).ConfigureAwait(false);
-        return now.AsSpan().SequenceEqual(before.Value);
+        return (await GetSharedAsync(key, cancellationToken).ConfigureAwait(false)).AsSpan().SequenceEqual(before);
     }
 
     public async ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken)
@@ -120,9 +129,14 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         client.Context.CheckAnyKey(key.Key);
         if (!TryGetOwn(key.Key, out byte[]? value))
             value = await key.GetAsync(client.Context, _readAt, cancellationToken).ConfigureAwait(false);
+        NoteShared(key, value);
+        return value;
+    }
+
+    private void NoteShared(SharedKey key, byte[]? value)
+    {
         _hasCatalogChanged |= _shared is { } before && !before.Value.AsSpan().SequenceEqual(value);
         _shared = (key, value);
-        return value;
     }
 
     protected override async ValueTask<bool> HasCatalogOfSnapshotAsync(CancellationToken cancellationToken)

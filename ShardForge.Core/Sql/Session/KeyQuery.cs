@@ -8,7 +8,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A query for one row by its primary key, outside of a transaction. It takes no timestamp: a plain get of the row (R08), and
+/// <summary>A query for one row by its primary key, alone or at READ COMMITTED. It takes no timestamp: a plain get of the row (R08), and
 /// one of the catalog's version row, which must be that of the plan.</summary>
 /// <remarks><code>
 /// both led by this node   row, then version: the catalog was committed before the call and is current after the row was read
@@ -49,16 +49,17 @@ internal sealed class KeyQuery
         node is LimitNode { Inputs: [TableScanNode { Wanted: (not null, null) } limited] } ? limited : node as TableScanNode;
 
     /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
-    public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters)
+    /// <remarks><paramref name="own"/>: of the transaction that it is in, if there is one.</remarks>
+    public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters, TransactionWrites? own = null)
     {
-        SnapshotReads reads = session.Engine.Client.Context.Reads;
-        CatalogReader catalogs = session.Engine.Catalogs;
+        TransactionContext context = session.Engine.Client.Context;
         try
         {
             if (!IsOneRow)
-                return TryReadRange(session, parameters);
-            return TryBegin(session, parameters) is ({ } run, { } row, { } key) && reads.TryGet(key, Timestamp.Max, out byte[]? value)
-                && reads.TryGet(catalogs.VersionKey, Timestamp.Max, out byte[]? version) && catalogs.IsVersionOf(version, _plan.Catalog)
+                return own?.Count > 0 ? null : TryReadRange(session, parameters);
+            return TryBegin(session, parameters) is ({ } run, { } row, { } key)
+                && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
+                && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
                 ? Finish(run, row, key, value) : null;
         }
         catch (Exception error) when (error is SqlException or CorruptionException)
@@ -107,9 +108,7 @@ internal sealed class KeyQuery
         }
 
         TransactionContext context = session.Engine.Client.Context;
-        CatalogReader catalogs = session.Engine.Catalogs;
-        if (context.Timestamps.NextAtOnce() is not { IsZero: false } now
-            || !context.Reads.TryGet(catalogs.VersionKey, now, out byte[]? version) || !catalogs.IsVersionOf(version, _plan.Catalog)
+        if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, now)
             || TryBegin(session, parameters) is not ({ } run, { } seed, _))
         {
             return null;

@@ -43,7 +43,7 @@ internal sealed class RepeatedInsert(
     public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters)
     {
         if (!ReferenceEquals(session.Settings.View, settings) || !PreparedText.HasTypes(types, parameters) || !_store.IsLoading
-            || !_store.TryBeginStatementNow() || !TryBuild(parameters))
+            || !_store.TryBeginStatementNow(session.Engine.Catalogs, plan.Catalog) || !TryBuild(parameters))
         {
             return null;
         }

@@ -10,8 +10,12 @@ namespace ShardForge.Sql.Session;
 internal static class ResultRows
 {
     public static IReadOnlyList<ResultColumn> Describe(StatementPlan plan) => plan.Description ??=
-        [.. plan.Rows.Columns.Select(static column => new ResultColumn(
-            column.Name, column.Value.Type, column.Value.Modifier, (column.Value as SlotValue)?.Origin ?? default))];
+        [.. plan.Rows.Columns.Select((column, i) => new ResultColumn(
+            column.Name, column.Value.Type, plan.Modifiers[i], (column.Value as SlotValue)?.Origin ?? default))];
+
+    /// <summary>Of a statement that does not run yet: see <see cref="Plan.Expressions.ConstantChoices"/>.</summary>
+    public static IReadOnlyList<ResultColumn> DescribeAsWritten(StatementPlan plan) =>
+        [.. Describe(plan).Select((column, i) => column with { Modifier = plan.Rows.Columns[i].Value.Modifier })];
 
     public static SqlValue[] Show(StatementPlan plan, SqlValue[] row, StatementRun run)
     {

@@ -53,31 +53,27 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
 
     /// <returns>Null: all have run, and what they did is committed.</returns>
     /// <exception cref="SqlException">The statement failed; the rest of the text does not run.</exception>
-    public async ValueTask<StatementResult?> NextAsync()
+    public ValueTask<StatementResult?> NextAsync()
     {
         EndReading();
-        if (_next == Text.Statements.Count)
-        {
-            // A query that ran alone has no commit of its own for what pg_notify has sent.
-            if (session.HasChannelWork)
-                session.Transaction.Begin(modes: null, isImplicit: true);
-            session.DeliverNotices();
-            if (IsLastOfBatch && session.Transaction.IsImplicit)
-                await GuardAsync(EndImplicitAsync()).ConfigureAwait(false);
-            return null;
-        }
+        if (!IsAtEnd)
+            return GuardAsync(_next++);
 
-        int index = _next++;
-        return await GuardAsync(RunAsync(index)).ConfigureAwait(false);
+        // A query that ran alone has no commit of its own for what pg_notify has sent.
+        if (session.HasChannelWork)
+            session.Transaction.Begin(modes: null, isImplicit: true);
+        session.DeliverNotices();
+        return IsLastOfBatch && session.Transaction.IsImplicit ? GuardAsync(index: null) : default;
     }
 
-    private async ValueTask<StatementResult> EndImplicitAsync()
+    private async ValueTask<StatementResult> RunBlockAsync(Do block)
     {
-        await session.CommitAsync(Cancellation).ConfigureAwait(false);
-        return SessionStatements.Done("COMMIT");
+        session.Transaction.Begin(modes: null, isImplicit: true);
+        await new BlockRunner(session, Cancellation).RunAsync(block).ConfigureAwait(false);
+        return SessionStatements.Done("DO");
     }
 
-    private async ValueTask<StatementResult> RunAsync(int index)
+    private ValueTask<StatementResult> RunAsync(int index)
     {
         Statement statement = Text.Statements[index].Statement;
         SessionTransaction transaction = session.Transaction;
@@ -93,33 +89,34 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
         if (!isAlone && statement is SetVariable or ResetVariable or SetTransaction or Listen or Unlisten or Notify)
             transaction.Begin(modes: null, isImplicit: true);
         if (Text.Statements[index].AsOf is { } moment)
-            return await PastRead.RunAsync(session, this, index, moment).ConfigureAwait(false);
+            return PastRead.RunAsync(session, this, index, moment);
         if (SessionStatements.CanRun(statement))
-            return await SessionStatements.RunAsync(session, statement, Cancellation).ConfigureAwait(false);
+            return SessionStatements.RunAsync(session, statement, Cancellation);
         ScriptRun run = this;
         if (statement is Execute execute)
             (run, index) = (_executed = session.Prepared.Open(session, execute, Cancellation), 0);
         if (statement is Do block)
-        {
-            transaction.Begin(modes: null, isImplicit: true);
-            await new BlockRunner(session, Cancellation).RunAsync(block).ConfigureAwait(false);
-            return SessionStatements.Done("DO");
-        }
+            return RunBlockAsync(block);
 
         // A statement that runs alone is repeated after a conflict, and has the modes of a new session.
         bool hasModes = session.Settings.View is { IsReadOnlyByDefault: true } or { DefaultLevel: SqlIsolationLevel.Serializable };
         if (isAlone && !hasModes && statement is not Copy)
-            return await session.RunAloneAsync(run, index).ConfigureAwait(false);
+            return session.RunAloneAsync(run, index);
         transaction.Begin(modes: null, isImplicit: true);
-        return await session.RunInTransactionAsync(run, index).ConfigureAwait(false);
+        return session.RunInTransactionAsync(run, index);
     }
 
     /// <summary>An error ends the text, and the transaction with it or until it is rolled back.</summary>
-    private async ValueTask<StatementResult> GuardAsync(ValueTask<StatementResult> running)
+    /// <remarks><paramref name="index"/>: of the statement to run; null: the commit behind the last one.</remarks>
+    private async ValueTask<StatementResult?> GuardAsync(int? index)
     {
         try
         {
-            StatementResult result = await running.ConfigureAwait(false);
+            StatementResult? result = null;
+            if (index is null)
+                await session.CommitAsync(Cancellation).ConfigureAwait(false);
+            else
+                result = await RunAsync(index.Value).ConfigureAwait(false);
             session.DeliverNotices();
             return result;
         }

@@ -89,6 +89,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
     }
 
+    /// <summary>What <see cref="GetStoreAsync"/> would give, where that has nothing to do; else null.</summary>
+    public TransactionStore? ReadyStore => IsUsed && Store is { Schema: null } ? Store : null;
+
     /// <summary>The store for the next statement.</summary>
     public async ValueTask<TransactionStore> GetStoreAsync(CancellationToken cancellationToken)
     {

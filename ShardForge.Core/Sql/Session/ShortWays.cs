@@ -4,6 +4,7 @@ using ShardForge.Sql.Plan;
 namespace ShardForge.Sql.Session;
 
 /// <summary>Statements that have run before and can run on the caller's thread: <see cref="KeyQuery"/>, <see cref="RepeatedInsert"/>.</summary>
+/// <remarks>A <see cref="RowChange"/> may have to wait for its row, so the session runs it.</remarks>
 internal static class ShortWays
 {
     /// <summary>Whether <see cref="TryRun"/> is worth a try.</summary>
@@ -29,21 +30,33 @@ internal static class ShortWays
             return null;
         }
 
-        return store.SeesCommittedOnly && text.KeyQuery is { } query ? query.TryRunNow(session, parameters)
+        return text.KeyQuery is { } query && store.HasCommittedCatalog(session.Engine.Catalogs)
+            ? query.TryRunNow(session, parameters, store.Transaction.Writes)
             : store.Repeated is { } insert && insert.IsOf(text) ? insert.TryRunNow(session, parameters) : null;
     }
 
     /// <summary>A query is about to take the ordinary way.</summary>
     public static void NoteQuery(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
     {
-        if (store is CommittedStore { SeesCommittedOnly: true } && script.Text.Statements is [{ AsOf: null }])
+        if (IsOfAnySession(session, script, store))
             script.Text.KeyQuery = KeyQuery.TryCreate(plan, script.Parameters, session.Settings.View.Key);
     }
 
     /// <summary>A statement has changed rows the ordinary way.</summary>
     public static void NoteChange(SqlSession session, ScriptRun script, StatementPlan plan, StatementRun run)
     {
+        NoteLoad(session, script, plan, run);
+        if (script.Text.RowChange?.IsOf(plan) != true && IsOfAnySession(session, script, run.Store))
+            script.Text.RowChange = RowChange.TryCreate(plan, script.Parameters, session.Settings.View.Key);
+    }
+
+    /// <summary>A statement has changed rows in any way.</summary>
+    public static void NoteLoad(SqlSession session, ScriptRun script, StatementPlan plan, StatementRun run)
+    {
         if (run.Store is CommittedStore { IsLoading: true } store)
             store.Repeated = RepeatedInsert.TryCreate(script, plan, run, session.Settings.View);
     }
+
+    private static bool IsOfAnySession(SqlSession session, ScriptRun script, IRowStore store) =>
+        script.Text.Statements is [{ AsOf: null }] && (store as CommittedStore)?.HasCommittedCatalog(session.Engine.Catalogs) == true;
 }

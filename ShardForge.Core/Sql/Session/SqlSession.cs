@@ -175,7 +175,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
         StatementPlan plan = text.GetPlan(0, catalog, parameters, CreateContext(catalog), Settings.View.Key);
         bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
-        return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.Describe(plan) : null);
+        return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.DescribeAsWritten(plan) : null);
     }
 
     // ---- statements that read or change rows, or definitions
@@ -211,9 +211,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         async Task<StatementResult> AttemptAsync(TransactionStore attempt, CancellationToken cancellationToken)
         {
             store = attempt;
-            _notices?.Discard();
-            _channels?.RollbackTo(mark: null);
-            StatementResult done = await RunUntilCurrentAsync(script, index, store, cancellationToken).ConfigureAwait(false);
+            TakeBackUnsent(mark: null);
+            StatementResult done = await ChooseWayAsync(script, index, store, cancellationToken).ConfigureAwait(false);
             await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
             if (HasChannelWork)
                 await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
@@ -248,30 +247,43 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     }
 
     /// <summary>In the transaction that is open.</summary>
-    public async ValueTask<StatementResult> RunInTransactionAsync(ScriptRun script, int index)
+    public ValueTask<StatementResult> RunInTransactionAsync(ScriptRun script, int index) =>
+        Transaction.ReadyStore is { } store ? RunInStoreAsync(script, index, store) : OpenAndRunAsync(script, index);
+
+    private async ValueTask<StatementResult> OpenAndRunAsync(ScriptRun script, int index) =>
+        await RunInStoreAsync(script, index, await Transaction.GetStoreAsync(script.Cancellation).ConfigureAwait(false))
+            .ConfigureAwait(false);
+
+    private ValueTask<StatementResult> RunInStoreAsync(ScriptRun script, int index, TransactionStore store)
     {
-        TransactionStore store = await Transaction.GetStoreAsync(script.Cancellation).ConfigureAwait(false);
         script.Cancellation.ThrowIfCancellationRequested();
         if (script.ComputeParameters is null && ShortWays.IsKnown(this, script.Text)
             && ShortWays.TryRun(this, script.Text, script.Parameters) is { } result)
         {
             (store as CommittedStore)?.IsFresh = false;
-            return result;
+            return new(result);
         }
 
-        return await RunUntilCurrentAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
+        return ChooseWayAsync(script, index, store, script.Cancellation);
+    }
+
+    private ValueTask<StatementResult> ChooseWayAsync(ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
+    {
+        CommittedStore? committed = store as CommittedStore;
+        committed?.LockTimeout = Settings.View.LockTimeout;
+        return committed is not null && script.Text.RowChange is { } change && change.TryBegin(this, script, committed)
+            ? change.RunAsync(this, script, committed) : RunUntilCurrentAsync(script, index, store, cancellationToken);
     }
 
     /// <summary>Again where a row that it locks has changed since its snapshot (R45).</summary>
-    private async ValueTask<StatementResult> RunUntilCurrentAsync(
+    public async ValueTask<StatementResult> RunUntilCurrentAsync(
         ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
-        (store as CommittedStore)?.LockTimeout = Settings.View.LockTimeout;
         for (int attempt = 1; ; attempt++)
         {
             await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
             Action undo = store.LocksRows ? store.SetSavepoint() : static () => { };
-            object? channels = _channels?.Mark;
+            object? channels = UnsentMark;
             try
             {
                 return await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
@@ -279,10 +291,19 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             catch (StatementOutdatedException) when (attempt < RestartsMax && store is CommittedStore { Use: SnapshotUse.Statement })
             {
                 undo();
-                _notices?.Discard();
-                _channels?.RollbackTo(channels);
+                TakeBackUnsent(channels);
             }
         }
+    }
+
+    /// <summary>For <see cref="TakeBackUnsent"/>.</summary>
+    public object? UnsentMark => _channels?.Mark;
+
+    /// <summary>A statement begins again: its notices and notifications do not count.</summary>
+    public void TakeBackUnsent(object? mark)
+    {
+        _notices?.Discard();
+        _channels?.RollbackTo(mark);
     }
 
     private async ValueTask<StatementResult> RunAsync(ScriptRun script, int index, TransactionStore store,
@@ -335,6 +356,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         if (plan.Estimates.Matter && await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
             plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
+        if (plan.ConstantError is { } error)
+            throw error;
         if (plan.Targets.Count > 0)
             await store.Writer(this).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
         if (plan.CallsVolatileRoutine && statement is Query && store is CommittedStore { Use: SnapshotUse.Alone })
@@ -437,7 +460,11 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         };
 
     /// <summary>Everything that has waited for the commit.</summary>
-    private async ValueTask CompleteDeferredAsync(TransactionStore store, CancellationToken cancellationToken)
+    private ValueTask CompleteDeferredAsync(TransactionStore store, CancellationToken cancellationToken) =>
+        _temporary is null && store is { Schema: null, Deferred.Count: 0, Transaction.IsOld: false }
+            ? default : CompleteAllAsync(store, cancellationToken);
+
+    private async ValueTask CompleteAllAsync(TransactionStore store, CancellationToken cancellationToken)
     {
         await CompleteConstraintsAsync(store, cancellationToken).ConfigureAwait(false);
         if (_temporary is not null)

@@ -31,6 +31,9 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     /// <summary>The short way of a text that is one query for few rows; null: it has none, or has not run alone yet.</summary>
     public KeyQuery? KeyQuery { get; set; }
 
+    /// <summary>The same of a text that changes one row.</summary>
+    public RowChange? RowChange { get; set; }
+
     /// <summary>The plan of a statement, a kept one if nothing has changed that it depends on.</summary>
     public StatementPlan GetPlan(
         int index, CatalogImage catalog, IReadOnlyList<StatementParameter> parameters, EvaluationContext evaluation, string settings)

@@ -9,7 +9,7 @@ using ShardForge.Sql.Types.Catalog;
 namespace ShardForge.Sql.Execution.Changes;
 
 /// <summary>INSERT: writes the rows that it gets, and gives them on for RETURNING.</summary>
-internal sealed class InsertNode : PlanNode
+internal sealed class InsertNode : PlanNode, IRowChange
 {
     public required PlanNode Source { get; init; }
 
@@ -36,7 +36,17 @@ internal sealed class InsertNode : PlanNode
 
     public override IReadOnlyList<PlanNode> Inputs => [Source];
 
+    public bool IsOfOneRow => Source is ValuesNode { Rows.Count: 1 };
+
     public override string Describe() => $"Insert on {Table.Name}";
+
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
+    {
+        SqlValue[] shown = ((ValuesNode)Source).RowOf(0, run, seed), row = await BuildAsync(shown, run).ConfigureAwait(false);
+        TableWriter writer = new(Table, run);
+        await writer.PrepareAsync([row], failsOnConflict: OnConflict is null).ConfigureAwait(false);
+        return await WriteAsync(writer, row, shown, touched: null, run).ConfigureAwait(false) ? shown : null;
+    }
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
         Checks is null && OnConflict is null && TableLoad.Find(run.Store, Table) is { } load
@@ -123,7 +133,7 @@ internal sealed class InsertNode : PlanNode
         return row;
     }
 
-    private async ValueTask<bool> WriteAsync(TableWriter writer, SqlValue[] row, SqlValue[] shown, HashSet<byte[]> touched,
+    private async ValueTask<bool> WriteAsync(TableWriter writer, SqlValue[] row, SqlValue[] shown, HashSet<byte[]>? touched,
         StatementRun run)
     {
         run.InsertedRow = shown;
@@ -138,7 +148,7 @@ internal sealed class InsertNode : PlanNode
         {
             writer.Insert(row);
             if (OnConflict is not null)
-                touched.Add(Table.Storage.KeyOf(row));
+                touched?.Add(Table.Storage.KeyOf(row));
             return true;
         }
 
@@ -146,7 +156,7 @@ internal sealed class InsertNode : PlanNode
             throw writer.Duplicate(conflict.Index, row);
         if (OnConflict.Update is not { } update)
             return false;
-        if (!touched.Add(conflict.RowKey))
+        if (touched?.Add(conflict.RowKey) == false)
         {
             throw new SqlException(SqlState.CardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time")
             {

@@ -9,8 +9,15 @@ namespace ShardForge.Sql.Execution.Changes;
 /// <remarks><paramref name="Values"/>: of each column; null: it stays.</remarks>
 internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRules Rules, StepChecks? Checks, BoundExpression? Condition)
 {
+    private bool? _keepsUniqueKeys;
+
     /// <summary>Inner queries and calls that <see cref="ApplyAsync"/> runs for its row; null: there are none.</summary>
     public PlanNode? Steps { get; init; }
+
+    /// <summary>It cannot change the key of a row, nor an entry of a unique index.</summary>
+    public bool KeepsUniqueKeys => _keepsUniqueKeys ??= Table.Indexes.Where(static index => index.IsUnique).All(index =>
+        index is { Condition: null, Included.Count: 0 } && Table.Storage.LayoutOf(index).Ordinals
+            .All(ordinal => ordinal >= 0 && Values[ordinal] is null && Table.Columns[ordinal].Generated is null));
 
     /// <summary>Computes the new row and writes it.</summary>
     /// <param name="writer">Of the table.</param>

@@ -19,7 +19,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
 
     private TableStorage Storage => table.Storage;
 
-    private bool HasOnlyHiddenKey => _unique.Length == 0 && table.Columns.Any(static column => column.IsHidden);
+    private bool HasOnlyHiddenKey => _unique.Length == 0 && table.Columns[Storage.LayoutOf(table.PrimaryKey).Ordinals[0]].IsHidden;
 
     /// <summary>Reads, and locks where that is wanted, every key that the rows will need.</summary>
     /// <remarks><paramref name="failsOnConflict"/>: the statement fails where one of the keys is taken.</remarks>
@@ -173,10 +173,16 @@ internal sealed class TableWriter(Table table, StatementRun run)
     /// <summary>Entries that stay as they are are left alone.</summary>
     public void Update(byte[] oldKey, SqlValue[] old, SqlValue[] row)
     {
-        run.References?.NoteUpdate(table, old, row, run.Store);
         byte[] key = Storage.KeyOf(row);
         if (!IsSame(key, oldKey))
             PutRow(oldKey, null);
+        UpdateInPlace(key, old, row);
+    }
+
+    /// <summary><paramref name="key"/>: of the new row.</summary>
+    public void UpdateInPlace(byte[] key, SqlValue[] old, SqlValue[] row)
+    {
+        run.References?.NoteUpdate(table, old, row, run.Store);
         PutRow(key, Storage.ValueOf(row, run.TransactionId));
         foreach (TableIndex index in table.Indexes)
         {

@@ -40,7 +40,8 @@ internal sealed class CoalesceValue(SqlType type, int modifier, IReadOnlyList<Bo
 }
 
 /// <summary>GREATEST and LEAST, which skip NULLs.</summary>
-internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<BoundExpression> operands) : BoundExpression(type)
+internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<BoundExpression> operands)
+    : BoundExpression(type, operands.All(operand => operand.Modifier == operands[0].Modifier) ? operands[0].Modifier : TypeModifier.None)
 {
     public bool IsGreatest { get; } = isGreatest;
 

@@ -26,6 +26,21 @@ internal sealed class GatedWriter(SqlSession session, TransactionStore store)
         }
     }
 
+    /// <summary>The same without a wait. False: the statement has to begin again, and go through <see cref="EnterAsync"/>.</summary>
+    public bool TryEnter(IReadOnlyList<long> tables)
+    {
+        for (int i = 0; i < tables.Count; i++)
+        {
+            if (!_writer.Tables.Contains(tables[i])
+                && (_gates.TryEnter(_writer, tables[i], stays: true, out Timestamp changedAt) is not null || changedAt > store.ReadAt))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
     /// <summary>Waits while another transaction has the table closed. <paramref name="stays"/>: as a writer of it.</summary>
     public async ValueTask WaitAsync(long table, bool stays, CancellationToken cancellationToken)
     {

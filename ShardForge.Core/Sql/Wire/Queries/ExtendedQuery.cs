@@ -110,26 +110,26 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     // ---- Describe
 
-    public async ValueTask DescribeAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
+    public ValueTask DescribeAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
         (char kind, string name) = ReadTarget(message);
-        if (kind == 'P' && !_portals.ContainsKey(name) && session.Cursors.Find(name) is { } cursor)
+        if (kind == 'S')
+            return DescribeAsync(FindQuery(name), cancellationToken);
+        if (!_portals.TryGetValue(name, out Portal? portal) && session.Cursors.Find(name) is { } cursor)
         {
             WriteColumns(cursor.Columns, default);
-            return;
+            return default;
         }
 
-        if (kind == 'P')
-        {
-            Portal portal = FindPortal(name);
-            if (channel.Reader.NextType == 'E' && portal is { Script: null, Query.Text.Statements: [{ Statement: not Copy }] })
-                _describedNext = portal;
-            else
-                await DescribeAsync(portal, cancellationToken).ConfigureAwait(false);
-            return;
-        }
+        portal ??= FindPortal(name);
+        if (channel.Reader.NextType != 'E' || portal is not { Script: null, Query.Text.Statements: [{ Statement: not Copy }] })
+            return DescribeAsync(portal, cancellationToken);
+        _describedNext = portal;
+        return default;
+    }
 
-        PreparedStatement query = FindQuery(name);
+    private async ValueTask DescribeAsync(PreparedStatement query, CancellationToken cancellationToken)
+    {
         CheckTransaction(query);
         StatementDescription description = await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
         Writer.Begin('t');
@@ -198,10 +198,26 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         try
         {
             if (portal.Script is null)
-                await BeginAsync(portal, described == portal, maySuspend: rowsMax > 0, cancellationToken).ConfigureAwait(false);
+            {
+                ScriptRun script = Begin(portal, maySuspend: rowsMax > 0, cancellationToken);
+                Open(portal, (await script.NextAsync().ConfigureAwait(false))!, described == portal);
+            }
             else if (portal.IsDone && portal.Cursor is null)
+            {
                 throw new SqlException(RuntimeState.NotInRequiredState, $"portal \"{name}\" cannot be run");
-            await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false);
+            }
+
+            long count = portal is { Cursor: not null, IsDone: false } ? await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false) : 0;
+            if (portal.Cursor is { IsAtEnd: false })
+            {
+                Writer.Write('s');
+                return;
+            }
+
+            if (!portal.IsDone)
+                await portal.Script!.NextAsync().ConfigureAwait(false);
+            portal.IsDone = true;
+            Writer.WriteCompletion(portal.Result!, count);
             if (portal.Query.Text.Statements[0].Statement is Commit or Rollback)
                 await ClosePortalsAsync().ConfigureAwait(false);
         }
@@ -220,7 +236,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         return (name, Math.Max(rowsMax, 0));
     }
 
-    private async ValueTask BeginAsync(Portal portal, bool isDescribed, bool maySuspend, CancellationToken cancellationToken)
+    private ScriptRun Begin(Portal portal, bool maySuspend, CancellationToken cancellationToken)
     {
         bool isLast = channel.Reader.NextType == 'S';
         ScriptRun script = session.Start(portal.Query.Text, portal.Parameters, !_hasExecuted, isLast, cancellationToken);
@@ -228,8 +244,12 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         script.Promised = portal.Query.IsPlanned ? portal.Query.Description : null;
         _hasExecuted = true;
         portal.Begin(script);
-        StatementResult result = (await script.NextAsync().ConfigureAwait(false))!;
-        script.Promised?.RequireSame(result.HasRows ? result.Columns : []);
+        return script;
+    }
+
+    private void Open(Portal portal, StatementResult result, bool isDescribed)
+    {
+        portal.Script!.Promised?.RequireSame(result.HasRows ? result.Columns : []);
         if (result.HasRows)
             CheckFormats(portal.Formats, result.Columns.Count);
         if (isDescribed)
@@ -237,33 +257,17 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         portal.Open(result);
     }
 
-    private async ValueTask SendAsync(Portal portal, int rowsMax, CancellationToken stopping)
+    private async ValueTask<long> SendAsync(Portal portal, int rowsMax, CancellationToken stopping)
     {
-        long count = 0;
-        if (portal.Cursor is { } cursor)
+        try
         {
-            try
-            {
-                count = portal.IsDone
-                    ? 0 : await cursor.WriteAsync(Writer, rowsMax, session.Context, stopping).ConfigureAwait(false);
-            }
-            catch
-            {
-                portal.Script!.Fail();
-                throw;
-            }
-
-            if (!cursor.IsAtEnd)
-            {
-                Writer.Write('s');
-                return;
-            }
+            return await portal.Cursor!.WriteAsync(Writer, rowsMax, session.Context, stopping).ConfigureAwait(false);
         }
-
-        if (!portal.IsDone)
-            await portal.Script!.NextAsync().ConfigureAwait(false);
-        portal.IsDone = true;
-        Writer.WriteCompletion(portal.Result!, count);
+        catch
+        {
+            portal.Script!.Fail();
+            throw;
+        }
     }
 
     // ---- Close, and the end of a batch
@@ -282,14 +286,10 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         Writer.Write('3');
     }
 
-    private async ValueTask ClosePortalAsync(string name)
-    {
-        if (_portals.Remove(name, out Portal? portal))
-            await portal.DisposeAsync().ConfigureAwait(false);
-    }
+    private ValueTask ClosePortalAsync(string name) => _portals.Remove(name, out Portal? portal) ? portal.DisposeAsync() : default;
 
     /// <summary>Commits what nobody has put between BEGIN and COMMIT.</summary>
-    public async ValueTask SyncAsync(CancellationToken cancellationToken)
+    public ValueTask SyncAsync(CancellationToken cancellationToken)
     {
         _hasExecuted = false;
         _describedNext = null;
@@ -297,8 +297,11 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         // A query that was not read to its end may have called pg_notify.
         if (session.HasChannelWork)
             session.Transaction.Begin(modes: null, isImplicit: true);
-        if (!session.Transaction.IsImplicit)
-            return;
+        return session.Transaction.IsImplicit ? CommitAsync(cancellationToken) : default;
+    }
+
+    private async ValueTask CommitAsync(CancellationToken cancellationToken)
+    {
         await ClosePortalsAsync().ConfigureAwait(false);
         await session.CommitAsync(cancellationToken).ConfigureAwait(false);
     }

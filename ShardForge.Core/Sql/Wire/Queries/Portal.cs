@@ -30,10 +30,17 @@ internal sealed class Portal(PreparedStatement query, StatementParameter[] param
             Cursor = new ResultCursor(result, Formats);
     }
 
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync()
     {
         if (Cursor is not null)
-            await Cursor.DisposeAsync().ConfigureAwait(false);
+            return CloseAsync(Cursor);
+        Script?.Dispose();
+        return default;
+    }
+
+    private async ValueTask CloseAsync(ResultCursor cursor)
+    {
+        await cursor.DisposeAsync().ConfigureAwait(false);
         Script?.Dispose();
     }
 }

@@ -1,0 +1,100 @@
+using ShardForge.Sql;
+
+namespace ShardForge.Tests.Sql.Execution;
+
+/// <summary>A change of one row that has run before takes a shorter way, and does what the ordinary one does.</summary>
+public sealed class RowChangeTests
+{
+    private const string Tables = """
+        create table parent (id int primary key, code int unique, n int not null check (n < 40), twice int generated always as (2 * n) stored);
+        create index on parent (n);
+        create table child (id int generated always as identity primary key, parent int references parent on delete cascade);
+        create table notes (n int)
+        """;
+
+    private static readonly string[] s_changes =
+    [
+        "insert into parent values (#, #, #)", "insert into parent values (#, #, 0) on conflict do nothing returning id",
+        "insert into parent values (#, null, 1) on conflict (id) do update set n = parent.n + 10 returning twice",
+        "update parent set n = n + 10 where id = #", "update parent set code = # where id = # returning code, n",
+        "update parent set id = # where id = #", "update parent set n = 0 where id = # and n > 10", "delete from parent where id = # returning n",
+        "insert into child (parent) values (#) returning id", "update child set parent = # where id = #", "insert into notes values (#)",
+        "select * from parent where id = #", "select id from parent where n = # order by id", "begin", "begin", "commit", "commit", "rollback",
+        "savepoint s", "rollback to s",
+    ];
+
+    [Test]
+    public async Task A_text_that_comes_again_gives_what_a_new_one_gives([Values(1, 2)] int seed)
+    {
+        await using ShardForgeCluster one = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeConnection again = await one.Sql.OpenConnectionAsync(), anew = await other.Sql.OpenConnectionAsync();
+        Random random = new(seed);
+        IEnumerable<string> changes = Enumerable.Range(0, 700).Select(_ => string.Concat(
+            s_changes[random.Next(s_changes.Length)].Select(each => each == '#' ? (char)('1' + random.Next(3)) : each)));
+        string[] ends = ["commit", "select * from parent order by id", "select * from child order by id", "select count(*), sum(n) from notes"];
+        foreach ((int index, string text) in changes.Prepend(Tables).Concat(ends).Index())
+        {
+            Assert.That(await SqlAnswers.AnswerAsync(again, text), Is.EqualTo(await SqlAnswers.AnswerAsync(anew, $"{text} -- {index}")),
+                $"seed {seed}, step {index}: {text}");
+        }
+    }
+
+    [TestCase("delete from t where id = 1", "update t set n = n + 1 where id = 1", "insert into t values (1, 7)")]
+    [TestCase("update t set n = 100 where id = 1", "update t set n = n + 1 where id = 1 and n < 100", "update t set n = 7 where id = 1")]
+    public async Task A_row_that_is_not_found_is_not_locked(string before, string change, string after)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
+        await RunAsync(first, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(1, 20) i");
+        await RunAsync(second, "set lock_timeout = '5s'");
+        for (int round = 0; round < 10; round++)
+        {
+            // Over several shards, so that its locks are still there for a moment.
+            await RunAsync(second, $"{before}; update t set n = n + 1 where id > 1");
+            await RunAsync(first, "begin");
+            Assert.That(await RunAsync(first, change), Is.Zero);
+            Assert.That(await RunAsync(second, after), Is.EqualTo(1));
+            await RunAsync(first, "commit");
+        }
+    }
+
+    [Test]
+    public async Task Changes_of_one_row_in_a_long_queue_all_count()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection reader = await node.Sql.OpenConnectionAsync();
+        await RunAsync(reader, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(0, 12) i");
+        await Task.WhenAll(Enumerable.Range(1, 12).Select(id => Task.Run(async () =>
+        {
+            await using ShardForgeConnection writer = await node.Sql.OpenConnectionAsync();
+            string[] steps = ["begin", $"update t set n = n - 1 where id = {id}", "update t set n = n + 1 where id = 0", "commit"];
+            foreach (string step in Enumerable.Repeat(steps, 20).SelectMany(static each => each))
+                await RunAsync(writer, step);
+        })));
+        Assert.That(await SqlAnswers.AnswerAsync(reader, "select max(n), sum(n) from t"), Is.EqualTo("max integer|sum bigint\n240|0"));
+    }
+
+    [TestCase("alter table t add check (n < 3)", "", "ERROR 23514")]
+    [TestCase("alter table t rename n to m", "", "ERROR 42703")]
+    [TestCase("revoke update on t from clerk", "", "ERROR 42501")]
+    [TestCase("", "begin read only", "ERROR 25006")]
+    [TestCase("", "reset role; begin; alter table t add check (n < 3); set role clerk", "ERROR 23514")]
+    public async Task What_has_changed_since_the_last_run_counts(string byAnother, string own, string answer)
+    {
+        const string Change = "update t set n = n + 1 where id = 1";
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection owner = await node.Sql.OpenConnectionAsync(), clerk = await node.Sql.OpenConnectionAsync();
+        await RunAsync(owner, "create table t (id int primary key, n int); insert into t values (1, 0); create role clerk; grant all on t to clerk");
+        foreach (string text in new[] { "set role clerk", Change, Change })
+            await RunAsync(clerk, text);
+        await RunAsync(own.Length > 0 ? clerk : owner, byAnother + own);
+        Assert.That(await SqlAnswers.AnswerAsync(clerk, Change), Is.EqualTo(answer));
+    }
+
+    private static async Task<int> RunAsync(ShardForgeConnection connection, string text)
+    {
+        await using ShardForgeCommand command = new(text, connection);
+        return await command.ExecuteNonQueryAsync();
+    }
+}

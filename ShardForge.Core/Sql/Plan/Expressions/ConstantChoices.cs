@@ -1,0 +1,116 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan.Expressions;
+
+/// <summary>What clients notice of PostgreSQL's planner, which computes constants and drops the branches that they rule out.</summary>
+/// <remarks><code>
+/// case when true then a::varchar(2) else b end     is a varchar(2)
+/// coalesce(a, 1 / 0)                               fails even if no row needs the division
+/// </code>
+/// The expression stays as it is: a view, a table and the description of a prepared statement have its type as written.</remarks>
+internal sealed class ConstantChoices(int width, int parameterCount)
+{
+    private readonly record struct Folded(int Modifier, SqlValue? Value = null)
+    {
+        public bool IsNull => Value is { IsNull: true };
+    }
+
+    /// <summary>The first one that a constant has given outside of the branches that are dropped.</summary>
+    public SqlException? Error { get; private set; }
+
+    public int ModifierOf(BoundExpression expression) => Fold(expression).Modifier;
+
+    private Folded Fold(BoundExpression expression)
+    {
+        StackGuard.Check();
+        return expression switch
+        {
+            ConstantValue constant => new(constant.Modifier, constant.Value),
+            { Operands.Count: 0 } => new(expression.Modifier),
+            CaseValue => FoldCase(expression.Operands),
+            CoalesceValue => FoldCoalesce(expression.Operands),
+            LogicValue logic => FoldLogic(logic),
+            _ => FoldCall(expression),
+        };
+    }
+
+    private Folded FoldCase(IReadOnlyList<BoundExpression> branches)
+    {
+        List<Folded> open = [];
+        int last = branches.Count - 1;
+        for (int i = 0; i < last; i += 2)
+        {
+            if (Fold(branches[i]).Value is not { } holds)
+                open.Add(Fold(branches[i + 1]));
+            else if (holds is { IsNull: false, Boolean: true })
+                last = i + 1;
+        }
+
+        Folded otherwise = Fold(branches[last]);
+        return open.Count == 0 ? otherwise : new(Common([.. open, otherwise]));
+    }
+
+    private Folded FoldCoalesce(IReadOnlyList<BoundExpression> operands)
+    {
+        List<Folded> open = [];
+        for (int i = 0; i < operands.Count && open is not [.., { Value: not null }]; i++)
+        {
+            if (Fold(operands[i]) is { IsNull: false } operand)
+                open.Add(operand);
+        }
+
+        return open switch
+        {
+            [] => new(TypeModifier.None, SqlValue.Null),
+            [var only] => only,
+            _ => new(Common(open)),
+        };
+    }
+
+    private Folded FoldLogic(LogicValue logic)
+    {
+        SqlValue? result = SqlValue.From(logic.IsAnd);
+        foreach (BoundExpression operand in logic.Operands)
+        {
+            SqlValue? value = Fold(operand).Value;
+            if (value is { IsNull: false } known && known.Boolean != logic.IsAnd)
+                return new(TypeModifier.None, known);
+            if (result is not null && value is not { IsNull: false })
+                result = value;
+        }
+
+        return new(TypeModifier.None, result);
+    }
+
+    private Folded FoldCall(BoundExpression call)
+    {
+        List<Folded> operands = [.. call.Operands.Select(Fold)];
+        if (call is NullIfValue && operands[1].IsNull)
+            return operands[0];
+        int modifier = call is NullIfValue ? operands[0].Modifier : call is ExtremeValue ? Common(operands) : call.Modifier;
+        if (call is FunctionValue { Function.IsStrict: true } or CastValue && operands.Exists(static operand => operand.IsNull))
+            return new(modifier, SqlValue.Null);
+        return new(modifier, operands.TrueForAll(static operand => operand.Value is not null) && PureExpressions.Is(call) ? Compute(call) : null);
+    }
+
+    // Columns and parameters stand only where they make no difference.
+    private SqlValue? Compute(BoundExpression call)
+    {
+        try
+        {
+            SqlValue[] nulls = new SqlValue[Math.Max(width, parameterCount)];
+            Array.Fill(nulls, SqlValue.Null);
+            return call.Evaluate(nulls, new StatementRun { Parameters = nulls, Context = EvaluationContext.Default, Store = null!, Width = width });
+        }
+        catch (SqlException error)
+        {
+            Error ??= error;
+            return null;
+        }
+    }
+
+    private static int Common(List<Folded> values) =>
+        values.TrueForAll(value => value.Modifier == values[0].Modifier) ? values[0].Modifier : TypeModifier.None;
+}

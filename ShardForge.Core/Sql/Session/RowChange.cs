@@ -1,0 +1,75 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Changes;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>A statement that inserts one row, or changes or deletes one by its primary key, and has run before.</summary>
+/// <remarks>It does what the ordinary way does, without batches of rows and without a look at what kind of statement it is. Where its
+/// snapshot or the table's gate would have to be waited for, or its plan is outdated, it leaves the statement to the ordinary way. Safe for
+/// concurrent use.</remarks>
+internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[] givenTypes, string settings)
+{
+    private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 ? null
+        : [new() { Tag = plan.Tag, ChangedCount = 0 }, new() { Tag = plan.Tag, ChangedCount = 1 }];
+
+    private readonly bool _hasReferences = plan.Catalog.GetReferences(change.Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
+
+    /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
+    public static RowChange? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
+        plan is { IsReusable: true, CallsVolatileRoutine: false, Estimates.Matter: false, Rows.Node: IRowChange { IsOfOneRow: true } change }
+            ? new RowChange(plan, change, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
+
+    public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
+
+    /// <summary>Takes the statement's snapshot. False: it takes the ordinary way.</summary>
+    public bool TryBegin(SqlSession session, ScriptRun script, CommittedStore store) =>
+        script.ComputeParameters is null && session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, script.Parameters)
+        && !session.Transaction.IsReadOnly && store.TryBeginStatementNow(session.Engine.Catalogs, plan.Catalog)
+        && store.Writer(session).TryEnter(plan.Targets);
+
+    /// <summary>Follows <see cref="TryBegin"/>. Where the statement has to begin again (R45), it does so the ordinary way.</summary>
+    public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, CommittedStore store)
+    {
+        script.Promised?.RequireSame(ResultRows.Describe(plan));
+        StatementRun run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), script.Cancellation);
+
+        // Only foreign keys can find a statement outdated once it has written.
+        Action? undo = _hasReferences && store.LocksRows ? store.SetSavepoint() : null;
+        object? unsent = session.UnsentMark;
+        try
+        {
+            SqlValue[]? row = await change.ChangeOneAsync(run, new SqlValue[plan.Width]).ConfigureAwait(false);
+            StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
+            if (_hasReferences)
+                await run.References!.CompleteAsync(run).ConfigureAwait(false);
+            ShortWays.NoteLoad(session, script, plan, run);
+            return result;
+        }
+        catch (StatementOutdatedException) when (store.LocksRows)
+        {
+            undo?.Invoke();
+            session.TakeBackUnsent(unsent);
+        }
+        finally
+        {
+            await run.DisposeAsync().ConfigureAwait(false);
+        }
+
+        return await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
+    }
+
+    private StatementResult Show(SqlValue[]? row, StatementRun run)
+    {
+        List<SqlValue[]> rows = row is null ? [] : [ResultRows.Show(plan, row, run)];
+        return new StatementResult
+        {
+            Tag = plan.Tag,
+            Columns = ResultRows.Describe(plan),
+            HasRows = true,
+            ChangedCount = rows.Count,
+            Rows = rows.ToBatches(),
+        };
+    }
+}
