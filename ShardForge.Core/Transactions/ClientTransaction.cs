@@ -310,7 +310,15 @@ internal sealed class ClientTransaction
         _reads.MustNotChange(key);
     }
 
-    /// <summary>The same of all keys in a range.</summary>
+    /// <summary>The caller has read at the snapshot in another way, so it moves only by <see cref="AdvanceAsync"/>.</summary>
+    public void PinSnapshot() => _reads.HasRead = true;
+
+    /// <summary>Whether it has locked a key of a range, or read one that is checked at the commit.</summary>
+    public bool HasReadWithin(KeyRange range) =>
+        _reads.Keys.Concat(_locks.Held.Keys).Any(key => range.ContainsOfNamespace(key))
+        || _reads.Ranges.Any(read => range.ContainsOfNamespace(read.Keys.Start.Span));
+
+    /// <summary>As <see cref="KeepUnchanged(byte[])"/>, of all keys in a range.</summary>
     public void KeepUnchanged(PlacedRange range)
     {
         CheckOpen();

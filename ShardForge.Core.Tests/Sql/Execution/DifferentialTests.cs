@@ -51,6 +51,7 @@ public sealed class DifferentialTests
     }
 
     [TestCase("case when 1 > 2 then s else s::varchar(2) end", "s character varying(2)")]
+    [TestCase("coalesce(1.25::numeric(20,5), 100.0)", "coalesce numeric(20,5)")]
     [TestCase("coalesce(null, 1.5::numeric(4,2), n)", "coalesce numeric(4,2)")]
     [TestCase("coalesce(n::numeric(3,1), null + n)", "coalesce numeric(3,1)")]
     [TestCase("nullif(case when n > 0 and false then n else n::numeric(5,1) end, 3)", "nullif numeric(5,1)")]

@@ -86,6 +86,32 @@ public sealed class RuleTests
         Assert.That(await first.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
 
+    [TestCase("create temporary table other (n int)", null)]
+    [TestCase("create table other (n int); create view seen as select * from other", null)]
+    [TestCase("truncate unread", null)]
+    [TestCase("alter table r add b int", null)]
+    [TestCase("create table other (n int); insert into r values (1, 1)", "40001")]
+    [TestCase("truncate r", "40001")]
+    [TestCase("alter table r rename to q", "40001")]
+    [TestCase("drop index of_r", "40001")]
+    [TestCase("create or replace function limit_of() returns int language sql as 'select 2'", "40001")]
+    public async Task R43_A_serializable_writer_fails_only_by_a_change_of_what_it_has_read(string change, string? state)
+    {
+        await _node.RunAsync("""
+            create table r (id int primary key, a int); create index of_r on r (a); create table unread (n int);
+            create function limit_of() returns int language sql as 'select 1'
+            """);
+        await using ShardForgeConnection writer = await _node.OpenAsync(
+            "begin isolation level serializable; select id from r where a = limit_of(); insert into t values (6, 6)");
+        await _node.RunAsync(change);
+        Task commit = writer.RunAsync("commit");
+        if (state is null)
+            await commit;
+        else
+            Assert.That(await commit.StateAsync(), Is.EqualTo(state));
+        Assert.That(await _node.RunAsync("select count(*) from t where id = 6"), Is.EqualTo(state is null ? "1" : "0"));
+    }
+
     [Test]
     public async Task R47_A_change_waits_for_a_writer_while_others_go_on_and_shows_its_progress()
     {

@@ -36,6 +36,7 @@ internal sealed class CatalogReader
     /// <summary>One read of one row, as long as nothing is defined anew.</summary>
     public async ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
     {
+        store = store.ForCatalog();
         byte[]? row = await store.GetSharedAsync(_version, cancellationToken).ConfigureAwait(false);
         if (row is null)
             return CatalogImage.Empty;

@@ -23,6 +23,9 @@ internal sealed class ObjectImage
         IEnumerable<SqlValue[]> Of(Table table) => rows.Where(each => each.Table.Id == table.Id).Select(static each => each.Row);
     }
 
+    // The rows of types and routines, as they are stored.
+    private HashSet<byte[]> Stored { get; init; } = [];
+
     public static ObjectImage Empty { get; } = new([]);
 
     public UserTypes Types { get; }
@@ -46,6 +49,7 @@ internal sealed class ObjectImage
     public static async ValueTask<ObjectImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
     {
         List<(Table, SqlValue[])> rows = [];
+        HashSet<byte[]> stored = new(ByteOrder.Instance);
         IReadOnlyList<Table> tables = ObjectTables.All;
         await foreach ((byte[] key, byte[] value) in store
             .ScanAsync(SystemTables.RangeOf(tables[0].Id, tables[^1].Id), new ScanOptions(), cancellationToken).ConfigureAwait(false))
@@ -53,8 +57,13 @@ internal sealed class ObjectImage
             ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
             Table table = tables[(int)(KeyEncoding.ReadInteger(ref bytes) - tables[0].Id)];
             rows.Add((table, table.Storage.Read(key, value)));
+            if (table.Id == ObjectTables.Types.Id || table.Id == ObjectTables.Routines.Id)
+                stored.Add([.. key, .. value]);
         }
 
-        return new ObjectImage(rows);
+        return new ObjectImage(rows) { Stored = stored };
     }
+
+    /// <summary>Whether no type or routine of it is changed or gone in a later one.</summary>
+    public bool IsKeptBy(ObjectImage later) => later.Stored.IsSupersetOf(Stored);
 }

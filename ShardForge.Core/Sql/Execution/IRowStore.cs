@@ -9,6 +9,9 @@ internal interface IRowStore
     /// <summary>In the order of the keys; null: absent.</summary>
     ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken);
 
+    /// <summary>The same snapshot, for reading definitions.</summary>
+    IRowStore ForCatalog() => this;
+
     /// <summary>Reads a key that every statement reads.</summary>
     ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken) => GetOneAsync(key.Key, cancellationToken);
 

@@ -167,8 +167,8 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
 
         // Of constants nothing is left of a change from one type of strings to another.
         static bool IsSame(BoundExpression left, BoundExpression right) => left.Matches(right)
-            || (left is ConstantValue { Value.IsNull: false } one && right is ConstantValue { Value.IsNull: false } other
-                && left.Type.IsString && right.Type.IsString && one.Value.Text == other.Value.Text);
+            || (left is ConstantValue { Type.IsString: true, Value: var one } && right is ConstantValue { Type.IsString: true, Value: var other }
+                && (one.IsNull || other.IsNull ? one.IsNull == other.IsNull : one.Text == other.Text));
 
         static BoundExpression Strip(BoundExpression value) => value is CastValue { IsRelabelling: true } cast ? Strip(cast.Operand)
             : value;

@@ -144,7 +144,10 @@ internal sealed class TypeBinder(PlanContext plan)
             return expression;
         try
         {
-            return new ConstantValue(expression.Type, expression.Evaluate([], Execution.StatementRun.ForConstants), expression.Modifier);
+            return new ConstantValue(expression.Type, expression.Evaluate([], Execution.StatementRun.ForConstants), expression.Modifier)
+            {
+                ChosenModifier = expression is FunctionValue or CastValue ? null : new ConstantChoices(0, 0).ModifierOf(expression),
+            };
         }
         catch (SqlException)
         {

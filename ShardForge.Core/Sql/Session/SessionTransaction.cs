@@ -117,7 +117,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             OperationId id = client.Context.NextId();
             Store = Level switch
             {
-                SqlIsolationLevel.Serializable => new SnapshotStore(transaction, id),
+                SqlIsolationLevel.Serializable => new SerializableStore(transaction, id, session.Engine),
                 SqlIsolationLevel.RepeatableRead => new CommittedStore(transaction, id, client, SnapshotUse.Transaction),
                 _ => new CommittedStore(transaction, id, client, SnapshotUse.Statement),
             };

@@ -461,7 +461,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     /// <summary>Everything that has waited for the commit.</summary>
     private ValueTask CompleteDeferredAsync(TransactionStore store, CancellationToken cancellationToken) =>
-        _temporary is null && store is { Schema: null, Deferred.Count: 0, Transaction.IsOld: false }
+        _temporary is null && store is CommittedStore { Schema: null, Deferred.Count: 0, Transaction.IsOld: false }
             ? default : CompleteAllAsync(store, cancellationToken);
 
     private async ValueTask CompleteAllAsync(TransactionStore store, CancellationToken cancellationToken)

@@ -62,7 +62,7 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
         Transaction.AdvanceAsync(later, IsPrivate, cancellationToken);
 
     /// <summary>Comes after the last statement, and before <see cref="CheckEpochsAsync"/>.</summary>
-    public async ValueTask PrepareCommitAsync(StoreClient client, CancellationToken cancellationToken)
+    public virtual async ValueTask PrepareCommitAsync(StoreClient client, CancellationToken cancellationToken)
     {
         if (Schema is not null)
             await Schema.PublishAsync(cancellationToken).ConfigureAwait(false);
@@ -205,7 +205,7 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
 
 /// <summary>Every statement reads the snapshot of the transaction, through the transaction: so SERIALIZABLE has what it read checked, and
 /// a query alone has no detour.</summary>
-internal sealed class SnapshotStore(ClientTransaction transaction, OperationId id) : TransactionStore(transaction, id)
+internal class SnapshotStore(ClientTransaction transaction, OperationId id) : TransactionStore(transaction, id)
 {
     public override bool LocksRows => false;
 

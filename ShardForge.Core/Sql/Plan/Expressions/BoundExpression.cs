@@ -65,6 +65,9 @@ internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier =
     /// <summary>Of a string in the statement's text.</summary>
     public int Position { get; init; }
 
+    /// <summary>Of the branch that it was computed from, see <see cref="ConstantChoices"/>; null: there was no choice.</summary>
+    public int? ChosenModifier { get; init; }
+
     public override bool IsConstant => true;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) => Value;

@@ -27,7 +27,7 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         StackGuard.Check();
         return expression switch
         {
-            ConstantValue constant => new(constant.Modifier, constant.Value),
+            ConstantValue constant => new(constant.ChosenModifier ?? constant.Modifier, constant.Value),
             { Operands.Count: 0 } => new(expression.Modifier),
             CaseValue => FoldCase(expression.Operands),
             CoalesceValue => FoldCoalesce(expression.Operands),
