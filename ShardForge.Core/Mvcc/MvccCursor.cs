@@ -1,4 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
 using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
@@ -30,7 +32,7 @@ internal sealed class MvccCursor : IDisposable
     private byte[] _key = new byte[64];
     private int _prefixBytes;
     private byte[] _userKey = new byte[64];
-    private int _userKeyBytes;
+    private int _userKeyBytes;      // -1: not taken out of the engine key yet
     private int _headerBytes;
     private State _state;
 
@@ -68,7 +70,7 @@ internal sealed class MvccCursor : IDisposable
     public VacantRange[] Vacant { get; init; }
 
     /// <summary>The current user key; lives until the next move.</summary>
-    public ReadOnlySpan<byte> Key => _userKey.AsSpan(0, _userKeyBytes);
+    public ReadOnlySpan<byte> Key => _userKeyBytes >= 0 ? _userKey.AsSpan(0, _userKeyBytes) : ReadUserKey();
 
     /// <summary>The current value; lives until the next move.</summary>
     public ReadOnlySpan<byte> Value => _versions.Value[_headerBytes..];
@@ -91,11 +93,14 @@ internal sealed class MvccCursor : IDisposable
     public byte[]? UnknownVacancy => _hasUnknownVacancy ? _absentFrom[.._absentFromBytes] : null;
 
     /// <summary>To the next key that is present; in reverse to the one before.</summary>
-    public bool MoveNext()
+    public bool MoveNext() => MoveNext(out _);
+
+    /// <summary>The same, with its <see cref="Value"/>.</summary>
+    public bool MoveNext(out ReadOnlySpan<byte> value)
     {
         while (_state != State.AfterLast && (_reverse ? MoveToPreviousKey() : MoveToNextKey()))
         {
-            if (IsPresent())
+            if (IsPresent(out value))
             {
                 _absentCount = 0;
                 return true;
@@ -106,6 +111,7 @@ internal sealed class MvccCursor : IDisposable
         }
 
         _state = State.AfterLast;
+        value = default;
         return false;
     }
 
@@ -153,20 +159,21 @@ internal sealed class MvccCursor : IDisposable
     // Ends on the visible version of the next key that has one.
     private bool MoveToNextKey()
     {
-        bool any = _state switch
-        {
-            State.BeforeFirst => _versions.MoveNext(),
-            State.BeforeKey => true,
-            _ => LeaveKeyForward(),
-        };
+        State from = _state;
         _state = State.OnKey;
+        bool any = from == State.BeforeKey || _versions.MoveNext();
+        ReadOnlySpan<byte> key = any ? _versions.Key : default;
+        if (any && from == State.OnKey && IsOfKey(key))
+            key = (any = LeaveKeyForward()) ? _versions.Key : default;
         while (any)
         {
             // Mostly the newest version is the visible one.
-            Timestamp = SetKey();
+            Timestamp = SetKey(key);
             if (Timestamp <= _readAt || TryReachVisible(out any))
                 return true;
+
             // None visible: the iterator already stands behind the key, or at the end.
+            key = any ? _versions.Key : default;
         }
 
         return false;
@@ -211,7 +218,7 @@ internal sealed class MvccCursor : IDisposable
         _state = State.OnKey;
         while (any)
         {
-            SetKey();
+            SetKey(_versions.Key);
             if (_versions.Seek(SuffixedKey(_readAt)) && IsOnKey(out Timestamp timestamp))
             {
                 Timestamp = timestamp;
@@ -224,9 +231,12 @@ internal sealed class MvccCursor : IDisposable
         return false;
     }
 
-    private bool IsPresent()
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private bool IsPresent(out ReadOnlySpan<byte> value)
     {
-        VersionHeader header = VersionHeader.Read(_versions.Value, out _headerBytes);
+        value = _versions.Value;
+        VersionHeader header = VersionHeader.IsPlain(value, out _headerBytes) ? default : VersionHeader.Read(value, out _headerBytes);
+        value = value[_headerBytes..];
         Expiry = header.Expiry;
         IsDeleted = header.IsDeleted;
         return After is { } after ? Timestamp > after : header.IsPresentAt(_readAt);
@@ -235,29 +245,37 @@ internal sealed class MvccCursor : IDisposable
     private bool IsOnKey(out Timestamp timestamp)
     {
         ReadOnlySpan<byte> key = _versions.Key;
-        if (key.Length == _prefixBytes + MvccKey.SuffixBytes && key.StartsWith(_key.AsSpan(0, _prefixBytes)))
-        {
-            timestamp = MvccKey.ReadSuffix(key[_prefixBytes..]);
-            return true;
-        }
-
-        timestamp = default;
-        return false;
+        bool isOnKey = IsOfKey(key);
+        timestamp = isOnKey ? MvccKey.ReadSuffix(key[_prefixBytes..]) : default;
+        return isOnKey;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private bool IsOfKey(ReadOnlySpan<byte> key) =>
+        key.Length == _prefixBytes + MvccKey.SuffixBytes && key[.._prefixBytes].SequenceEqual(_key.AsSpan(0, _prefixBytes));
+
     // Returns the timestamp of the version.
-    private Timestamp SetKey()
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private Timestamp SetKey(ReadOnlySpan<byte> key)
     {
-        ReadOnlySpan<byte> key = _versions.Key;
+        if (key.Length <= MvccKey.SuffixBytes)
+            ThrowMalformed(key);
         if (_key.Length < key.Length)
             _key = new byte[Math.Max(key.Length, 2 * _key.Length)];
+        ShortBytes.Copy(key, _key);
+        _prefixBytes = key.Length - MvccKey.SuffixBytes;
+        _userKeyBytes = -1;
+        return MvccKey.ReadSuffix(key[_prefixBytes..]);
+    }
+
+    private ReadOnlySpan<byte> ReadUserKey()
+    {
+        ReadOnlySpan<byte> key = _key.AsSpan(0, _prefixBytes + MvccKey.SuffixBytes);
         if (_userKey.Length < key.Length)
             _userKey = new byte[_key.Length];
-        if (!MvccKey.TryReadVersion(key, _userKey, out _userKeyBytes, out Timestamp timestamp))
+        if (!MvccKey.TryReadVersion(key, _userKey, out int length, out _))
             ThrowMalformed(key);
-        _prefixBytes = key.Length - MvccKey.SuffixBytes;
-        key.CopyTo(_key);
-        return timestamp;
+        return _userKey.AsSpan(0, _userKeyBytes = length);
     }
 
     private ReadOnlySpan<byte> SuffixedKey(Timestamp timestamp)

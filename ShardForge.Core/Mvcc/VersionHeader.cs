@@ -34,6 +34,13 @@ internal readonly record struct VersionHeader
     /// <summary>Whether a version has an expiry, without reading the rest of its header.</summary>
     public static bool HasExpiry(ReadOnlySpan<byte> version) => !version.IsEmpty && (version[0] & ExpiryFlag) != 0;
 
+    /// <summary>Whether it is the usual one: a whole header, of a value that stays.</summary>
+    public static bool IsPlain(ReadOnlySpan<byte> version, out int headerBytes)
+    {
+        headerBytes = 1 + OperationId.Bytes;
+        return version.Length >= headerBytes && version[0] == OperationFlag;
+    }
+
     /// <summary>When a value expires that is committed at a timestamp; zero: never.</summary>
     /// <param name="commit">C.</param>
     /// <param name="lifeMilliseconds">0: for ever.</param>

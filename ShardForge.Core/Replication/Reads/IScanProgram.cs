@@ -8,6 +8,9 @@ internal interface IScanProgram
     /// <summary>For a leader on another node; null: it does not travel.</summary>
     byte[]? Encoded => null;
 
+    /// <summary>False: its results may be given empty keys.</summary>
+    bool ReadsKeys => true;
+
     /// <summary>Begins a page. One whose scan fails is left, and begun again.</summary>
     IScanResult Begin();
 

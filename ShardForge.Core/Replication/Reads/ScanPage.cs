@@ -31,6 +31,32 @@ internal sealed class ScanPage(ScanRequest request)
             _next = key.ToArray();
     }
 
+    /// <summary>Adds what a cursor comes to, until the page is full.</summary>
+    public void Fill(MvccCursor cursor, ShardShape shape)
+    {
+        if (_computed is not { } computed || request.Program!.ReadsKeys || shape.MayHoldForeign)
+        {
+            while (shape.MoveToOwn(cursor) && TryAdd(cursor))
+            {
+            }
+
+            return;
+        }
+
+        int countMax = request.EntriesMax;
+        for (; cursor.MoveNext(out ReadOnlySpan<byte> value); _count++)
+        {
+            if (_count >= countMax || (_count > 0 && (_bytes + value.Length > _bytesMax || computed.IsFull)))
+            {
+                EndBefore(cursor.Key);
+                return;
+            }
+
+            _bytes += value.Length;
+            computed.Add([], value);
+        }
+    }
+
     /// <summary>Adds what a cursor stands on. False: the page is full, and there is more.</summary>
     public bool TryAdd(MvccCursor cursor) =>
         TryAdd(cursor.Key, cursor.Value, new() { Commit = cursor.Timestamp, Expiry = cursor.Expiry, IsDeleted = cursor.IsDeleted });

@@ -140,9 +140,7 @@ internal sealed class ScanReads(
             }
             else
             {
-                while (cursor.MoveNext() && (shape.Hides(cursor.Key) || page.TryAdd(cursor)))
-                {
-                }
+                page.Fill(cursor, shape);
             }
 
             if (request.After is null && cursor.UnknownVacancy is { } place)

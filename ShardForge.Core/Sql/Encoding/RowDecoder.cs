@@ -1,3 +1,5 @@
+using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 
@@ -67,11 +69,23 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
             if (start > end || valuesAt + end > row.Length)
                 return false;
             ReadOnlySpan<byte> bytes = row.Slice(valuesAt + start, end - start);
-            target[field.Place] = field.IsInteger && bytes.Length <= sizeof(long) ? SqlValue.From(StoredValue.ReadInteger(bytes))
-                : field.IsText ? SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes)) : StoredValue.Read(bytes, field.Type);
+            if (field.IsInteger && bytes.Length <= sizeof(long))
+                SqlValue.From(ReadInteger(row, valuesAt + end, bytes)).CopyTo(ref target[field.Place]);
+            else
+                target[field.Place] = field.IsText ? SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes)) : StoredValue.Read(bytes, field.Type);
         }
 
         return true;
+    }
+
+    // The eight bytes that end with it, less those before it: no loop whose length changes from row to row.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static long ReadInteger(ReadOnlySpan<byte> row, int end, ReadOnlySpan<byte> bytes)
+    {
+        if (end < sizeof(long) || bytes.IsEmpty)
+            return StoredValue.ReadInteger(bytes);
+        int others = 8 * (sizeof(long) - bytes.Length);
+        return BinaryPrimitives.ReadInt64BigEndian(row[(end - sizeof(long))..]) << others >> others;
     }
 
     private void ReadAny(ReadOnlySpan<byte> row, Span<SqlValue> target)

@@ -21,6 +21,7 @@ internal sealed class Lexer
     private readonly IReadOnlySet<string>? _parameterNames;
     private readonly List<Token> _tokens = Interlocked.Exchange(ref s_spare, null) ?? [];
     private readonly StringLexer _strings;
+    private readonly bool _hasSurrogates;
     private int _at;
     private int _positionAt;          // _position belongs to this index
     private int _position = 1;
@@ -30,6 +31,7 @@ internal sealed class Lexer
         _text = text;
         _parameterNames = parameterNames;
         _strings = new StringLexer(text);
+        _hasSurrogates = text.AsSpan().ContainsAnyInRange('\uD800', '\uDFFF');
     }
 
     /// <summary><paramref name="parameterNames"/>: names that stand for parameters behind <c>@</c> or <c>:</c>; null or not among them:
@@ -80,7 +82,7 @@ internal sealed class Lexer
     {
         if (_text.Contains('\0', StringComparison.Ordinal))
             throw new SqlException(SqlState.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\": 0x00");
-        if (_text.AsSpan().ContainsAnyInRange('\uD800', '\uDFFF') && Utf8Text.DescribeInvalid(_text) is { } fault)
+        if (_hasSurrogates && Utf8Text.DescribeInvalid(_text) is { } fault)
             throw new SqlException(SqlState.CharacterNotInRepertoire, $"invalid text for encoding \"UTF8\": it {fault}");
     }
 
@@ -369,6 +371,8 @@ internal sealed class Lexer
 
     private int PositionOf(int index)
     {
+        if (!_hasSurrogates)
+            return index + 1;
         for (; _positionAt < index; _positionAt++)
         {
             if (!char.IsLowSurrogate(_text[_positionAt]))

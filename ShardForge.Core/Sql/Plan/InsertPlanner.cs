@@ -1,3 +1,4 @@
+using System.Globalization;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes;
@@ -107,23 +108,33 @@ internal sealed class InsertPlanner(PlanContext plan)
             values[ordinals[i]] = new SlotValue(column.Type, column.Modifier, slots[i]);
         }
 
-        PlanNode[] nodes = new PlanNode[body.Rows.Count];
-        BoundExpression[][] rows = new BoundExpression[nodes.Length][];
-        bool hasInner = false;
-        for (int r = 0; r < nodes.Length; r++)
+        BoundExpression[][] rows = new BoundExpression[body.Rows.Count][];
+        PlanNode?[] inner = new PlanNode?[rows.Length];
+        for (int r = 0; r < rows.Length; r++)
         {
-            if (body.Rows[r].Count != count)
-                throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", body.Rows[r][0].Position);
-            rows[r] = [.. body.Rows[r].Select((value, i) => BindValue(table.Columns[ordinals[i]], value, isGiven[ordinals[i]], scope))];
-            hasInner |= scope.Subqueries.Count > 0;
-            nodes[r] = new ProjectNode(SubqueryBinder.Apply(new SingleRowNode(), scope), rows[r], slots);
+            IReadOnlyList<Expression> given = body.Rows[r];
+            if (given.Count != count)
+                throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", given[0].Position);
+            rows[r] = new BoundExpression[count];
+            for (int i = 0; i < count; i++)
+                rows[r][i] = BindValue(table.Columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
+            if (scope.Subqueries.Count > 0)
+                inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
         }
 
-        return hasInner ? new AppendNode(nodes) : new ValuesNode(rows, slots);
+        return Array.TrueForAll(inner, static node => node is null) ? new ValuesNode(rows, slots)
+            : new AppendNode([.. rows.Select((row, r) => new ProjectNode(inner[r] ?? new SingleRowNode(), row, slots))]);
     }
 
     private BoundExpression BindValue(Column column, Expression value, bool isGiven, Scope scope)
     {
+        // Most values of a long list need no cast to be looked for.
+        if (value is NumberLiteral number && (column.DeclaredType == SqlTypes.Int8 || column.DeclaredType == SqlTypes.Int4)
+            && int.TryParse(number.Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int whole))
+        {
+            return new ConstantValue(column.Type, SqlValue.From(whole));
+        }
+
         if (value is not DefaultValue)
             return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position);
         if (!isGiven)

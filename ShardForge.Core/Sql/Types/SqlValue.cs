@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.JsonPaths;
@@ -97,6 +98,16 @@ internal readonly struct SqlValue
 
     /// <summary>Equal at first sight, in whatever type. Others may be equal too.</summary>
     public bool IsIdentical(SqlValue other) => _bits == other._bits && ReferenceEquals(_reference, other._reference);
+
+    /// <summary>An assignment for places that get one number after the other: it spares the collector's look at a reference.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public void CopyTo(ref SqlValue place)
+    {
+        if (ReferenceEquals(place._reference, _reference))
+            Unsafe.AsRef(in place._bits) = _bits;
+        else
+            place = this;
+    }
 
     public static SqlValue From(long value) => new(value, s_inline);
 

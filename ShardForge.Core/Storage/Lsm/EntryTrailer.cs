@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Storage.Lsm;
 
 /// <summary>What an entry of the engine says about its key. Numbers are on disk.</summary>
@@ -36,7 +38,7 @@ internal static class EntryTrailer
 
     public static int Compare(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> otherKey, ulong otherTrailer)
     {
-        int order = key.SequenceCompareTo(otherKey);
+        int order = ShortBytes.Compare(key, otherKey);
         return order != 0 ? order : otherTrailer.CompareTo(trailer);
     }
 }

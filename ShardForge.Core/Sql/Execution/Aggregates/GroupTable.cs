@@ -8,9 +8,12 @@ namespace ShardForge.Sql.Execution.Aggregates;
 /// <summary>Groups by their keys, in a chained hash table. NULLs are equal to each other. A search allocates nothing.</summary>
 internal sealed class GroupTable(BoundExpression[] keys)
 {
+    // Up to so many groups, chains are kept to one entry at the price of more buckets.
+    private const int SparseMax = 512;
+
     private readonly TypeFormat[] _formats = Array.ConvertAll(keys, static key => key.Type.Format);
     private Entry[] _entries = new Entry[4];
-    private int[] _buckets = new int[8];        // entry numbers plus one, as in Entry.Next: zero ends a chain
+    private int[] _buckets = new int[32];        // entry numbers plus one, as in Entry.Next: zero ends a chain
     private int _hash;
 
     public int Count { get; private set; }
@@ -26,7 +29,8 @@ internal sealed class GroupTable(BoundExpression[] keys)
         ulong hash = 0;
         for (int i = 0; i < keys.Length; i++)
         {
-            SqlValue value = Key[i] = keys[i].Evaluate(row, run);
+            SqlValue value = keys[i].Evaluate(row, run);
+            value.CopyTo(ref Key[i]);
             hash = unchecked((BitOperations.RotateLeft(hash, 29) ^ (value.IsNull ? 1 : (uint)_formats[i].Hash(value))) * 0x9E37_79B9_7F4A_7C15);
         }
 
@@ -47,7 +51,7 @@ internal sealed class GroupTable(BoundExpression[] keys)
         if (Count == _entries.Length)
         {
             Array.Resize(ref _entries, 2 * Count);
-            _buckets = new int[4 * Count];
+            _buckets = new int[(Count < SparseMax ? 16 : 4) * Count];
             for (int i = 0; i < Count; i++)
                 Link(i);
         }

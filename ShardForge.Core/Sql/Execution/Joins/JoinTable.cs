@@ -1,4 +1,5 @@
 using System.Numerics;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -14,6 +15,9 @@ namespace ShardForge.Sql.Execution.Joins;
 /// a <see cref="HashOrderedFile"/>, which has one reader at a time.</remarks>
 internal sealed class JoinTable : IDisposable
 {
+    // Up to so many entries, more buckets spare most searches a step along a chain that the processor cannot foresee.
+    private const int SparseMax = 65_536;
+
     private readonly TypeFormat[] _formats;
     private readonly int[] _places;
     private readonly StatementMemory.Share _memory;
@@ -22,7 +26,7 @@ internal sealed class JoinTable : IDisposable
 
     // Both hold entry numbers plus one, so that zero ends a chain.
     private int[] _buckets = [];
-    private (int Hash, int Next)[] _links = [];
+    private (int Hash, int Next, SqlValue[] Entry)[] _links = [];
 
     private JoinTable(JoinSide side, StatementRun run)
     {
@@ -68,7 +72,7 @@ internal sealed class JoinTable : IDisposable
         bool isComplete = true;
         for (int i = 0; i < keys.Length; i++)
         {
-            key[i] = keys[i].Evaluate(row, run);
+            keys[i].Evaluate(row, run).CopyTo(ref key[i]);
             isComplete &= !key[i].IsNull;
         }
 
@@ -109,13 +113,13 @@ internal sealed class JoinTable : IDisposable
     private void Seal()
     {
         _file?.Seal();
-        _buckets = new int[BitOperations.RoundUpToPowerOf2((uint)_entries.Count + 1)];
-        _links = new (int, int)[_entries.Count];
+        _buckets = new int[BitOperations.RoundUpToPowerOf2((uint)_entries.Count + 1) * (_entries.Count < SparseMax ? 4 : 1)];
+        _links = new (int, int, SqlValue[])[_entries.Count];
         for (int i = _entries.Count - 1; i >= 0; i--)
         {
             int hash = HashOf(_entries[i]);
             ref int bucket = ref _buckets[hash & (_buckets.Length - 1)];
-            _links[i] = (hash, bucket);
+            _links[i] = (hash, bucket, _entries[i]);
             bucket = i + 1;
         }
     }
@@ -140,14 +144,14 @@ internal sealed class JoinTable : IDisposable
     public void CopyTo(SqlValue[] entry, SqlValue[] row)
     {
         for (int i = 0; i < _places.Length; i++)
-            row[_places[i]] = entry[_formats.Length + i];
+            entry[_formats.Length + i].CopyTo(ref row[_places[i]]);
     }
 
     private bool HasKey(SqlValue[] entry, SqlValue[] key)
     {
         for (int i = 0; i < _formats.Length; i++)
         {
-            if (entry[i].IsNull || _formats[i].Compare(entry[i], key[i]) != 0)
+            if (entry[i].IsNull || (!entry[i].IsIdentical(key[i]) && _formats[i].Compare(entry[i], key[i]) != 0))
                 return false;
         }
 
@@ -169,6 +173,7 @@ internal sealed class JoinTable : IDisposable
         private readonly IEnumerator<SqlValue[]>? _stored;
         private int _next;
 
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
         public Matches(JoinTable table, SqlValue[] key)
         {
             _table = table;
@@ -183,13 +188,13 @@ internal sealed class JoinTable : IDisposable
 
         public readonly Matches GetEnumerator() => this;
 
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
         public bool MoveNext()
         {
             while (_next != 0)
             {
-                int number = _next - 1;
-                (int hash, _next) = _table._links[number];
-                if (hash == _hash && _table.HasKey(Current = _table._entries[number], _key))
+                (int hash, _next, Current) = _table._links[_next - 1];
+                if (hash == _hash && _table.HasKey(Current, _key))
                     return true;
             }
 

@@ -24,6 +24,8 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
     public byte[]? Encoded => Travelling.Bytes;
 
+    public bool ReadsKeys => Stage is null || Decoder.Key.Length > 0;
+
     // A stage that cannot travel runs here, on the rows that the other node's filter has passed.
     private Traveller Travelling => field ??= ProgramCodec.TryEncode(this, Stage) is { } whole ? new(whole, Stage)
         : new(Stage is null ? null : ProgramCodec.TryEncode(this, CollectStage.Instance), CollectStage.Instance);

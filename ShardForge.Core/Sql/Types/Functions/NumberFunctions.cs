@@ -35,13 +35,15 @@ internal static class NumberFunctions
             arguments[1].Integer == -1 ? -(Int128)arguments[0].Integer : arguments[0].Integer / NotZero(arguments[1].Integer), result));
         if (left == right)
         {
-            // .NET throws for the smallest number % -1.
-            FunctionBody modulo = static (arguments, _) =>
-                SqlValue.From(arguments[1].Integer == -1 ? 0 : arguments[0].Integer % NotZero(arguments[1].Integer));
+            FunctionBody modulo = static (arguments, _) => SqlValue.From(Modulo(arguments[0].Integer, NotZero(arguments[1].Integer)));
             table.AddOperator($"%{types}", modulo);
             table.Add($"mod{types}", modulo);
         }
     }
+
+    // Many processors divide 32 bits three times as fast as 64. .NET throws for the smallest number % -1.
+    private static long Modulo(long dividend, long divisor) =>
+        (ulong)(dividend | divisor) <= uint.MaxValue ? (uint)dividend % (uint)divisor : divisor == -1 ? 0 : dividend % divisor;
 
     private static void AddBits(FunctionCatalog table, SqlType type)
     {

@@ -1,3 +1,6 @@
+using ShardForge.Common;
+using ShardForge.Storage.Lsm.Table;
+
 namespace ShardForge.Storage.Lsm.Reads;
 
 /// <summary>The user's iterator: of each key the newest entry at a sequence number, if that is a value.</summary>
@@ -18,6 +21,7 @@ internal sealed class LsmIterator : RangeIterator
     private readonly ulong _sequence;
     private readonly byte[] _start;
     private readonly byte[]? _end;
+    private readonly ulong _endWord;
     private readonly RangeTombstoneSet[] _tombstones;
     private readonly ScanCursors _cursors;
     private readonly MergeCursor _merge;
@@ -39,6 +43,7 @@ internal sealed class LsmIterator : RangeIterator
         _sequence = sequence;
         _start = range.Start.ToArray();
         _end = range.HasEnd ? range.End.ToArray() : null;
+        _endWord = KeyWord.Of(_end);
         _tombstones = state.TombstoneSets();
         _cursors = pool.Rent();
         _cursors.FillsCache = fillsCache;
@@ -60,8 +65,20 @@ internal sealed class LsmIterator : RangeIterator
         if (!CanStep || _copied)
             return base.MoveNext();
         LeaveEntry();
-        return Settle(ToNext());
+        MergeCursor merge = _merge;
+        _cursors.SaveKey(merge.Key);
+        merge.MoveNext();
+
+        // Mostly the next entry is a value of another key.
+        ReadOnlySpan<byte> key = merge.Key;
+        bool isPlain = merge.IsValid && _tombstones.Length == 0 && EntryTrailer.Sequence(merge.Trailer) <= _sequence
+            && EntryTrailer.Kind(merge.Trailer) == EntryKind.Put && !ShortBytes.AreEqual(key, _cursors.SavedKey);
+        return Settle(isPlain ? _end is null || IsBefore(key, _end) : FindForward(skipsKey: true));
     }
+
+    // The end of a range is mostly far away, and differs within the first eight bytes.
+    private bool IsBefore(ReadOnlySpan<byte> key, byte[] end) =>
+        KeyWord.Of(key) is var word && word != _endWord ? word < _endWord : key.SequenceCompareTo(end) < 0;
 
     protected override void ThrowIfUnusable()
     {

@@ -75,7 +75,7 @@ internal sealed class MergeCursor : EntryCursor
         Invariant.Check(!_backward);
         EntryCursor top = _heap[0];
         top.MoveNext();
-        if (_count == 1 && top.IsValid)
+        if (top.IsValid && (_count == 1 || StaysOnTop(top)))
             StandOn(top);
         else
             FixTop(top);
@@ -98,6 +98,13 @@ internal sealed class MergeCursor : EntryCursor
     }
 
     private ReadOnlySpan<EntryCursor> Cursors => _cursors.AsSpan(0, _cursorCount);
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private bool StaysOnTop(EntryCursor top)
+    {
+        ulong word = top.Word = KeyWord.Of(top.Key);
+        return word < _heap[1].Word && (_count == 2 || word < _heap[2].Word);
+    }
 
     private void FixTop(EntryCursor top)
     {

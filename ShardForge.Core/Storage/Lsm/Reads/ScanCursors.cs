@@ -1,3 +1,6 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
+
 namespace ShardForge.Storage.Lsm.Reads;
 
 /// <summary>What an iterator works with, kept for the next one: cursors with their buffers, a merge, a key and a value.</summary>
@@ -57,11 +60,12 @@ internal sealed class ScanCursors
             _value = [];
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void SaveKey(ReadOnlySpan<byte> key)
     {
         if (_key.Length < key.Length)
             _key = new byte[Math.Max(key.Length, 2 * _key.Length)];
-        key.CopyTo(_key);
+        ShortBytes.Copy(key, _key);
         _keyBytes = key.Length;
     }
 

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Runtime.Intrinsics;
+using System.Runtime.Intrinsics.X86;
 
 namespace ShardForge.Storage.Lsm.Table;
 
@@ -11,6 +12,8 @@ namespace ShardForge.Storage.Lsm.Table;
 /// restart's key that the last entry shared, and those are all that the next one can share.</remarks>
 internal sealed unsafe class BlockCursor
 {
+    private const int AheadBytes = 384;
+
     private BlockView _block;
     private byte[] _buffer;             // pinned, and has room for a vector behind the key
     private byte* _key;
@@ -108,7 +111,16 @@ internal sealed unsafe class BlockCursor
     {
         if (++_entry >= _block.EntryCount)
             return false;
-        Decode(_value + _valueBytes);
+        byte* next = _value + _valueBytes;
+
+        // Each entry says where the next one is, so the processor cannot run ahead by itself. A prefetch of any address is harmless.
+        if (Sse.IsSupported)
+        {
+            Sse.PrefetchNonTemporal(next + AheadBytes);
+            Sse.PrefetchNonTemporal(next + AheadBytes + 64);
+        }
+
+        Decode(next);
         return true;
     }
 
