@@ -103,7 +103,7 @@ public sealed class RuleTests
             """);
         await using ShardForgeConnection writer = await _node.OpenAsync(
             "begin isolation level serializable; select id from r where a = limit_of(); insert into t values (6, 6)");
-        await _node.RunAsync(change);
+        await using ShardForgeConnection other = await _node.OpenAsync(change);
         Task commit = writer.RunAsync("commit");
         if (state is null)
             await commit;
