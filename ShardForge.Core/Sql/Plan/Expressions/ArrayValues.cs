@@ -94,8 +94,8 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        SqlValue elements = Operands[1].Evaluate(row, run);
-        return elements.IsNull ? SqlValue.Null : Compare(Operands[0].Evaluate(row, run), elements.Array.Elements, run);
+        SqlValue value = Operands[0].Evaluate(row, run), elements = Operands[1].Evaluate(row, run);
+        return elements.IsNull ? SqlValue.Null : Compare(value, elements.Array.Elements, run);
     }
 
     /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>

@@ -21,8 +21,11 @@ internal sealed class FunctionValue : BoundExpression
         _resolved = resolved;
         _body = resolved.Function.Bind(resolved.Arguments);
         _arguments = arguments;
-        _isNull = Function.IsStrict && Array.Exists(arguments, static argument => argument is ConstantValue { Value.IsNull: true });
+        _isNull = Function.IsStrict && Array.Exists(arguments, IsAlwaysNull);
     }
+
+    private static bool IsAlwaysNull(BoundExpression value) => value is ConstantValue { Value.IsNull: true } or FunctionValue { _isNull: true }
+        || (value is CastValue cast && IsAlwaysNull(cast.Operand));
 
     public SqlFunction Function { get; }
 
