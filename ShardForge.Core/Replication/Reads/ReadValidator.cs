@@ -71,10 +71,12 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
     {
         // Before the snapshot: see ReplicaLocks.
         SortedMap mayBeLocked = locks.Ordered;
+        if (reads.Ranges.Count == 0 && AreKnownUnchanged(reads, mayBeLocked))
+            return null;
         using IStorageSnapshot snapshot = engine.CreateSnapshot();
         foreach (ReadOnlyMemory<byte> key in reads.Keys)
         {
-            if (mayBeLocked.Count > 0 && MvccReader.ReadLock(engine, key.Span, snapshot) is { } bytes
+            if (mayBeLocked.TryGet(key.Span, out _) && MvccReader.ReadLock(engine, key.Span, snapshot) is { } bytes
                 && CheckLock(LockRecord.Decode(bytes), key.Span, reads) is { } locked)
             {
                 return locked;
@@ -119,6 +121,25 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         }
 
         return null;
+    }
+
+    // Every commit in SQL checks the epochs of its tables, which hardly ever change. Rows of tables do not expire, and a lock that has ended
+    // is in the bounds by then.
+    private bool AreKnownUnchanged(ReadSet reads, SortedMap mayBeLocked)
+    {
+        if (Core.Leader is not { IsServing: true } leader)
+            return false;
+        for (int i = 0; i < reads.Keys.Count; i++)
+        {
+            ReadOnlySpan<byte> key = reads.Keys[i].Span;
+            if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables || mayBeLocked.TryGet(key, out _)
+                || leader.Recent.Bound(KeyComparer.Hash(key)) > reads.Start)
+            {
+                return false;
+            }
+        }
+
+        return true;
     }
 
     private ShardResponse ValidateHere(ShardShape shape, ValidateRequest request)

@@ -1,4 +1,3 @@
-using System.Buffers;
 using System.Globalization;
 using System.Text;
 using ShardForge.Sql.Session;
@@ -16,11 +15,12 @@ internal static class CommandTags
     {
         long count = result.ChangedCount >= 0 ? result.ChangedCount : rowCount;
         writer.Begin('C');
-        Encoding.UTF8.GetBytes(result.Tag, writer);
+        writer.Advance(Encoding.UTF8.GetBytes(result.Tag, writer.GetSpan(Encoding.UTF8.GetMaxByteCount(result.Tag.Length))));
         if (result.Tag is "SELECT" or "INSERT" or "UPDATE" or "DELETE" or "MERGE" or "FETCH" or "MOVE" or "COPY")
         {
             // The zero was once the number of the new row.
-            writer.Write(result.Tag == "INSERT" ? " 0 "u8 : " "u8);
+            foreach (byte next in result.Tag == "INSERT" ? " 0 "u8 : " "u8)
+                writer.WriteByte(next);
             count.TryFormat(writer.GetSpan(DigitsMax), out int length, provider: CultureInfo.InvariantCulture);
             writer.Advance(length);
         }
