@@ -279,6 +279,12 @@ internal sealed class ClientTransaction
         return (true, (_writes.TryGet(ownKey, out byte[]? own) ? own : held.Value)?.ToArray());
     }
 
+    /// <summary>Whether the key is locked, or checked at the commit as if it were.</summary>
+    public bool IsLocked(byte[] key) => _locks.IsChecked(key);
+
+    /// <summary>Gives back a lock that was taken in vain a moment ago.</summary>
+    public Task UnlockAsync(byte[] key) => _locks.GiveBackAsync(key);
+
     /// <summary>Moves the snapshot to a later moment, unless something was read from it.</summary>
     public void MoveTo(Timestamp later)
     {

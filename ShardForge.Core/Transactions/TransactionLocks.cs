@@ -37,6 +37,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     public bool TryGet(byte[] key, out HeldKey held) => _held.TryGetValue(key, out held);
 
+    public bool IsChecked(byte[] key) => _checkedFrom?.ContainsKey(key) == true;
+
     /// <summary>Notes from when on a key is checked at the commit. The first moment counts.</summary>
     public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) =>
         (_checkedFrom ??= new(MemoryKeyComparer.Instance)).TryAdd(key, readAt);
@@ -143,6 +145,19 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         new(
             $"The lock of key {ByteOrder.Show(key)} was not to be had within {deadline.Limit.TotalSeconds:0.###} s: {met.Message} Nothing "
             + "was written.", error);
+
+    /// <summary>Gives back a lock under which nothing was read or written that counts.</summary>
+    public Task GiveBackAsync(byte[] key)
+    {
+        lock (_gate)
+        {
+            if (!_held.Remove(key))
+                return Task.CompletedTask;
+        }
+
+        _checkedFrom!.Remove(key);
+        return ReleaseAsync([key]);
+    }
 
     /// <summary>Gives back what is held.</summary>
     /// <param name="committed">

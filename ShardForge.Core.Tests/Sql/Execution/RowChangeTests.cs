@@ -1,4 +1,5 @@
 using ShardForge.Sql;
+using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Execution;
 
@@ -44,14 +45,15 @@ public sealed class RowChangeTests
     [TestCase("update t set n = 100 where id = 1", "update t set n = n + 1 where id = 1 and n < 100", "update t set n = 7 where id = 1")]
     public async Task A_row_that_is_not_found_is_not_locked(string before, string change, string after)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
-        await RunAsync(first, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(1, 20) i");
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
+        await using ShardForgeConnection second = await cluster[0].Sql.OpenConnectionAsync();
+        await RunAsync(second, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(1, 20) i");
         await RunAsync(second, "set lock_timeout = '5s'");
-        for (int round = 0; round < 10; round++)
+        for (int round = 0; round < 18; round++)
         {
-            // Over several shards, so that its locks are still there for a moment.
-            await RunAsync(second, $"{before}; update t set n = n + 1 where id > 1");
+            // Followers are behind for a moment; and over several shards, its locks are still there.
+            await using ShardForgeConnection first = await cluster[round % 3].Sql.OpenConnectionAsync();
+            await RunAsync(second, round % 2 == 0 ? before : $"{before}; update t set n = n + 1 where id > 1");
             await RunAsync(first, "begin");
             Assert.That(await RunAsync(first, change), Is.Zero);
             Assert.That(await RunAsync(second, after), Is.EqualTo(1));

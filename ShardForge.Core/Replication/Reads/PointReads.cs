@@ -79,7 +79,8 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     {
         VersionRead version = default;
         ShardShape shape = Core.Shape;
-        bool isRead = FindLeaderOfSettled(shape, key, epoch, readAt) is { } leader && TryRead(leader, shape, key, readAt, out version);
+        bool isRead = FindLeaderOfSettled(shape, key, epoch, readAt) is { } leader && TryRead(key, readAt, out version)
+            && IsStillRight(leader, shape, readAt);
         value = version.Value;
         return isRead;
     }
@@ -94,7 +95,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             return false;
         if (known.TryGet(leader, readAt, out value))
             return IsStillRight(leader, shape, readAt);
-        if (!TryRead(leader, shape, known.Key, readAt, out VersionRead version))
+        if (!TryRead(known.Key, readAt, out VersionRead version) || !IsStillRight(leader, shape, readAt))
             return false;
         known.Keep(leader, version, upTo);
         value = version.Value;
@@ -102,28 +103,25 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     }
 
     /// <summary>A value that the key had at or before a timestamp, and that no delete is known to follow. It may be outdated.</summary>
-    /// <remarks>For who locks the key next and reads it then: it waits for no write, and asks about no lock.</remarks>
-    public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt)
-    {
-        ShardShape shape = Core.Shape;
-        return FindLeader(shape, key, epoch) is { } leader && !(locks.TryGet(key, out HeldLock? held) && held.Lock.Value is null)
-            && TryRead(leader, shape, key, readAt, out VersionRead version) ? version.Value : null;
-    }
+    /// <remarks>For who locks the key next and reads it then: it waits for no write, asks about no lock, and a follower answers too.</remarks>
+    public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
+        MayRead(Core.Shape, key, epoch) && !(locks.TryGet(key, out HeldLock? held) && held.Lock.Value is null)
+        && TryRead(key, readAt, out VersionRead version) ? version.Value : null;
 
-    private LeaderState? FindLeader(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch) =>
-        Core.Leader is { IsServing: true } leader && Core.Fault is null && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term)
-        && key.Length <= Options.Limits.KeyBytesMax && epoch <= shape.Epoch && shape.Contains(key) ? leader : null;
+    private bool MayRead(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch) =>
+        Core.Fault is null && key.Length <= Options.Limits.KeyBytesMax && epoch <= shape.Epoch && shape.Contains(key);
 
     // Null: a write or a lock may be in the way. Before the engine is read: see ReplicaLocks.
     private LeaderState? FindLeaderOfSettled(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
-        (readAt == Timestamp.Max || readAt <= Timestamps.LastKnown) && FindLeader(shape, key, epoch) is { } leader
+        (readAt == Timestamp.Max || readAt <= Timestamps.LastKnown)
+        && Core.Leader is { IsServing: true } leader && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term) && MayRead(shape, key, epoch)
         && (leader.IsIdle || !IsRegistered(leader, key)) && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
             ? leader : null;
 
     private bool IsStillRight(LeaderState leader, ShardShape shape, Timestamp readAt) =>
         !leader.IsLost && Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
 
-    private bool TryRead(LeaderState leader, ShardShape shape, ReadOnlySpan<byte> key, Timestamp readAt, out VersionRead version)
+    private bool TryRead(ReadOnlySpan<byte> key, Timestamp readAt, out VersionRead version)
     {
         version = default;
         if (!TryEnterEngine(out EngineHandle? engine))
@@ -131,7 +129,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         try
         {
             version = MvccReader.Read(engine.Engine, key, readAt);
-            return version.Header.Expiry.IsZero && IsStillRight(leader, shape, readAt);
+            return version.Header.Expiry.IsZero;
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {

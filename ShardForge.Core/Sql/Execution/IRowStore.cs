@@ -44,6 +44,9 @@ internal interface IRowStore
     /// <returns>Null: the key has to be read.</returns>
     byte[]? Peek(byte[] key) => null;
 
+    /// <summary>The key was locked because of <see cref="Peek"/>, and its row is gone.</summary>
+    Task UnlockAsync(byte[] key) => Task.CompletedTask;
+
     /// <summary>Gives a statement that has written nothing yet a newer snapshot, under which its plan still holds (R45).</summary>
     /// <returns>False: it has to begin again, by a <see cref="StatementOutdatedException"/>.</returns>
     ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken) => new(result: false);

@@ -113,7 +113,10 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     private bool CanRenewSnapshot => use == SnapshotUse.Statement && _putsBeforeStatement == Transaction.Writes.PutCount && _shared is not null;
 
     public byte[]? Peek(byte[] key) =>
-        CanRenewSnapshot && Schema is null && !TryGetOwn(key, out _) ? client.Context.Local?.Peek(key, _readAt) : null;
+        CanRenewSnapshot && Schema is null && !TryGetOwn(key, out _) && !Transaction.IsLocked(key)
+            ? client.Context.Local?.Peek(key, _readAt) : null;
+
+    public Task UnlockAsync(byte[] key) => Transaction.UnlockAsync(key);
 
     public async ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken)
     {

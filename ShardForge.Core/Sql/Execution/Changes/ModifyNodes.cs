@@ -128,14 +128,16 @@ internal static class FoundRows
 
         // Without a filter, it is enough to know that the row is there: its lock brings its value.
         ReadOnlyMemory<byte>[] keys = [key];
-        byte[]? value = (lookup.HasFilter ? null : run.Store.Peek(key))
-            ?? (await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false))[0];
+        byte[]? peeked = lookup.HasFilter ? null : run.Store.Peek(key);
+        byte[]? value = peeked ?? (await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false))[0];
         SqlValue[]? row = value is null ? null : lookup.RowOf(key, value, run, seed);
         if (row is null || !run.Store.LocksRows)
             return row;
         byte[]? newest = (await run.Store.GetToWriteAsync(keys, run.Cancellation).ConfigureAwait(false))[0];
         if (newest is not null && newest.AsSpan().SequenceEqual(value))
             return row;
+        if (newest is null && peeked is not null)
+            await run.Store.UnlockAsync(key).ConfigureAwait(false);
 
         // Others queue for the row while this statement holds it, and beginning again by an exception takes longer than the statement.
         // The lock has the newest value, which is that of the new snapshot.
