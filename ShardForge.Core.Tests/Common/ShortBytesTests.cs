@@ -9,7 +9,8 @@ public sealed class ShortBytesTests
     public void Keys_of_any_two_lengths_that_differ_anywhere_compare_as_bytes()
     {
         byte[] all = [.. Enumerable.Range(100, 50).Select(static each => (byte)each)];
-        IEnumerable<byte[]> changed = Enumerable.Range(0, all.Length).Select(at => (byte[])[.. all[..at], (byte)(at % 2 * 255), .. all[(at + 1)..]]);
+        IEnumerable<byte[]> changed =
+            Enumerable.Range(0, all.Length).Select(at => (byte[])[.. all[..at], (byte)(at % 2 * 255), .. all[(at + 1)..]]);
         IEnumerable<string> wrong =
             from other in changed.Append(all)
             from left in Enumerable.Range(0, all.Length + 1).Select(length => all[..length])

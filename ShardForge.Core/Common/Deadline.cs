@@ -134,8 +134,12 @@ internal sealed class Deadline : IDisposable
 
         private static CancellationTokenSource StartSource(TimeSpan limit, TimeProvider timeProvider)
         {
-            if (timeProvider != TimeProvider.System || limit <= TimeSpan.Zero || !s_freeSources.TryDequeue(out CancellationTokenSource? source))
+            if (timeProvider != TimeProvider.System || limit <= TimeSpan.Zero
+                || !s_freeSources.TryDequeue(out CancellationTokenSource? source))
+            {
                 return new CancellationTokenSource(limit, timeProvider);
+            }
+
             source.CancelAfter(limit);
             return source;
         }

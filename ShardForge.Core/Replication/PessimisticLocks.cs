@@ -67,7 +67,8 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
             ShardResponse read = Read(shape, request, at);
             if (read.Status == ShardStatus.Conflict)
                 leader.PessimisticLocks.Release(request.Transaction, request.Key.Span);
-            return read.Status != ShardStatus.Ok || await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) ? read : NotLeader();
+            return read.Status != ShardStatus.Ok || await MayReadAsync(leader, cancellationToken).ConfigureAwait(false)
+                ? read : NotLeader();
         }
         catch (OperationCanceledException error)
         {

@@ -88,7 +88,8 @@ internal static class BatchCommit
             {
                 // After a conflict it queues for its keys, so that it has its turn among others that want them.
                 foreach (KeyWrite write in locks is null ? [] : writes)
-                    await locks!.TakeAsync(write.Key.ToArray(), age, mayMove: true, waits: true, isShared: false, deadline).ConfigureAwait(false);
+                    await locks!.TakeAsync(write.Key.ToArray(), age, mayMove: true, waits: true, isShared: false, deadline)
+                        .ConfigureAwait(false);
                 await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
                 isWritten = true;
                 return;

@@ -7,7 +7,8 @@ namespace ShardForge.Tests.Sql.Execution;
 public sealed class RowChangeTests
 {
     private const string Tables = """
-        create table parent (id int primary key, code int unique, n int not null check (n < 40), twice int generated always as (2 * n) stored);
+        create table parent (id int primary key, code int unique, n int not null check (n < 40),
+            twice int generated always as (2 * n) stored);
         create index on parent (n);
         create table child (id int generated always as identity primary key, parent int references parent on delete cascade);
         create table notes (n int)
@@ -18,9 +19,11 @@ public sealed class RowChangeTests
         "insert into parent values (#, #, #)", "insert into parent values (#, #, 0) on conflict do nothing returning id",
         "insert into parent values (#, null, 1) on conflict (id) do update set n = parent.n + 10 returning twice",
         "update parent set n = n + 10 where id = #", "update parent set code = # where id = # returning code, n",
-        "update parent set id = # where id = #", "update parent set n = 0 where id = # and n > 10", "delete from parent where id = # returning n",
+        "update parent set id = # where id = #", "update parent set n = 0 where id = # and n > 10",
+        "delete from parent where id = # returning n",
         "insert into child (parent) values (#) returning id", "update child set parent = # where id = #", "insert into notes values (#)",
-        "select * from parent where id = #", "select id from parent where n = # order by id", "begin", "begin", "commit", "commit", "rollback",
+        "select * from parent where id = #", "select id from parent where n = # order by id",
+        "begin", "begin", "commit", "commit", "rollback",
         "savepoint s", "rollback to s",
     ];
 
@@ -33,7 +36,8 @@ public sealed class RowChangeTests
         Random random = new(seed);
         IEnumerable<string> changes = Enumerable.Range(0, 700).Select(_ => string.Concat(
             s_changes[random.Next(s_changes.Length)].Select(each => each == '#' ? (char)('1' + random.Next(3)) : each)));
-        string[] ends = ["commit", "select * from parent order by id", "select * from child order by id", "select count(*), sum(n) from notes"];
+        string[] ends =
+            ["commit", "select * from parent order by id", "select * from child order by id", "select count(*), sum(n) from notes"];
         foreach ((int index, string text) in changes.Prepend(Tables).Concat(ends).Index())
         {
             Assert.That(await SqlAnswers.AnswerAsync(again, text), Is.EqualTo(await SqlAnswers.AnswerAsync(anew, $"{text} -- {index}")),
@@ -45,7 +49,8 @@ public sealed class RowChangeTests
     [TestCase("update t set n = 100 where id = 1", "update t set n = n + 1 where id = 1 and n < 100", "update t set n = 7 where id = 1")]
     public async Task A_row_that_is_not_found_is_not_locked(string before, string change, string after)
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
+        await using ShardForgeTestCluster cluster =
+            await ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
         await using ShardForgeConnection second = await cluster[0].Sql.OpenConnectionAsync();
         await RunAsync(second, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(1, 20) i");
         await RunAsync(second, "set lock_timeout = '5s'");
@@ -87,7 +92,8 @@ public sealed class RowChangeTests
         const string Change = "update t set n = n + 1 where id = 1";
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection owner = await node.Sql.OpenConnectionAsync(), clerk = await node.Sql.OpenConnectionAsync();
-        await RunAsync(owner, "create table t (id int primary key, n int); insert into t values (1, 0); create role clerk; grant all on t to clerk");
+        await RunAsync(owner,
+            "create table t (id int primary key, n int); insert into t values (1, 0); create role clerk; grant all on t to clerk");
         foreach (string text in new[] { "set role clerk", Change, Change })
             await RunAsync(clerk, text);
         await RunAsync(own.Length > 0 ? clerk : owner, byAnother + own);

@@ -2,7 +2,7 @@ using ShardForge.Mvcc;
 
 namespace ShardForge.Replication.Reads;
 
-/// <summary>The version of one key that was read last, for as long as <see cref="RecentVersions"/> shows that there is no newer one.</summary>
+/// <summary>The version of one key that was read last, for as long as <see cref="RecentVersions"/> shows no newer one.</summary>
 /// <remarks>Safe for concurrent use. All callers get the same array, and nobody changes it.</remarks>
 internal sealed class KnownVersion(byte[] key)
 {

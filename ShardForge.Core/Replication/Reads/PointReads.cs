@@ -103,7 +103,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     }
 
     /// <summary>A value that the key had at or before a timestamp, and that no delete is known to follow. It may be outdated.</summary>
-    /// <remarks>For who locks the key next and reads it then: it waits for no write, asks about no lock, and a follower answers too.</remarks>
+    /// <remarks>For who locks the key next and reads it then: it waits for no write or lock, and a follower answers too.</remarks>
     public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
         MayRead(Core.Shape, key, epoch) && !(locks.TryGet(key, out HeldLock? held) && held.Lock.Value is null)
         && TryRead(key, readAt, out VersionRead version) ? version.Value : null;
@@ -114,7 +114,8 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     // Null: a write or a lock may be in the way. Before the engine is read: see ReplicaLocks.
     private LeaderState? FindLeaderOfSettled(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
         (readAt == Timestamp.Max || readAt <= Timestamps.LastKnown)
-        && Core.Leader is { IsServing: true } leader && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term) && MayRead(shape, key, epoch)
+        && Core.Leader is { IsServing: true } leader && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term)
+        && MayRead(shape, key, epoch)
         && (leader.IsIdle || !IsRegistered(leader, key)) && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
             ? leader : null;
 

@@ -123,8 +123,8 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         return null;
     }
 
-    // Every commit in SQL checks the epochs of its tables, which hardly ever change. Rows of tables do not expire, and a lock that has ended
-    // is in the bounds by then.
+    // Every commit in SQL checks the epochs of its tables, which hardly ever change. The rows that it reads do not expire, and a lock
+    // that has ended is in the bounds by then.
     private bool AreKnownUnchanged(ReadSet reads, SortedMap mayBeLocked)
     {
         if (Core.Leader is not { IsServing: true } leader)

@@ -72,7 +72,8 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
             if (field.IsInteger && bytes.Length <= sizeof(long))
                 SqlValue.From(ReadInteger(row, valuesAt + end, bytes)).CopyTo(ref target[field.Place]);
             else
-                target[field.Place] = field.IsText ? SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes)) : StoredValue.Read(bytes, field.Type);
+                target[field.Place] = field.IsText ? SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes))
+                    : StoredValue.Read(bytes, field.Type);
         }
 
         return true;

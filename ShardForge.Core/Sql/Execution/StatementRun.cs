@@ -39,6 +39,9 @@ internal sealed class StatementRun : IAsyncDisposable
 
     public CancellationToken Cancellation { get; init; }
 
+    /// <summary>It runs within another statement, whose snapshot it shares.</summary>
+    public bool IsInner { get; private init; }
+
     /// <summary>Of EXPLAIN ANALYZE; null: nobody counts.</summary>
     public StatementProfile? Profile { get; set; }
 
@@ -54,6 +57,7 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>The same statement over another view of the store.</summary>
     public StatementRun With(IRowStore store) => new()
     {
+        IsInner = IsInner,
         Parameters = Parameters,
         Context = Context,
         Store = store,
@@ -72,6 +76,7 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>Another statement that this one brings about.</summary>
     public StatementRun ForAnother(StatementPlan plan, SqlValue[] parameters) => new()
     {
+        IsInner = true,
         Parameters = parameters,
         Context = Context,
         Store = Store,
@@ -87,6 +92,7 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>A statement in the body of a routine that this one calls. Its foreign keys are checked at its own end.</summary>
     public StatementRun ForRoutine(StatementPlan plan, SqlValue[] parameters, EvaluationContext context) => new()
     {
+        IsInner = true,
         Parameters = parameters,
         Context = context,
         Store = Store,

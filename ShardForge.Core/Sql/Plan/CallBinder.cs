@@ -167,7 +167,8 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
 
         // Of constants nothing is left of a change from one type of strings to another.
         static bool IsSame(BoundExpression left, BoundExpression right) => left.Matches(right)
-            || (left is ConstantValue { Type.IsString: true, Value: var one } && right is ConstantValue { Type.IsString: true, Value: var other }
+            || (left is ConstantValue { Type.IsString: true, Value: var one }
+                && right is ConstantValue { Type.IsString: true, Value: var other }
                 && (one.IsNull || other.IsNull ? one.IsNull == other.IsNull : one.Text == other.Text));
 
         static BoundExpression Strip(BoundExpression value) => value is CastValue { IsRelabelling: true } cast ? Strip(cast.Operand)

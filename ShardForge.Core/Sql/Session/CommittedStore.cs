@@ -110,7 +110,8 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     /// <summary>False: the statement sees a value, or it is not known without a wait.</summary>
     public bool IsKnownAbsent(byte[] key) => (TryGetOwn(key, out byte[]? value) || _reads.TryGet(key, _readAt, out value)) && value is null;
 
-    private bool CanRenewSnapshot => use == SnapshotUse.Statement && _putsBeforeStatement == Transaction.Writes.PutCount && _shared is not null;
+    private bool CanRenewSnapshot =>
+        use == SnapshotUse.Statement && _putsBeforeStatement == Transaction.Writes.PutCount && _shared is not null;
 
     public byte[]? Peek(byte[] key) =>
         CanRenewSnapshot && Schema is null && !TryGetOwn(key, out _) && !Transaction.IsLocked(key)

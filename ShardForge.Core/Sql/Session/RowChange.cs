@@ -18,7 +18,8 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
 
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
     public static RowChange? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
-        plan is { IsReusable: true, CallsVolatileRoutine: false, Estimates.Matter: false, Rows.Node: IRowChange { IsOfOneRow: true } change }
+        plan is { IsReusable: true, CallsVolatileRoutine: false, Estimates.Matter: false }
+        && plan.Rows.Node is IRowChange { IsOfOneRow: true } change
             ? new RowChange(plan, change, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
 
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);

@@ -10,7 +10,8 @@ namespace ShardForge.Sql.Session;
 /// begins at 10, reads table a     another creates table b at 12     commits: the snapshot moves to 15, from where on the catalog must stay
 ///                                 another truncates a at 12         fails: later writes of a go to rows that it has not read
 /// </code></remarks>
-internal sealed class SerializableStore(ClientTransaction transaction, OperationId id, SqlEngine engine) : SnapshotStore(transaction, id), IRowStore
+internal sealed class SerializableStore(ClientTransaction transaction, OperationId id, SqlEngine engine)
+    : SnapshotStore(transaction, id), IRowStore
 {
     private bool _hasPlanned;
 

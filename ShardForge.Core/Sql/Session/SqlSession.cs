@@ -267,7 +267,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         return ChooseWayAsync(script, index, store, script.Cancellation);
     }
 
-    private ValueTask<StatementResult> ChooseWayAsync(ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
+    private ValueTask<StatementResult> ChooseWayAsync(
+        ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
         CommittedStore? committed = store as CommittedStore;
         committed?.LockTimeout = Settings.View.LockTimeout;

@@ -128,7 +128,7 @@ internal static class FoundRows
 
         // Without a filter, it is enough to know that the row is there: its lock brings its value.
         ReadOnlyMemory<byte>[] keys = [key];
-        byte[]? peeked = lookup.HasFilter ? null : run.Store.Peek(key);
+        byte[]? peeked = lookup.HasFilter || run.IsInner ? null : run.Store.Peek(key);
         byte[]? value = peeked ?? (await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false))[0];
         SqlValue[]? row = value is null ? null : lookup.RowOf(key, value, run, seed);
         if (row is null || !run.Store.LocksRows)

@@ -92,7 +92,8 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         int modifier = call is NullIfValue ? operands[0].Modifier : call is ExtremeValue ? Common(operands) : call.Modifier;
         if (call is FunctionValue { Function.IsStrict: true } or CastValue && operands.Exists(static operand => operand.IsNull))
             return new(modifier, SqlValue.Null);
-        return new(modifier, operands.TrueForAll(static operand => operand.Value is not null) && PureExpressions.Is(call) ? Compute(call) : null);
+        bool isConstant = operands.TrueForAll(static operand => operand.Value is not null) && PureExpressions.Is(call);
+        return new(modifier, isConstant ? Compute(call) : null);
     }
 
     // Columns and parameters stand only where they make no difference.
@@ -102,7 +103,8 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         {
             SqlValue[] nulls = new SqlValue[Math.Max(width, parameterCount)];
             Array.Fill(nulls, SqlValue.Null);
-            return call.Evaluate(nulls, new StatementRun { Parameters = nulls, Context = EvaluationContext.Default, Store = null!, Width = width });
+            StatementRun run = new() { Parameters = nulls, Context = EvaluationContext.Default, Store = null!, Width = width };
+            return call.Evaluate(nulls, run);
         }
         catch (SqlException error)
         {

@@ -24,7 +24,8 @@ internal sealed class FunctionValue : BoundExpression
         _isNull = Function.IsStrict && Array.Exists(arguments, IsAlwaysNull);
     }
 
-    private static bool IsAlwaysNull(BoundExpression value) => value is ConstantValue { Value.IsNull: true } or FunctionValue { _isNull: true }
+    private static bool IsAlwaysNull(BoundExpression value) =>
+        value is ConstantValue { Value.IsNull: true } or FunctionValue { _isNull: true }
         || (value is CastValue cast && IsAlwaysNull(cast.Operand));
 
     public SqlFunction Function { get; }

@@ -207,7 +207,8 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
                 throw new SqlException(RuntimeState.NotInRequiredState, $"portal \"{name}\" cannot be run");
             }
 
-            long count = portal is { Cursor: not null, IsDone: false } ? await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false) : 0;
+            long count = portal is { Cursor: not null, IsDone: false }
+                ? await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false) : 0;
             if (portal.Cursor is { IsAtEnd: false })
             {
                 Writer.Write('s');
