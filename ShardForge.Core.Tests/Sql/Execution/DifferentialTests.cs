@@ -1,4 +1,3 @@
-using System.Data;
 using System.Data.Common;
 using Npgsql;
 using ShardForge.Tests.Sql.Planning;
@@ -77,19 +76,7 @@ public sealed class DifferentialTests
     {
         Task<Outcome> asking = Outcome.OfAsync(theirs, statement);
         (Outcome actual, Outcome expected) = (await Outcome.OfAsync(ours, statement), await asking);
-        if (actual.Header != expected.Header && actual.Error is null && expected.Error is null && IsQuery(statement))
-            expected = expected with { Header = await AllowWrittenTypesAsync(theirs, statement, expected.Header, actual.Header) };
         return StatementGenerator.AreSame(statement, actual.ToString(), expected.ToString()) ? null : new(statement, actual, expected);
-    }
-
-    private static bool IsQuery(string statement) => statement.StartsWith("select", StringComparison.Ordinal) || statement[0] is '(' or 'w';
-
-    /// <summary>PostgreSQL has two answers for a column's length or precision: as written, and after its planner has dropped branches.
-    /// Either is right.</summary>
-    private static async Task<string> AllowWrittenTypesAsync(DbConnection theirs, string statement, string planned, string ours)
-    {
-        string[] written = (await Outcome.OfAsync(theirs, statement, CommandBehavior.SchemaOnly)).Header.Split('|'), own = ours.Split('|');
-        return string.Join('|', planned.Split('|').Select((column, i) => own.ElementAtOrDefault(i) == written[i] ? written[i] : column));
     }
 
     /// <summary>Leaves out runs of words for as long as the answers differ in the same way.</summary>

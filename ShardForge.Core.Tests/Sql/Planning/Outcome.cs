@@ -1,4 +1,3 @@
-using System.Data;
 using System.Data.Common;
 using Npgsql;
 
@@ -7,7 +6,7 @@ namespace ShardForge.Tests.Sql.Planning;
 /// <summary>What a statement gave, with all values as text, through ADO.NET in the process or through Npgsql.</summary>
 internal sealed record Outcome(string Header, List<string?[]> Rows, DbException? Error = null)
 {
-    public static async Task<Outcome> OfAsync(DbConnection connection, string statement, CommandBehavior behavior = default)
+    public static async Task<Outcome> OfAsync(DbConnection connection, string statement)
     {
         await using DbCommand command = connection.CreateCommand();
         command.CommandText = statement;
@@ -15,7 +14,7 @@ internal sealed record Outcome(string Header, List<string?[]> Rows, DbException?
             remote.AllResultTypesAreUnknown = true;
         try
         {
-            await using DbDataReader reader = await command.ExecuteReaderAsync(behavior);
+            await using DbDataReader reader = await command.ExecuteReaderAsync();
             int[] columns = [.. Enumerable.Range(0, reader.FieldCount)];
             string header = string.Join('|', columns.Select(i => $"{reader.GetName(i)} {TypeOf(reader, i)}"));
             List<string?[]> rows = [];
