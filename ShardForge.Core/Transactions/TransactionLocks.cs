@@ -156,7 +156,9 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         }
 
         _checkedFrom!.Remove(key);
-        return ReleaseAsync([key]);
+        Task releasing = ReleaseAsync([key]);
+        context.Background.Track(releasing);
+        return releasing;
     }
 
     /// <summary>Gives back what is held.</summary>

@@ -100,6 +100,44 @@ public sealed class RowChangeTests
         Assert.That(await SqlAnswers.AnswerAsync(clerk, Change), Is.EqualTo(answer));
     }
 
+    [TestCase("delete from parent where id = 2", "ERROR 23503", TestName = "A change that begins again does not meet its own first write")]
+    [TestCase("truncate child", "1 rows", TestName = "A change waits for a table that is closed and goes on with its new definition")]
+    public async Task A_change_behind_another_transaction(string first, string answer)
+    {
+        const string Insert = "insert into child values ($1, $1)";
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
+        await RunAsync(holder, """
+            create table parent (id int primary key); insert into parent values (1), (2);
+            create table child (id int primary key, parent int references parent)
+            """);
+        Assert.That(await SqlAnswers.AnswerAsync(waiter, Insert, 1), Is.EqualTo("1 rows"));
+        await RunAsync(holder, $"begin; {first}");
+        await RunAsync(waiter, "begin");
+        Task<string> inserting = SqlAnswers.AnswerAsync(waiter, Insert, 2);
+        await RunAsync(holder, "commit");
+        Assert.That(await inserting, Is.EqualTo(answer));
+        Assert.That(await SqlAnswers.AnswerAsync(waiter, "commit"), Is.EqualTo("done"));
+    }
+
+    [Test]
+    public async Task A_change_within_a_function_does_not_move_the_snapshot_of_its_caller()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), caller = await node.Sql.OpenConnectionAsync();
+        await RunAsync(holder, """
+            create table counts (id int primary key, n int); insert into counts values (1, 0);
+            create table seen (id int primary key, n int); insert into seen values (1, 0);
+            create function bump(k int) returns int language sql as 'update counts set n = n + 1 where id = k returning id'
+            """);
+        await RunAsync(holder, "begin; update counts set n = 5 where id = 1; update seen set n = 5 where id = 1");
+        await RunAsync(caller, "begin");
+        Task<string> calling = SqlAnswers.AnswerAsync(
+            caller, "select a.n = (select b.n from seen b where b.id = a.k) as same from (select n, bump(id) as k from seen where id = 1) a");
+        await RunAsync(holder, "commit");
+        Assert.That(await calling, Is.EqualTo("same boolean\nt"));
+    }
+
     private static async Task<int> RunAsync(ShardForgeConnection connection, string text)
     {
         await using ShardForgeCommand command = new(text, connection);
