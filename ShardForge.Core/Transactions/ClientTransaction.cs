@@ -97,13 +97,7 @@ internal sealed class ClientTransaction
     /// <summary>The timestamp of its commit; null: it is not committed.</summary>
     public Timestamp? Committed { get; private set; }
 
-    /// <summary>
-    /// Whether it gives way to calls that run again after a conflict on a key that it writes (<see cref="RetryAdmission"/>).
-    /// </summary>
-    public bool YieldsToRetries { get; init; }
-
-    /// <summary>It has given way, and so has met no conflict itself.</summary>
-    public bool HasYielded { get; private set; }
+    public bool IsOpen => _state == State.Open;
 
     /// <summary>
     /// Once it has ended without a commit: the keys that it wrote, locked and, serializable, read, for a re-run that locks them first. In
@@ -229,7 +223,7 @@ internal sealed class ClientTransaction
             ownKeys[i] = keys[i].ToArray();
         }
 
-        Deadline? deadline = null;
+        using Deadline deadline = StartDeadline(cancellationToken);
         try
         {
             // In key order, so that those who lock the same ones do not wait for each other in a circle.
@@ -237,20 +231,14 @@ internal sealed class ClientTransaction
             {
                 if (_locks.TryGet(key, out TransactionLocks.HeldKey held) && !held.IsShared)
                     continue;
-                TransactionLocks.HeldKey? taken = (IsInTime ? _locks.TryTakeNow(key, _start, !_reads.HasRead, isShared: false) : null)
-                    ?? await _locks.TakeAsync(
-                        key, _start, !_reads.HasRead, waits: true, isShared: false, deadline ??= StartDeadline(cancellationToken))
-                        .ConfigureAwait(false);
+                TransactionLocks.HeldKey? taken = _locks.TryTakeNow(key, _start, !_reads.HasRead)
+                    ?? await _locks.TakeAsync(key, _start, !_reads.HasRead, waits: true, isShared: false, deadline).ConfigureAwait(false);
                 MoveTo(taken!.Value.At);
             }
         }
         catch (ShardForgeException error) when (error is ShardUnavailableException or TransactionConflictException && IsOverdue)
         {
             throw TransactionContext.TimedOut(_options, error);
-        }
-        finally
-        {
-            deadline?.Dispose();
         }
 
         byte[]?[] values = new byte[]?[ownKeys.Length];
@@ -483,26 +471,6 @@ internal sealed class ClientTransaction
             calls?.Leave(_writes.Bytes);
             Afterwards = commit.Afterwards;
         }
-    }
-
-    /// <summary>
-    /// Whether the caller is to roll it back, and run it again behind others. True where others have met conflicts a moment ago on a key
-    /// that it writes: it would meet them at its commit, and make one of them run once more. Nothing was sent yet.
-    /// </summary>
-    public bool GivesWay()
-    {
-        if (!YieldsToRetries || _state != State.Open)
-            return false;
-        foreach (byte[] key in _writes.Keys)
-        {
-            if (_context.Contended.Contains(ContendedKeys.HashOf(key)))
-            {
-                HasYielded = true;
-                return true;
-            }
-        }
-
-        return false;
     }
 
     /// <summary>

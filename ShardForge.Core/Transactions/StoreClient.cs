@@ -412,7 +412,7 @@ internal sealed class StoreClient
         TransactionOptions checkedOptions = options ?? TransactionOptions.Default;
         checkedOptions.Validate();
         Check(cancellationToken);
-        return BeginAsync(checkedOptions, _context.TimeProvider.GetTimestamp(), age: null, yieldsToRetries: false, cancellationToken);
+        return BeginAsync(checkedOptions, _context.TimeProvider.GetTimestamp(), age: null, cancellationToken);
     }
 
     /// <summary>Starts a transaction that will only read. Where the oracle is on this node, nothing is waited for and it needs no
@@ -445,10 +445,9 @@ internal sealed class StoreClient
     /// <param name="options">Checked.</param>
     /// <param name="begun">When the call began, by the clock of the node.</param>
     /// <param name="age">The first timestamp of the call; null: this is its first attempt.</param>
-    /// <param name="yieldsToRetries">Whether it gives way to calls that run again after a conflict.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
     internal async ValueTask<ClientTransaction> BeginAsync(
-        TransactionOptions options, long begun, Timestamp? age, bool yieldsToRetries, CancellationToken cancellationToken)
+        TransactionOptions options, long begun, Timestamp? age, CancellationToken cancellationToken)
     {
         using Deadline deadline = _context.StartDeadline(options, begun, cancellationToken);
         Timestamp? at = await _timestamps.FindAsync(options.At, options.AtTimestamp, deadline).ConfigureAwait(false);
@@ -461,7 +460,7 @@ internal sealed class StoreClient
         {
             Timestamp start = at ?? (_context.Timestamps.NextAtOnce() is { IsZero: false } now
                 ? now : await _timestamps.TakeAsync(deadline).ConfigureAwait(false));
-            return new ClientTransaction(_context, options, start, age ?? start, begun, snapshot) { YieldsToRetries = yieldsToRetries };
+            return new ClientTransaction(_context, options, start, age ?? start, begun, snapshot);
         }
         catch
         {

@@ -61,9 +61,10 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     /// <summary>Takes a lock that this node keeps and that nobody has.</summary>
     /// <returns>Null: <see cref="TakeAsync"/> has to follow, which also gives up the place that this may have taken in a queue.</returns>
-    public HeldKey? TryTakeNow(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
-        _held.Count < context.Limits.TransactionLocksMax && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared)) is { } response
-            ? Add(key, response, isShared) : null;
+    public HeldKey? TryTakeNow(byte[] key, Timestamp start, bool mayMove) =>
+        _held.Count < context.Limits.TransactionLocksMax
+        && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared: false)) is { } response
+            ? Add(key, response, isShared: false) : null;
 
     private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
         new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove, IsShared = isShared };

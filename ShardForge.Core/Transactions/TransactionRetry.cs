@@ -43,15 +43,14 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
                             .ConfigureAwait(false);
                     }
 
-                    bool yieldsToRetries = attempt == 1 && options.MaxAttempts > 1;
-                    transaction = await client.BeginAsync(options, _begun, _age, yieldsToRetries, cancellationToken).ConfigureAwait(false);
+                    transaction = await client.BeginAsync(options, _begun, _age, cancellationToken).ConfigureAwait(false);
                     _age ??= transaction.Start;
                     try
                     {
                         if (_admission is not null && _keysRead.Count > 1)
                             await transaction.ReadAheadAsync(_keysRead, cancellationToken).ConfigureAwait(false);
                         T result = await work(transaction, cancellationToken).ConfigureAwait(false);
-                        if (!transaction.GivesWay())
+                        if (attempt > 1 || !GivesWay(transaction))
                         {
                             await transaction.CommitAsync(cancellationToken).ConfigureAwait(false);
                             return result;
@@ -63,7 +62,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
                     }
 
                     _keysRead = transaction.KeysRead;
-                    NoteContended(transaction);
+                    NoteContended(transaction, hasMetConflict: false);
                 }
                 catch (ShardForgeException error) when (error.IsTransient && attempt < options.MaxAttempts)
                 {
@@ -97,7 +96,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         bool isFirstConflict = _contended.Count == 0;
         _keysRead = failed?.KeysRead ?? [];
         if (error is TransactionConflictException or DeadlockException && failed is not null)
-            NoteContended(failed);
+            NoteContended(failed, hasMetConflict: true);
 
         // After the first conflict, the wait in the queue is the pause.
         if (_contended.Count == 0 || !isFirstConflict)
@@ -105,12 +104,25 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         await WaitShortlyAsync(rollback, left - pause, cancellationToken).ConfigureAwait(false);
     }
 
-    private void NoteContended(ClientTransaction transaction)
+    // Others have met conflicts a moment ago on a key that it writes: it would meet them at its commit, and make one of them run once more.
+    // So it runs again behind them. Nothing was sent yet.
+    private bool GivesWay(ClientTransaction transaction)
+    {
+        foreach (byte[] key in options.MaxAttempts > 1 && transaction.IsOpen ? transaction.Writes.Keys : [])
+        {
+            if (context.Contended.Contains(ContendedKeys.HashOf(key)))
+                return true;
+        }
+
+        return false;
+    }
+
+    private void NoteContended(ClientTransaction transaction, bool hasMetConflict)
     {
         HashSet<byte[]> known = new(_contended, ByteOrder.Instance);
         foreach (byte[] key in transaction.Touched)
         {
-            if (!transaction.HasYielded)
+            if (hasMetConflict)
                 context.Contended.NoteConflict(ContendedKeys.HashOf(key));
             if (_contended.Count < ContendedKeysMax && known.Add(key))
                 _contended.Add(key);

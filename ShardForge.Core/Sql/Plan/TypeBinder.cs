@@ -146,7 +146,8 @@ internal sealed class TypeBinder(PlanContext plan)
         {
             return new ConstantValue(expression.Type, expression.Evaluate([], Execution.StatementRun.ForConstants), expression.Modifier)
             {
-                ChosenModifier = expression is FunctionValue or CastValue ? null : new ConstantChoices(0, 0).ModifierOf(expression),
+                ChosenModifier = expression is CaseValue or CoalesceValue or NullIfValue or ExtremeValue
+                    ? new ConstantChoices(0, 0).ModifierOf(expression) : null,
             };
         }
         catch (SqlException)
