@@ -29,6 +29,23 @@ internal sealed class PessimisticLockReadTests
     }
 
     [Test]
+    public async Task R20_A_lock_is_not_had_at_once_while_a_write_of_its_key_is_under_way()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        await shard.Leader.ExecuteAsync(Put("k", "old"), CancellationToken.None);
+        shard.Group.HoldsCommits = true;
+        Task<ShardResponse> writing = shard.Leader.ExecuteAsync(Put("k", "new"), CancellationToken.None).AsTask();
+        PessimisticLockRequest request = new() { Transaction = NewId(), Age = default, Key = Bytes("k"), Start = default, MayMove = true };
+
+        Assert.That(shard.Leader.TryLockNow(request, default), Is.Null);
+        shard.Group.HoldsCommits = false;
+        shard.Group.Commit();
+        await writing;
+        Assert.That(Text(shard.Leader.TryLockNow(request, default)?.Value), Is.EqualTo("new"));
+        Assert.That(shard.Leader.PessimisticLockCount, Is.EqualTo(1));
+    }
+
+    [Test]
     public async Task A_put_whose_turn_comes_between_two_attempts_leaves_no_lock_behind()
     {
         await using ScriptedShard shard = await ScriptedShard

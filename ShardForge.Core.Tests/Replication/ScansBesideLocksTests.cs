@@ -66,6 +66,20 @@ internal sealed class ScansBesideLocksTests
         Assert.That((await Execute(shard, Scan(now, KeyRange.From(Bytes("b")), reverse))).Lock?.Transaction, Is.EqualTo(other.Id));
     }
 
+    // It may still commit above the start, although the bound of the row's versions is below it.
+    [Test]
+    public async Task R16_A_row_that_was_read_is_not_valid_under_a_lock_from_before_the_start()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        byte[] row = NamespaceKey.Create(KeyNamespace.Tables, "r"u8, default);
+        await PrewriteAsync(shard, [row]);
+        shard.Oracle.Take();
+        Timestamp start = shard.Oracle.Take();
+        ValidateRequest validate =
+            new() { Transaction = NewId(), Start = start, Age = start, Commit = shard.Oracle.Take(), ReadKeys = [row], ReadRanges = [] };
+        Assert.That((await Execute(shard, validate)).Status, Is.EqualTo(ShardStatus.Locked));
+    }
+
     private static Task<WriteRequest> PrewriteAsync(ScriptedShard shard, params string[] keys) =>
         PrewriteAsync(shard, Array.ConvertAll(keys, Bytes));
 

@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Reads;
 using ShardForge.Storage;
 using ShardForge.Tests.Cluster;
 using static ShardForge.Tests.Replication.Requests;
@@ -236,6 +237,11 @@ public sealed class ShardSplitTests
         Assert.That(
             (await child.ExecuteAsync(AfterSplit(scan), CancellationToken.None)).Status, Is.EqualTo(ShardStatus.Locked), "there it is");
 
+        // A program that needs no keys sees no more than a scan.
+        EntryCount count = new();
+        await shard[1].ExecuteAsync(AfterSplit(scan with { Program = count }), CancellationToken.None);
+        Assert.That(count.Value, Is.EqualTo(s_low.Length));
+
         // R16: what was written in the other half since the transaction began is the other half's affair.
         ValidateRequest validate = new()
         { Transaction = NewId(), Start = new(start), Age = new(start), Commit = shard.Oracle.Last, ReadRanges = [KeyRange.All] };
@@ -407,4 +413,15 @@ public sealed class ShardSplitTests
     private static Task UntilProposedAsync(ScriptedShard shard, int count) => UntilAsync(() => shard.Group.UncommittedCount == count);
 
     private static Task UntilAsync(Func<bool> condition) => TestData.UntilAsync(condition, "what the group does");
+
+    private sealed class EntryCount : IScanProgram, IScanResult
+    {
+        public int Value { get; private set; }
+
+        public bool ReadsKeys => false;
+
+        public IScanResult Begin() => this;
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Value++;
+    }
 }

@@ -100,7 +100,7 @@ public sealed class RowChangeTests
         Assert.That(await SqlAnswers.AnswerAsync(clerk, Change), Is.EqualTo(answer));
     }
 
-    [TestCase("delete from parent where id = 2", "ERROR 23503", TestName = "A change that begins again does not meet its own first write")]
+    [TestCase("delete from parent where id = 2", "ERROR 23503", TestName = "A change waits for the delete of its parent")]
     [TestCase("truncate child", "1 rows", TestName = "A change waits for a table that is closed and goes on with its new definition")]
     public async Task A_change_behind_another_transaction(string first, string answer)
     {
@@ -118,6 +118,26 @@ public sealed class RowChangeTests
         await RunAsync(holder, "commit");
         Assert.That(await inserting, Is.EqualTo(answer));
         Assert.That(await SqlAnswers.AnswerAsync(waiter, "commit"), Is.EqualTo("done"));
+    }
+
+    [Test]
+    public async Task A_change_that_begins_again_does_not_meet_its_own_first_write()
+    {
+        const string Delete = "delete from parent where id = $1";
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
+        await RunAsync(holder, """
+            create table parent (id int primary key); insert into parent values (1), (2);
+            create table child (id int primary key, parent int references parent on delete cascade, n int); insert into child values (7, 2, 0)
+            """);
+        Assert.That(await SqlAnswers.AnswerAsync(waiter, Delete, 1), Is.EqualTo("1 rows"));
+        await RunAsync(holder, "begin; update child set n = 1 where id = 7");
+        await RunAsync(waiter, "begin");
+        Task<string> deleting = SqlAnswers.AnswerAsync(waiter, Delete, 2);
+        await RunAsync(holder, "commit");
+        Assert.That(await deleting, Is.EqualTo("1 rows"));
+        await RunAsync(waiter, "commit");
+        Assert.That(await SqlAnswers.AnswerAsync(holder, "select count(*) from child"), Is.EqualTo("count bigint\n0"));
     }
 
     [Test]

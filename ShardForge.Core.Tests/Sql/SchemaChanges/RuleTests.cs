@@ -113,6 +113,19 @@ public sealed class RuleTests
     }
 
     [Test]
+    public async Task R43_A_change_that_comes_during_the_commit_of_a_serializable_writer_is_a_conflict()
+    {
+        await _node.RunAsync("create table r (id int primary key)");
+        await using ShardForgeConnection writer =
+            await _node.OpenAsync("begin isolation level serializable; select id from r; insert into t values (6, 6)");
+        ShardForge.Sql.Session.TransactionStore store = writer.Session.Transaction.Store!;
+        await store.PrepareCommitAsync(writer.Session.Engine.Client, CancellationToken.None);
+        await _node.RunAsync("alter table r rename to q");
+        await Assert.ThatAsync(() => store.Transaction.CommitAsync(CancellationToken.None).AsTask(),
+            Throws.TypeOf<TransactionConflictException>());
+    }
+
+    [Test]
     public async Task R47_A_change_waits_for_a_writer_while_others_go_on_and_shows_its_progress()
     {
         await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
