@@ -107,6 +107,35 @@ internal sealed class VacantRangeTests
         Assert.That(Scan(engine, vacant.Ranges, 20, reverse: false, out _), Is.EqualTo(new[] { 500 }));
     }
 
+    [Test]
+    public async Task A_scan_beside_the_end_of_a_look_sees_the_values_that_came_during_the_look()
+    {
+        VacantRanges vacant = new(new ExpiredValues());
+        using IDisposable held = Own(out IStorageEngine engine);
+        Write(engine, vacant, 10, Enumerable.Range(0, 4_000).Select(static i => (i, new VersionHeader { IsDeleted = true })));
+        for (ulong at = 20; at < 220; at += 2)
+        {
+            // The same few keys many times, so that it takes long until the last one has left the range.
+            IEnumerable<int> numbers = Enumerable.Repeat(3_000, 4_000).Append(500);
+            using ManualResetEventSlim watches = new();
+            Task<VacantRange[]> first = Task.Factory.StartNew(
+                () =>
+                {
+                    watches.Set();
+                    VacantRange[] ranges;
+                    while ((ranges = vacant.Ranges).Length == 0)
+                        Thread.SpinWait(1);
+                    return ranges;
+                },
+                CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+            watches.Wait();
+            Survey(engine, vacant, 0, at, () => Write(engine, vacant, at, numbers.Select(static i => (i, default(VersionHeader)))));
+            Assert.That(Scan(engine, await first, at, reverse: false, out _), Is.EqualTo(new[] { 500, 3_000 }));
+            Write(engine, vacant, at + 1, [(500, new() { IsDeleted = true }), (3_000, new() { IsDeleted = true })]);
+            vacant.Clear();
+        }
+    }
+
     private readonly record struct Step(int Kind, int From, int Count);
 
     [Test]

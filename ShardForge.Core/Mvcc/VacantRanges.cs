@@ -121,7 +121,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
             {
                 place = _resume;
                 _resume = null;
-                while (FindLocked(place) is { } known)
+                while (Find(_ranges, place) is { } known)
                     place = known.End;
                 return true;
             }
@@ -129,7 +129,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
             while (_places.TryDequeue(out byte[]? next))
             {
                 place = next;
-                if (FindLocked(next) is null)
+                if (Find(_ranges, next) is null)
                     return true;
             }
 
@@ -202,9 +202,11 @@ internal sealed class VacantRanges(ExpiredValues expired)
                 Volatile.Write(ref _survey, null);
             if (counts)
             {
-                AddLocked(found);
+                // Readers take no lock: none may see the range before the values have left it.
+                VacantRange[] ranges = With(_ranges, found);
                 foreach (byte[] key in survey.Values!)
-                    TakeOutLocked(key);
+                    ranges = Without(ranges, key);
+                _ranges = ranges;
             }
 
             _isWatching = _survey is not null || _ranges.Length > 0;
@@ -287,7 +289,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
     {
         lock (_gate)
         {
-            TakeOutLocked(engineKey);
+            _ranges = Without(_ranges, engineKey);
             if (_survey is not { Values: { } values } survey)
                 return;
             if (values.Count < ValuesMax)
@@ -297,49 +299,48 @@ internal sealed class VacantRanges(ExpiredValues expired)
         }
     }
 
-    private VacantRange? FindLocked(ReadOnlySpan<byte> engineKey)
+    private static VacantRange? Find(VacantRange[] ranges, ReadOnlySpan<byte> engineKey)
     {
-        int at = VacantRange.FindStartingBefore(_ranges, engineKey);
-        return at >= 0 && _ranges[at].Contains(engineKey) ? _ranges[at] : null;
+        int at = VacantRange.FindStartingBefore(ranges, engineKey);
+        return at >= 0 && ranges[at].Contains(engineKey) ? ranges[at] : null;
     }
 
     // How the keys of a range lie in it is not known: each part counts with half of them.
-    private void TakeOutLocked(ReadOnlySpan<byte> engineKey)
+    private static VacantRange[] Without(VacantRange[] ranges, ReadOnlySpan<byte> engineKey)
     {
-        if (FindLocked(engineKey) is not { } range)
-            return;
-        int at = Array.IndexOf(_ranges, range);
+        if (Find(ranges, engineKey) is not { } range)
+            return ranges;
+        int at = Array.IndexOf(ranges, range);
         ReadOnlySpan<byte> prefix = engineKey[..^MvccKey.SuffixBytes];
         VacantRange before = range with { End = prefix.ToArray(), KeyCount = range.KeyCount / 2 },
             after = range with { Start = MvccKey.Behind(prefix), KeyCount = range.KeyCount / 2 };
-        VacantRange[] parts = before.KeyCount < RangeKeysMin ? [] : _ranges.Length < RangesMax ? [before, after] : [after];
-        _ranges = [.. _ranges[..at], .. parts, .. _ranges[(at + 1)..]];
+        VacantRange[] parts = before.KeyCount < RangeKeysMin ? [] : ranges.Length < RangesMax ? [before, after] : [after];
+        return [.. ranges[..at], .. parts, .. ranges[(at + 1)..]];
     }
 
-    private void AddLocked(VacantRange found)
+    private static VacantRange[] With(VacantRange[] ranges, VacantRange found)
     {
-        int before = VacantRange.FindStartingBefore(_ranges, found.Start), at = before + 1;
-        if (before >= 0 && _ranges[before].Contains(found.Start))
-            found = found with { Start = _ranges[before].End };
+        int before = VacantRange.FindStartingBefore(ranges, found.Start), at = before + 1;
+        if (before >= 0 && ranges[before].Contains(found.Start))
+            found = found with { Start = ranges[before].End };
         if (found.Start.AsSpan().SequenceCompareTo(found.End) >= 0)
-            return;
-        if (before >= 0 && _ranges[before].Touches(found) && _ranges[before].KeyCount + found.KeyCount <= RangeKeysMax)
+            return ranges;
+        if (before >= 0 && ranges[before].Touches(found) && ranges[before].KeyCount + found.KeyCount <= RangeKeysMax)
         {
-            found = Join(_ranges[before], found);
+            found = Join(ranges[before], found);
             at = before;
         }
 
         if (found.KeyCount < RangeKeysMin)
-            return;
-        _ranges = [.. _ranges[..at], found, .. _ranges[(before + 1)..]];
-        if (_ranges.Length > RangesMax)
-            ShrinkLocked();
+            return ranges;
+        ranges = [.. ranges[..at], found, .. ranges[(before + 1)..]];
+        return ranges.Length > RangesMax ? Shrunk(ranges) : ranges;
     }
 
     // What is collected costs a scan nothing any more. Neighbours become one, two by two; where that does not help, the smaller half goes.
-    private void ShrinkLocked()
+    private static VacantRange[] Shrunk(VacantRange[] all)
     {
-        VacantRange[] ranges = Array.FindAll(_ranges, static range => !range.IsCollected);
+        VacantRange[] ranges = Array.FindAll(all, static range => !range.IsCollected);
         List<VacantRange> kept = [];
         for (int i = 0; i < ranges.Length; i++)
         {
@@ -354,7 +355,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
             kept.RemoveAll(range => range.KeyCount <= sizes[sizes.Length / 2]);
         }
 
-        _ranges = [.. kept];
+        return [.. kept];
     }
 
     private static VacantRange Join(VacantRange first, VacantRange second) =>
