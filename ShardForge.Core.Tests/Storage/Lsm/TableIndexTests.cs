@@ -11,10 +11,14 @@ internal sealed unsafe class TableIndexTests
     private static readonly Gen<byte[]> s_crowded = Gen.OneOf(Gen.Const<byte>(0x00), Gen.Const<byte>(0x61), Gen.Const<byte>(0xFF)).Array[0, 12];
     private static readonly Gen<byte[]> s_even = Gen.Byte.Array[6, 6].Select(bytes => (byte[])[.. "user/"u8, .. bytes]);
 
+    // Most keys share a long prefix, and most of those a longer one.
+    private static readonly Gen<byte[]> s_clustered = Gen.Select(Gen.Int[0, 40], Gen.OneOf(s_crowded, Gen.Byte.Array[0, 3]))
+        .Select(static (shared, rest) => (byte[])[.. "version/table-108/index-1/"u8[..Math.Min(shared, 26)], .. rest]);
+
     [Test]
-    public void The_block_of_a_key_is_the_first_whose_separator_is_not_before_it([Values] bool crowded)
+    public void The_block_of_a_key_is_the_first_whose_separator_is_not_before_it([Values("crowded", "even", "clustered")] string keys)
     {
-        Gen<byte[]> key = crowded ? s_crowded : s_even;
+        Gen<byte[]> key = keys switch { "crowded" => s_crowded, "even" => s_even, _ => s_clustered };
         Gen.Select(Gen.Select(key, Gen.ULong[0, 3]).Array[0, 300], Gen.Select(key, Gen.ULong[0, 3]).Array[1, 50]).Sample((separators, wanted) =>
         {
             (byte[] Key, ulong Trailer)[] sorted = [.. separators.Select(entry => (entry.Item1, entry.Item2)).DistinctBy(

@@ -27,7 +27,7 @@ internal abstract unsafe class EntryCursor : IDisposable
     public ReadOnlySpan<byte> Value => new(_value, _valueBytes);
 
     /// <summary>
-    /// First bytes of the key (<see cref="Table.KeyWord"/>), for whoever compares this cursor with others: theirs to set.
+    /// First bytes of the key (<see cref="Common.KeyWord"/>), for whoever compares this cursor with others: theirs to set.
     /// </summary>
     internal ulong Word { get; set; }
 

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Runtime.InteropServices;
+using ShardForge.Common;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
@@ -77,7 +78,7 @@ internal sealed class EntryBuffer
             if (depth == first.Length)
                 return first.ToArray();
             for (int i = 0; i < places.Length; i++)
-                heads[i] = NumberOf(KeyOf(places[i]).Span[depth..]);
+                heads[i] = KeyWord.Of(KeyOf(places[i]).Span[depth..]);
             heads.Sort(places);
             for (int end = heads.Length, start = end - 1; end > 0; end = start--)
             {
@@ -89,16 +90,6 @@ internal sealed class EntryBuffer
         }
 
         return null;
-    }
-
-    private static ulong NumberOf(ReadOnlySpan<byte> bytes)
-    {
-        if (BinaryPrimitives.TryReadUInt64BigEndian(bytes, out ulong number))
-            return number;
-        number = 0;
-        for (int i = 0; i < bytes.Length; i++)
-            number |= (ulong)bytes[i] << (56 - (8 * i));
-        return number;
     }
 
     private ReadOnlyMemory<byte> KeyOf(long place)

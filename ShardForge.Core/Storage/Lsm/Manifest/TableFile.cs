@@ -47,6 +47,9 @@ internal sealed class TableFile
     /// <summary>The open table; the caller holds a version that names it.</summary>
     public TableReader Reader => Volatile.Read(ref _reader) ?? Open();
 
+    /// <summary>Null: nobody has needed it yet.</summary>
+    public TableReader? OpenedReader => Volatile.Read(ref _reader);
+
     public bool HasTombstones => Summary.Tombstones > 0;
 
     public bool Contains(ReadOnlySpan<byte> key) => key.SequenceCompareTo(Smallest) >= 0 && key.SequenceCompareTo(End) < 0;

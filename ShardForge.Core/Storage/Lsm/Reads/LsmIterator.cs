@@ -1,5 +1,4 @@
 using ShardForge.Common;
-using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Reads;
 

@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using ShardForge.Storage.Lsm.Table;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Reads;
 

@@ -17,6 +17,8 @@ namespace ShardForge.Storage.Lsm.Reads;
 /// </remarks>
 internal sealed class ReadState : IRetired
 {
+    private const int StackRunsMax = 16;
+
     private readonly Memtable[] _memtables;    // newest first; the first one is written
     private readonly LsmVersion _version;
     private readonly TableRun[] _runs;         // newest first
@@ -133,27 +135,26 @@ internal sealed class ReadState : IRetired
     {
         if (HasTombstones)
             return VersionRead.NeedsMerge;
-        foreach (Memtable memtable in _memtables)
+
+        // Each filter costs a miss of the processor's cache: they come side by side, while the memtables are searched.
+        ulong hash = _runs.Length == 0 ? 0 : BloomFilter.Hash(key, _suffixBytes);
+        Span<int> tables = _runs.Length <= StackRunsMax ? stackalloc int[StackRunsMax] : new int[_runs.Length];
+        for (int i = 0; i < _runs.Length; i++)
         {
-            VersionRead read = ReadVersion(memtable, key, sequence, suffix, value);
-            if (read != VersionRead.NotHere)
-                return read;
+            if ((tables[i] = _runs[i].FindEndingAfter(key)) < _runs[i].Count)
+                _runs[i][tables[i]].OpenedReader?.PrefetchFilter(hash);
         }
 
-        if (_runs.Length == 0)
-            return VersionRead.NotHere;
-        ulong hash = BloomFilter.Hash(key, _suffixBytes);
-        foreach (TableRun run in _runs)
+        VersionRead read = VersionRead.NotHere;
+        for (int i = 0; i < _memtables.Length && read == VersionRead.NotHere; i++)
+            read = ReadVersion(_memtables[i], key, sequence, suffix, value);
+        for (int i = 0; i < _runs.Length && read == VersionRead.NotHere; i++)
         {
-            int at = run.FindEndingAfter(key);
-            if (at == run.Count)
-                continue;
-            VersionRead read = ReadVersion(run[at].Reader, hash, key, sequence, suffix, value);
-            if (read != VersionRead.NotHere)
-                return read;
+            if (tables[i] < _runs[i].Count)
+                read = ReadVersion(_runs[i][tables[i]].Reader, hash, key, sequence, suffix, value);
         }
 
-        return VersionRead.NotHere;
+        return read;
     }
 
     /// <summary>A cursor over everything; the caller holds the state as long as it uses it.</summary>

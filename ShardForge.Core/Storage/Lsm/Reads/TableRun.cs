@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
+using ShardForge.Common;
 using ShardForge.Storage.Lsm.Manifest;
-using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Reads;
 

@@ -2,6 +2,7 @@ using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Runtime.Intrinsics;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 

@@ -68,11 +68,14 @@ internal static unsafe class BloomFilter
             tail[4] is > 0 and <= 16 && tail[5] == CacheLineKind;
     }
 
+    /// <summary>The line that <see cref="MayContain"/> reads.</summary>
+    public static byte* LineOf(byte* filter, int bytes, ulong hash) => filter + ((long)Line(hash, bytes / LineBytes) * LineBytes);
+
     /// <summary>False: no key with this hash was added. The filter is well formed.</summary>
     public static bool MayContain(byte* filter, int bytes, ulong hash)
     {
         byte* tail = filter + bytes - TailBytes;
-        byte* line = filter + ((long)Line(hash, *(int*)tail) * LineBytes);
+        byte* line = LineOf(filter, bytes, hash);
         uint bits = (uint)hash;
         for (int probe = tail[4]; probe > 0; probe--, bits *= Golden)
         {

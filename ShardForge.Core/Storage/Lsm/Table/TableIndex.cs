@@ -1,5 +1,6 @@
-using System.Numerics;
 using System.Runtime.InteropServices;
+using System.Runtime.Intrinsics.X86;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
@@ -7,24 +8,20 @@ namespace ShardForge.Storage.Lsm.Table;
 /// The index of an open table, laid out for finding a block in a few cache lines, with a cell per block for <see cref="BlockCache"/>.
 /// </summary>
 /// <remarks><code>
-/// words 8 × n | cells 8 × n | offsets 8 × n | bytes 4 × n | starts 4 × (buckets + 1) |       native memory, n blocks
-///   words   of each separator, the eight bytes behind what all separators start with (KeyWord)
-///   starts  first block of each bucket; a bucket is what (word - first word) >> shift gives, so evenly spread keys need a look at few words
+/// words 8 × n | cells 8 × n | offsets 8 × n | bytes 4 × n |       native memory, n blocks
+///   words   eight bytes of each separator, those that SeparatorBuckets chooses
 /// </code>
 /// The index block stays too: where words are alike, whole separators are compared. Immutable but for the cells. The caller frees it when
 /// no reader is left.</remarks>
 internal sealed unsafe class TableIndex : IDisposable
 {
-    private const int BlocksPerBucket = 4;
     private readonly byte* _block;
     private readonly BlockView _view;
-    private readonly byte* _prefix;
-    private readonly int _prefixBytes, _shift;
+    private readonly SeparatorBuckets? _buckets;        // null: there are no blocks
     private readonly ulong* _words;
     private readonly nint* _cells;
     private readonly long* _offsets;
     private readonly int* _bytes;
-    private readonly int* _starts;
     private bool _freed;
 
     private TableIndex(byte* block, int blockBytes, in BlockView view)
@@ -32,43 +29,20 @@ internal sealed unsafe class TableIndex : IDisposable
         _block = block;
         _view = view;
         int count = BlockCount = view.EntryCount;
-        // Two at least: a shift by all 64 bits would be none.
-        int buckets = (int)BitOperations.RoundUpToPowerOf2((uint)Math.Max(2, count / BlocksPerBucket));
-        long bytes = (28L * count) + (4L * (buckets + 1));
+        long bytes = 28L * count;
         byte* memory = (byte*)NativeMemory.AlignedAlloc((nuint)Math.Max(64, bytes), 64);
         _words = (ulong*)memory;
         _cells = (nint*)(_words + count);
         _offsets = (long*)(_cells + count);
         _bytes = (int*)(_offsets + count);
-        _starts = _bytes + count;
-        MemoryBytes = blockBytes + bytes;
-        if (count == 0)
-            return;
-
-        ReadOnlySpan<byte> first = view.RestartKey(0), last = view.RestartKey(count - 1);
-        _prefixBytes = first.CommonPrefixLength(last);
-        _prefix = (byte*)System.Runtime.CompilerServices.Unsafe.AsPointer(ref MemoryMarshal.GetReference(first));
-        for (int at = 0; at < count; at++)
-        {
-            _words[at] = KeyWord.Of(view.RestartKey(at)[_prefixBytes..]);
-            _cells[at] = 0;
-        }
-
-        _shift = Math.Max(0, 64 - BitOperations.LeadingZeroCount(_words[count - 1] - _words[0]) - BitOperations.Log2((uint)buckets));
-        int bucket = 0;
-        for (int at = 0; at < count; at++)
-        {
-            for (; bucket <= Bucket(_words[at]); bucket++)
-                _starts[bucket] = at;
-        }
-
-        for (; bucket <= buckets; bucket++)
-            _starts[bucket] = count;
+        new Span<nint>(_cells, count).Clear();
+        _buckets = count == 0 ? null : new SeparatorBuckets(view, _words);
+        MemoryBytes = blockBytes + bytes + (_buckets?.MemoryBytes ?? 0);
     }
 
     public int BlockCount { get; }
 
-    /// <summary>Native memory held, in bytes.</summary>
+    /// <summary>Memory held, in bytes.</summary>
     public long MemoryBytes { get; }
 
     public nint* Cells => _cells;
@@ -110,25 +84,13 @@ internal sealed unsafe class TableIndex : IDisposable
     /// </summary>
     public int Find(ReadOnlySpan<byte> key, ulong trailer)
     {
-        int count = BlockCount;
-        if (count == 0)
+        if (_buckets is null)
             return 0;
-        if (_prefixBytes > 0)
-        {
-            ReadOnlySpan<byte> prefix = new(_prefix, _prefixBytes);
-            if (!key.StartsWith(prefix))
-                return key.SequenceCompareTo(prefix) < 0 ? 0 : count;
-            key = key[_prefixBytes..];
-        }
-
-        ulong word = KeyWord.Of(key), first = _words[0];
-        if (word < first)
-            return 0;
-        if (word > _words[count - 1])
-            return count;
-        int bucket = Bucket(word);
-        int found = KeyWord.LowerBound(_words, _starts[bucket], _starts[bucket + 1], word);
-        return found == count || _words[found] != word ? found : FindAmongEqual(found, word, key, trailer);
+        (int from, int end, ulong word) = _buckets.Narrow(key);
+        if (Sse.IsSupported)
+            Sse.Prefetch0(_cells + from);
+        int found = KeyWord.LowerBound(_words, from, end, word);
+        return found == end || _words[found] != word ? found : FindAmongEqual(found, end, word, key, trailer);
     }
 
     public void Dispose()
@@ -139,15 +101,13 @@ internal sealed unsafe class TableIndex : IDisposable
         NativeMemory.Free(_block);
     }
 
-    private int Bucket(ulong word) => (int)((word - _words[0]) >> _shift);
-
-    private int FindAmongEqual(int low, ulong word, ReadOnlySpan<byte> rest, ulong trailer)
+    private int FindAmongEqual(int low, int end, ulong word, ReadOnlySpan<byte> key, ulong trailer)
     {
-        int high = word == ulong.MaxValue ? BlockCount : KeyWord.LowerBound(_words, low, BlockCount, word + 1);
+        int high = word == ulong.MaxValue ? end : KeyWord.LowerBound(_words, low, end, word + 1);
         while (low < high)
         {
             int middle = (low + high) >>> 1;
-            if (EntryTrailer.Compare(Separator(middle)[_prefixBytes..], SeparatorTrailer(middle), rest, trailer) < 0)
+            if (EntryTrailer.Compare(Separator(middle), SeparatorTrailer(middle), key, trailer) < 0)
                 low = middle + 1;
             else
                 high = middle;

@@ -76,6 +76,13 @@ internal sealed unsafe class TableReader : IDisposable
         }
     }
 
+    /// <summary>Has the line fetched that <see cref="MayContain"/> reads.</summary>
+    public void PrefetchFilter(ulong hash)
+    {
+        if (Sse.IsSupported && _filter != null)
+            Sse.Prefetch0(BloomFilter.LineOf(_filter, _filterBytes, hash));
+    }
+
     /// <summary>False: no key of this hash is in the table.</summary>
     public bool MayContain(ulong hash) => _filter == null || BloomFilter.MayContain(_filter, _filterBytes, hash);
 

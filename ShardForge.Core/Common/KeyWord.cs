@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 
-namespace ShardForge.Storage.Lsm.Table;
+namespace ShardForge.Common;
 
 /// <summary>
 /// The first eight bytes of a key as a number: most comparisons end with it. Shorter keys are filled with zeros, so equal words decide
