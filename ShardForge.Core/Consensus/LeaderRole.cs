@@ -80,7 +80,8 @@ internal sealed class LeaderRole(RaftGroup group)
 
     /// <inheritdoc cref="IRaftGroup.HasLease"/>
     public bool HasLease(Term term) =>
-        In(term) is { } leadership && !group.IsStopped && leadership.HasLease(Stopwatch.GetTimestamp(), _leaseTicks);
+        In(term) is { } leadership && !group.IsStopped
+        && (leadership.LeadsAlone || leadership.HasLease(Stopwatch.GetTimestamp(), _leaseTicks));
 
     /// <inheritdoc cref="IRaftGroup.ConfirmLeadershipAsync"/>
     public async ValueTask<LogIndex?> ConfirmAsync(Term term, CancellationToken cancellationToken)

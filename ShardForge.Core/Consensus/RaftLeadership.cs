@@ -26,6 +26,9 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
 
     public bool IsOver => Token.IsCancellationRequested;
 
+    /// <summary>There is nobody else who could be elected, so its lease needs no clock.</summary>
+    public bool LeadsAlone => Voters.Length == 0 && !IsOver;
+
     public bool TakesProposals => !_proposalsClosed && !IsOver;
 
     /// <summary>Whose answers count from now on, by ordinal: the members but for the leader. Those of others are kept, for when they become

@@ -21,7 +21,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
     /// <summary>The Raft groups in which this node takes part, the metadata group among them.</summary>
     public IEnumerable<KeyValuePair<ShardId, IRaftGroup>> Groups => _groups;
 
-    public ShardReplica? FindShard(ShardId shard) => _shards.GetValueOrDefault(shard);
+    public ShardReplica? FindShard(ShardId shard) => _shards.TryGetValue(shard, out ShardReplica? replica) ? replica : null;
 
     public IRaftGroup? FindGroup(ShardId shard) => _groups.GetValueOrDefault(shard);
 

@@ -226,6 +226,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public bool TryOpenRange(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
         _scanReads.TryOpen(range, prefixHash, epoch, readAt, reverse, out reader);
 
+    /// <summary>Makes the <see cref="TryOpenRange"/> that follows a little quicker.</summary>
+    public void PrefetchRange(KeyPrefixes prefixes, ulong prefixHash) => _core.Leader?.Prefixes.Prefetch(prefixes, prefixHash);
+
     /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
     public void HurryDecision(byte[] primary)
     {

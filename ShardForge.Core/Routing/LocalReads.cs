@@ -8,9 +8,6 @@ namespace ShardForge.Routing;
 /// concurrent use.</remarks>
 internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplica?> findReplica)
 {
-    private static readonly Comparer<RangeReader> s_ascending = Comparer<RangeReader>.Create(static (x, y) => x.Key.SequenceCompareTo(y.Key));
-    private static readonly Comparer<RangeReader> s_descending = Comparer<RangeReader>.Create(static (x, y) => y.Key.SequenceCompareTo(x.Key));
-
     /// <summary>Reads a key as of a timestamp; <see cref="Timestamp.Max"/>: its newest value.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
     {
@@ -48,24 +45,24 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         {
             SlotRange slots = range.SlotsBy(map.PartitionRule);
             ulong prefixHash = range.Prefixes is { } prefixes ? KeyComparer.Hash(prefixes.PrefixOf(range.Keys.Start.Span)) : 0;
-            PriorityQueue<RangeReader, RangeReader> order = new(reverse ? s_descending : s_ascending);
-            for (int slot = slots.First; slot <= slots.Last;)
+            ReadOnlySpan<ShardRoute> routes = map.FindAll(slots);
+
+            // Each shard's filter costs a miss of the processor's cache: they come side by side.
+            for (int i = 0; i < routes.Length && range.Prefixes is not null; i++)
+                findReplica(routes[i].Shard)?.PrefetchRange(range.Prefixes, prefixHash);
+            foreach (ShardRoute route in routes)
             {
-                ShardRoute route = map.Find(new Slot((ushort)slot));
-                slot = route.Slots.Last + 1;
                 if (findReplica(route.Shard) is not { } replica
                     || !replica.TryOpenRange(range, prefixHash, route.Epoch, readAt, reverse, out RangeReader? reader))
                 {
                     return null;
                 }
 
-                if (reader is null)
-                    continue;
-                readers.Add(reader);
-                order.Enqueue(reader, reader);
+                if (reader is not null)
+                    readers.Add(reader);
             }
 
-            return Merge(order, range, entriesMax, bytesMax, out hasMore);
+            return Merge(new ReaderOrder(readers, range.Keys, reverse), range, entriesMax, bytesMax, out hasMore);
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {
@@ -79,13 +76,12 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     }
 
     private static List<KeyValuePair<byte[], byte[]>> Merge(
-        PriorityQueue<RangeReader, RangeReader> order, PlacedRange range, int entriesMax, long bytesLeft, out bool hasMore)
+        ReaderOrder order, PlacedRange range, int entriesMax, long bytesLeft, out bool hasMore)
     {
         List<KeyValuePair<byte[], byte[]>> entries = [];
-        hasMore = order.TryDequeue(out RangeReader? first, out _);
-        while (hasMore)
+        for (; order.First is { } first; order.MoveNext())
         {
-            if (range.IsWanted(first!.Key))
+            if (range.IsWanted(first.Key))
             {
                 KeyValuePair<byte[], byte[]> entry = new(first.Key.ToArray(), first.Value.ToArray());
                 entries.Add(entry);
@@ -93,13 +89,9 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
                 if (entries.Count >= entriesMax || bytesLeft <= 0)
                     break;
             }
-
-            if (first.MoveNext())
-                first = order.EnqueueDequeue(first, first);
-            else
-                hasMore = order.TryDequeue(out first, out _);
         }
 
+        hasMore = order.First is not null;
         return entries;
     }
 }

@@ -41,17 +41,11 @@ internal sealed class ShardMap
     /// <summary>In order of their slots.</summary>
     public IReadOnlyList<ShardRoute> Shards => _shards;
 
-    public ShardRoute Find(Slot slot)
-    {
-        int at = _firstOfGroup[slot.Value / GroupSlots];
-        while (_shards[at].Slots.Last < slot.Value)
-            at++;
-        return _shards[at];
-    }
+    public ShardRoute Find(Slot slot) => _shards[IndexOf(slot.Value)];
 
     /// <summary>The shards that have any of the slots, in their order.</summary>
-    public IEnumerable<ShardRoute> FindAll(SlotRange slots) =>
-        Shards.Where(shard => shard.Slots.Last >= slots.First && shard.Slots.First <= slots.Last);
+    public ArraySegment<ShardRoute> FindAll(SlotRange slots) =>
+        new ArraySegment<ShardRoute>(_shards)[IndexOf(slots.First)..(IndexOf(slots.Last) + 1)];
 
     /// <summary>A shard by its number; <see cref="ShardUnavailableException"/> where the map has none.</summary>
     public ShardRoute Find(ShardId shard)
@@ -71,6 +65,14 @@ internal sealed class ShardMap
         Find(shard) is var route && route.Epoch == epoch ? route : throw new ShardChangedException(shard, epoch, route.Epoch);
 
     public ShardRoute Find(ReadOnlySpan<byte> key) => Find(PartitionRule.SlotOf(key));
+
+    private int IndexOf(int slot)
+    {
+        int at = _firstOfGroup[slot / GroupSlots];
+        while (_shards[at].Slots.Last < slot)
+            at++;
+        return at;
+    }
 }
 
 /// <summary>One shard of a <see cref="ShardMap"/>. Immutable.</summary>

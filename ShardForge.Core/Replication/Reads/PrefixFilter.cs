@@ -1,4 +1,6 @@
 using System.Numerics;
+using System.Runtime.CompilerServices;
+using System.Runtime.Intrinsics.X86;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -42,6 +44,13 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
 
     /// <summary>True: no version of any key has the prefix with this hash.</summary>
     public bool Excludes(ulong hash) => _state == State.Ready && !MayContain(hash);
+
+    /// <summary>Has the word fetched that <see cref="Excludes"/> reads first.</summary>
+    public unsafe void Prefetch(ulong hash)
+    {
+        if (Sse.IsSupported && _segments is [var newest, ..])
+            Sse.Prefetch0(Unsafe.AsPointer(ref newest[WordOf(hash, newest)]));
+    }
 
     /// <summary>A scan has read the engine and found nothing.</summary>
     public void NoteMiss(IStorageEngine engine)

@@ -36,6 +36,16 @@ internal sealed class PrefixFilters
         return null;
     }
 
+    /// <summary>See <see cref="PrefixFilter.Prefetch"/>.</summary>
+    public void Prefetch(KeyPrefixes prefixes, ulong hash)
+    {
+        foreach (PrefixFilter filter in _all)
+        {
+            if (filter.Prefixes == prefixes)
+                filter.Prefetch(hash);
+        }
+    }
+
     /// <summary>After the engine has the batch, and before a read can know that it has.</summary>
     public void NoteWritten(ReadOnlySpan<byte> encodedBatch)
     {
