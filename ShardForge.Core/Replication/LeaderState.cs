@@ -1,3 +1,5 @@
+using System.Diagnostics;
+
 namespace ShardForge.Replication;
 
 /// <summary>
@@ -15,6 +17,8 @@ namespace ShardForge.Replication;
 internal sealed class LeaderState(
     Term term, PessimisticLockTable pessimisticLocks, WaitGraph waits, RetryOrder retryOrder, TaskCreationOptions continuations)
 {
+    private static readonly TimeSpan s_gapMax = TimeSpan.FromMilliseconds(100);
+
     private readonly KeyLatches _latches = new();
     private readonly TaskCompletionSource<bool> _serving = new(continuations);
     // Bounds what dead transactions can leave here until their locks expire.
@@ -66,8 +70,19 @@ internal sealed class LeaderState(
     /// <summary>Entries proposed and not yet applied.</summary>
     public int EntriesInFlight { get; set; }
 
-    /// <summary>When the last of them was proposed, as <see cref="System.Diagnostics.Stopwatch"/> counts.</summary>
-    public long ProposedAt { get; set; }
+    /// <summary>When the last of them was proposed, as <see cref="Stopwatch"/> counts.</summary>
+    public long ProposedAt { get; private set; }
+
+    /// <summary>The time from one entry to the next: a running mean, in which a lull counts as a tenth of a second.</summary>
+    public TimeSpan EntryGap { get; private set; } = s_gapMax;
+
+    public void NoteProposingLocked(long now)
+    {
+        TimeSpan gap = Stopwatch.GetElapsedTime(ProposedAt, now);
+        EntryGap += ((gap < s_gapMax ? gap : s_gapMax) - EntryGap) / 8;
+        ProposedAt = now;
+        EntriesInFlight++;
+    }
 
     /// <summary>Somebody is proposing: commands that come meanwhile are left to it.</summary>
     public bool IsProposing { get; set; }

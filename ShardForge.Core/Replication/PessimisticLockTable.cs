@@ -101,15 +101,14 @@ internal sealed class PessimisticLockTable(
     {
         if (IsEmpty)
             return null;
-        List<QueuePosition> granted = [];
-        LockOwner? holder = null;
+        List<QueuePosition> granted;
+        LockOwner? holder;
         lock (_gate)
         {
-            if (_queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out List<QueuePosition>? queue))
-            {
-                DropSilentLocked(queue, granted);
-                holder = OtherHolder(queue, id);
-            }
+            if (!_queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out List<QueuePosition>? queue))
+                return null;
+            DropSilentLocked(queue, granted = []);
+            holder = OtherHolder(queue, id);
         }
 
         Wake(granted);

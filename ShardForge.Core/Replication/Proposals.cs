@@ -244,8 +244,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             }
             while (command is not SplitCommand && leader.ToPropose.TryPeek(out PendingCommand? next) && next is not SplitCommand
                 && bytes + next.ChargedBytes <= Options.EntryBytesTarget);
-            leader.EntriesInFlight++;
-            leader.ProposedAt = Stopwatch.GetTimestamp();
+            leader.NoteProposingLocked(Stopwatch.GetTimestamp());
             return true;
         }
     }

@@ -61,6 +61,7 @@ internal sealed record ShardReplicaOptions
     /// <summary>
     /// How long the end of a committed transaction's locks waits for an entry that it can share. Nobody waits for it meanwhile: reads pass
     /// such locks, and a write that meets one takes its end along or hurries it. In real time, which a frozen test clock does not stop.
+    /// In a shard where entries come often, it waits several times as long.
     /// </summary>
     public TimeSpan Linger { get; init; } = TimeSpan.FromMilliseconds(2);
 

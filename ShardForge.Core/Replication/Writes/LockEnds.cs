@@ -18,6 +18,9 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
     // So many keys are worth an entry, and would delay the write whose entry they shared.
     private const int OwnEntryKeysMin = 256;
 
+    // Where entries come often enough, they wait so many times as long: a flush of their own would be in the way of the next commit.
+    private const int BusyLingers = 8;
+
     private readonly ReplicaLocks _locks;
     private readonly CommitHints _hints;
     private readonly Proposals _proposals;
@@ -73,8 +76,9 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
             if (leader.IsLost || leader.Lingering.Count >= LingeringMax)
                 return;
             leader.Lingering.Add(step);
+            TimeSpan longer = Options.Linger * BusyLingers;
             if (leader.Lingering.Count == 1)
-                _timer.Change(Options.Linger, Timeout.InfiniteTimeSpan);
+                _timer.Change(2 * leader.EntryGap < longer ? longer : Options.Linger, Timeout.InfiniteTimeSpan);
         }
 
         await step.GoesOn.ConfigureAwait(false);
