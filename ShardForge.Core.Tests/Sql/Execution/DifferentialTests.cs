@@ -64,6 +64,28 @@ public sealed class DifferentialTests
         Assert.That(outcome.Header, Is.EqualTo(header));
     }
 
+    [Test]
+    public async Task Constants_of_inner_queries_choose_a_branch_as_in_PostgreSQL()
+    {
+        using PostgresServer? postgres = PostgresServer.TryStart();
+        if (postgres is null)
+            Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using DbConnection ours = await node.Sql.OpenConnectionAsync(), theirs = postgres!.Connect();
+        const string Rows = "(values (1.25), (2)) v (n)", Choice = "case when yes then n::numeric(3,1) else n end";
+        foreach (string statement in (string[])[
+            $"select {Choice} from (select n, 1 < 2 as yes from {Rows}) q",
+            $"select {Choice} from (select distinct n, true as yes from {Rows}) q",
+            $"select {Choice} from {Rows} left join (select true as yes) q on n = 2",
+            $"select c from (select {Choice} as c from {Rows}, (select true as yes) p) q",
+            $"with q as (select true as yes, n from {Rows}) select {Choice} from q where exists (select from q)",
+            $"select coalesce(c, c) from (with w as (select true as yes, n from {Rows}) select {Choice} as c from w) q",
+            $"with q as (select null::numeric as nothing, n from {Rows}) select coalesce(nothing, n::numeric(3,1)) from q"])
+        {
+            Assert.That(await CompareAsync(ours, theirs, statement), Is.Null);
+        }
+    }
+
     private sealed record Difference(string Statement, Outcome Ours, Outcome Theirs)
     {
         public override string ToString() => $"\n{Statement}\nPostgreSQL: {Only(Theirs, Ours)}\nhere: {Only(Ours, Theirs)}\n";

@@ -101,7 +101,10 @@ internal sealed class FromBinder(PlanContext plan)
         ScopeColumn[] columns = [.. query.Columns.Select((column, i) => new ScopeColumn(
             plan.Layout, alias is not null && i < alias.Columns.Count
                 ? alias.Columns[i] : column.Name, column.Value.DeclaredType, column.Value.Modifier))];
-        return new DerivedItem(query, new ScopeTable(name, columns));
+        ScopeTable table = new(name, columns);
+        for (int i = 0; i < columns.Length && query is { HasSideEffects: false, Source: { } source }; i++)
+            columns[i].Definition = new InnerColumn(query.Columns[i].Value, source, table);
+        return new DerivedItem(query, table);
     }
 
     // ---- joins

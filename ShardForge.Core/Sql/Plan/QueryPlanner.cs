@@ -30,6 +30,7 @@ internal sealed class QueryPlanner(PlanContext plan)
         QueryPlan planned = query.Body is SelectBody select
             ? _select.Plan(select, query, around, keepsLiterals)
             : AddOrderAndLimit(PlanBody(query.Body, around), query, around);
+        planned.Source?.HasWith |= query.With is not null;
         return planned with { IsCorrelated = planned.IsCorrelated || around.IsCorrelated, HasSideEffects = plan.SideEffects > sideEffects };
     }
 

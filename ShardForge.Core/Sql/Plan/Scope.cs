@@ -53,10 +53,13 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
             ColumnName = table is null ? null : $"{table}.{Name}",
             Position = position,
             Origin = Original?.Origin ?? Origin,
+            Definition = Original?.Definition ?? Definition,
         };
     }
 
     public ColumnOrigin Origin { get; init; }
+
+    public InnerColumn? Definition { get; set; }
 
     /// <summary>A hidden column that its name means all the same, as <c>xmin</c>. It stands behind the columns of its table.</summary>
     public bool IsSystem { get; private init; }

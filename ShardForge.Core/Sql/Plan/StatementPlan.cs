@@ -18,7 +18,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
     public bool IsChange => Tag != "SELECT";
 
     /// <summary>Its columns as clients are told of them, once one has asked.</summary>
-    public IReadOnlyList<Session.ResultColumn>? Description { get; set; }
+    public Session.ResultColumn[]? Description { get; set; }
 
     /// <summary>Of its columns, as clients are told: see <see cref="ConstantChoices"/>.</summary>
     public IReadOnlyList<int> Modifiers { get; private init; } = [];
@@ -71,7 +71,12 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
         // What nothing has given a type is text.
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
         ConstantChoices constants = new(plan.Layout.Count, types.Length);
-        int[] modifiers = [.. query.Columns.Select(column => constants.ModifierOf(column.Value))];
+        foreach (OutputColumn column in query.Columns)
+            constants.ModifierOf(column.Value);
+
+        // What inner queries add decides types only: a wrong guess at PostgreSQL's planner must not fail a statement.
+        ConstantChoices inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
+        int[] modifiers = [.. query.Columns.Select(column => inside.ModifierOf(column.Value))];
         return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
             Modifiers = modifiers,

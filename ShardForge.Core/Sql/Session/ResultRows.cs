@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Session;
 /// <summary>Turns the rows of a plan, which have places for everything, into those that a client sees.</summary>
 internal static class ResultRows
 {
-    public static IReadOnlyList<ResultColumn> Describe(StatementPlan plan) => plan.Description ??=
+    public static ResultColumn[] Describe(StatementPlan plan) => plan.Description ??=
         [.. plan.Rows.Columns.Select((column, i) => new ResultColumn(
             column.Name, column.Value.Type, plan.Modifiers[i], (column.Value as SlotValue)?.Origin ?? default))];
 

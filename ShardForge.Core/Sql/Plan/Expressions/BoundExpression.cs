@@ -22,6 +22,14 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
 
     public abstract SqlValue Evaluate(SqlValue[] row, StatementRun run);
 
+    public static SqlValue[] EvaluateAll(BoundExpression[] expressions, SqlValue[] row, StatementRun run)
+    {
+        SqlValue[] values = new SqlValue[expressions.Length];
+        for (int i = 0; i < values.Length; i++)
+            values[i] = expressions[i].Evaluate(row, run);
+        return values;
+    }
+
     /// <summary>Whether both give the same value for every row. GROUP BY asks.</summary>
     /// <remarks><paramref name="slotInOther"/>: for expressions over two kinds of row, where a slot of this one is there.</remarks>
     public bool Matches(BoundExpression other, Func<int, int> slotInOther) => this is SlotValue slot
@@ -98,6 +106,9 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
     public string? ColumnName { get; init; }
 
     public ColumnOrigin Origin { get; init; }
+
+    /// <summary>Null: it is no column of an inner query.</summary>
+    public InnerColumn? Definition { get; init; }
 
     /// <summary>In the statement's text.</summary>
     public int Position { get; init; }

@@ -12,6 +12,8 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// The expression stays as it is: a view, a table and the description of a prepared statement have its type as written.</remarks>
 internal sealed class ConstantChoices(int width, int parameterCount)
 {
+    private readonly Dictionary<int, Folded> _innerColumns = [];
+
     private readonly record struct Folded(int Modifier, SqlValue? Value = null)
     {
         public bool IsNull => Value is { IsNull: true };
@@ -19,6 +21,9 @@ internal sealed class ConstantChoices(int width, int parameterCount)
 
     /// <summary>The first one that a constant has given outside of the branches that are dropped.</summary>
     public SqlException? Error { get; private set; }
+
+    /// <summary>The expressions of plain inner queries stand in the place of their columns.</summary>
+    public bool LooksInside { get; init; }
 
     public int ModifierOf(BoundExpression expression) => Fold(expression).Modifier;
 
@@ -28,12 +33,24 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         return expression switch
         {
             ConstantValue constant => new(constant.ChosenModifier ?? constant.Modifier, constant.Value),
+            SlotValue { Definition: { Query.IsPlain: true } inner } column when LooksInside => FoldColumn(column.Slot, inner),
             { Operands.Count: 0 } => new(expression.Modifier),
             CaseValue => FoldCase(expression.Operands),
             CoalesceValue => FoldCoalesce(expression.Operands),
             LogicValue logic => FoldLogic(logic),
             _ => FoldCall(expression),
         };
+    }
+
+    private Folded FoldColumn(int slot, InnerColumn column)
+    {
+        if (!_innerColumns.TryGetValue(slot, out Folded folded))
+        {
+            folded = Fold(column.Value);
+            _innerColumns[slot] = folded = column.Table.IsNullable ? folded with { Value = null } : folded;
+        }
+
+        return folded;
     }
 
     private Folded FoldCase(IReadOnlyList<BoundExpression> branches)
@@ -96,15 +113,17 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         return new(modifier, isConstant ? Compute(call) : null);
     }
 
-    // Columns and parameters stand only where they make no difference.
+    // Parameters, and columns that are no constants, stand only where they make no difference.
     private SqlValue? Compute(BoundExpression call)
     {
         try
         {
-            SqlValue[] nulls = new SqlValue[Math.Max(width, parameterCount)];
-            Array.Fill(nulls, SqlValue.Null);
+            SqlValue[] row = new SqlValue[width];
+            foreach ((int slot, Folded column) in _innerColumns)
+                row[slot] = column.Value ?? SqlValue.Null;
+            SqlValue[] nulls = new SqlValue[parameterCount];
             StatementRun run = new() { Parameters = nulls, Context = EvaluationContext.Default, Store = null!, Width = width };
-            return call.Evaluate(nulls, run);
+            return call.Evaluate(row, run);
         }
         catch (SqlException error)
         {
@@ -116,3 +135,6 @@ internal sealed class ConstantChoices(int width, int parameterCount)
     private static int Common(List<Folded> values) =>
         values.TrueForAll(value => value.Modifier == values[0].Modifier) ? values[0].Modifier : TypeModifier.None;
 }
+
+/// <summary>What a column of an inner query is computed as. <paramref name="Table"/>: the query, as the outer one names it.</summary>
+internal sealed record InnerColumn(BoundExpression Value, Sources.QuerySource Query, ScopeTable Table);

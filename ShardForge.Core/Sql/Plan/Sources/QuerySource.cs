@@ -9,6 +9,11 @@ internal abstract class QuerySource
 {
     public abstract Access Whole { get; }
 
+    public bool HasWith { get; set; }
+
+    /// <summary>PostgreSQL puts its expressions in the place of its columns. Known once the whole statement is bound.</summary>
+    public virtual bool IsPlain => false;
+
     /// <summary>Whether filtering by an expression over its columns gives the same rows early as it does at the end.</summary>
     public abstract bool Accepts(BoundExpression expression);
 

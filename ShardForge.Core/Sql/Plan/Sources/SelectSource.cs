@@ -30,6 +30,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     /// <summary>How often it refers to queries around it.</summary>
     public int OuterUses { get; init; }
 
+    public override bool IsPlain => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null && !HasWith;
+
     public override Access Whole => field ??= Narrow([], RowGoal.All);
 
     private IEnumerable<BoundExpression> Shown => output.Columns.Select(static column => column.Value);

@@ -1,4 +1,4 @@
-using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.CommonTables;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
@@ -6,9 +6,11 @@ using ShardForge.Sql.Plan.Joins;
 namespace ShardForge.Sql.Plan.Sources;
 
 /// <summary>A query of WITH without side effects. A reader gets a plan of its own if that saves most of the work.</summary>
-internal sealed class SharedSource(QuerySource query, PlanNode shared) : QuerySource
+internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : QuerySource
 {
     public override Access Whole { get; } = query.Whole.Then(shared);
+
+    public override bool IsPlain => query.IsPlain && shared.ReaderCount == 1;
 
     public override bool Accepts(BoundExpression expression) => query.Accepts(expression);
 
