@@ -62,7 +62,7 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     {
         using JoinTable table = await BuildAsync(run, seed).ConfigureAwait(false);
         IAsyncEnumerable<List<SqlValue[]>> batches = table is { IsInMemory: true, Count: > 0 }
-            ? probe.ReadThroughAsync(new ProbeStage(this, table, build.Places, seed, stage), run, seed)
+            ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage), run, seed)
             : ApplyAsync(stage, ProbeAsync(table, run, seed), run);
         await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
             yield return rows;

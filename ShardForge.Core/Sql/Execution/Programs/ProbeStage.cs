@@ -5,8 +5,10 @@ namespace ShardForge.Sql.Execution.Programs;
 
 /// <summary>Looks each row up in the table of a hash join, which is in memory, and hands on the pairs.</summary>
 /// <remarks><paramref name="Seed"/>: has the NULLs for a row of an outer join that finds nothing.</remarks>
-internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, int[] BuildPlaces, SqlValue[] Seed, RowStage Next) : RowStage
+internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide Build, SqlValue[] Seed, RowStage Next) : RowStage
 {
+    private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
+
     public override RowSink Begin(StatementRun run) => new Sink(this, Next.Begin(run), run);
 
     private sealed class Sink(ProbeStage stage, RowSink next, StatementRun run) : RowSink
@@ -18,27 +20,39 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, int[] Buil
 
         public override void Add(SqlValue[] row)
         {
-            bool isAlone = true;
-            if (JoinTable.TryEvaluate(stage.Join.Keys, row, run, _key))
-            {
-                foreach (SqlValue[] entry in stage.Table.Find(_key))
-                {
-                    run.Cancellation.ThrowIfCancellationRequested();
-                    stage.Table.CopyTo(entry, row);
-                    if (_hasConditions && !FilterNode.Holds(stage.Join.Conditions, row, run))
-                        continue;
-                    isAlone = false;
-                    next.Add(row);
-                }
-            }
-
-            if (!isAlone || !stage.Join.KeepsProbe)
+            bool isMatched = stage._dense is { } dense
+                ? dense.TryCopyTo(stage.Join.Keys[0].Evaluate(row, run), row) && TryPass(row)
+                : PassAll(row);
+            if (isMatched || !stage.Join.KeepsProbe)
                 return;
-            foreach (int place in stage.BuildPlaces)
+            foreach (int place in stage.Build.Places)
                 row[place] = stage.Seed[place];
             next.Add(row);
         }
 
         public override List<SqlValue[]> Finish() => next.Finish();
+
+        private bool PassAll(SqlValue[] row)
+        {
+            if (!JoinTable.TryEvaluate(stage.Join.Keys, row, run, _key))
+                return false;
+            bool isMatched = false;
+            foreach (SqlValue[] entry in stage.Table.Find(_key))
+            {
+                run.Cancellation.ThrowIfCancellationRequested();
+                stage.Table.CopyTo(entry, row);
+                isMatched |= TryPass(row);
+            }
+
+            return isMatched;
+        }
+
+        private bool TryPass(SqlValue[] pair)
+        {
+            if (_hasConditions && !FilterNode.Holds(stage.Join.Conditions, pair, run))
+                return false;
+            next.Add(pair);
+            return true;
+        }
     }
 }
