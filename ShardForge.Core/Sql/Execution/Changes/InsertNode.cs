@@ -143,12 +143,13 @@ internal sealed class InsertNode : PlanNode, IRowChange
             await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
 
         // A conflict that the clause names comes before any other.
-        RowConflict? named = OnConflict?.Indexes is { } indexes ? writer.FindConflict(row, ownKey: null, indexes) : null;
-        if ((named ?? writer.FindConflict(row, ownKey: null)) is not { } conflict)
+        byte[] key = Table.Storage.KeyOf(row);
+        RowConflict? named = OnConflict?.Indexes is { } indexes ? writer.FindConflict(key, row, ownKey: null, indexes) : null;
+        if ((named ?? writer.FindConflict(key, row, ownKey: null)) is not { } conflict)
         {
-            writer.Insert(row);
+            writer.Insert(key, row);
             if (OnConflict is not null)
-                touched?.Add(Table.Storage.KeyOf(row));
+                touched?.Add(key);
             return true;
         }
 

@@ -29,7 +29,7 @@ internal sealed class UpdateNode(PlanNode source, RowUpdate update, int keySlot,
         }
 
         await writer.PrepareChangesAsync([old], [row]).ConfigureAwait(false);
-        RowUpdate.Write(writer, key, old, row);
+        writer.Update(key, old, row);
         return shown;
     }
 
@@ -49,7 +49,7 @@ internal sealed class UpdateNode(PlanNode source, RowUpdate update, int keySlot,
             {
                 if (update.Checks is { } checks)
                     await checks.CheckAsync(rows[i], shown[i], run).ConfigureAwait(false);
-                RowUpdate.Write(writer, shown[i][keySlot].Bytes, olds[i], rows[i]);
+                writer.Update(shown[i][keySlot].Bytes, olds[i], rows[i]);
             }
 
             yield return shown;

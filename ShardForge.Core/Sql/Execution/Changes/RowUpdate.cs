@@ -36,7 +36,7 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
         if (Checks is not null)
             await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
         await writer.PrepareChangesAsync([old], [row]).ConfigureAwait(false);
-        Write(writer, key, old, row);
+        writer.Update(key, old, row);
         return true;
     }
 
@@ -53,14 +53,6 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
         Rules.Show(row, shown);
         Rules.Check(row, shown, run);
         return row;
-    }
-
-    /// <summary>The new row is prepared.</summary>
-    public static void Write(TableWriter writer, byte[] key, SqlValue[] old, SqlValue[] row)
-    {
-        if (writer.FindConflict(row, key) is { } conflict)
-            throw writer.Duplicate(conflict.Index, row);
-        writer.Update(key, old, row);
     }
 }
 

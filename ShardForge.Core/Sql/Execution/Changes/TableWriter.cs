@@ -93,12 +93,12 @@ internal sealed class TableWriter(Table table, StatementRun run)
     }
 
     /// <summary>The row is prepared, unless it has the keys of the row in whose place it comes.</summary>
+    /// <param name="key">Of the row.</param>
     /// <param name="row">To be written.</param>
     /// <param name="ownKey">Of the row in whose place it comes; null: it is new.</param>
     /// <param name="among">The indexes to look in; null: all unique ones.</param>
-    public RowConflict? FindConflict(SqlValue[] row, byte[]? ownKey, IReadOnlyList<TableIndex>? among = null)
+    public RowConflict? FindConflict(byte[] key, SqlValue[] row, byte[]? ownKey, IReadOnlyList<TableIndex>? among = null)
     {
-        byte[] key = Storage.KeyOf(row);
         if (among?.Contains(table.PrimaryKey) != false && !IsSame(key, ownKey) && _known[key] is not null)
             return new RowConflict(table.PrimaryKey, key);
         foreach (TableIndex index in _unique)
@@ -148,13 +148,13 @@ internal sealed class TableWriter(Table table, StatementRun run)
         Put(key, value);
     }
 
-    public void Insert(SqlValue[] row)
+    public void Insert(byte[] key, SqlValue[] row)
     {
         run.References?.NoteInsert(table, row);
-        PutRow(Storage.KeyOf(row), Storage.ValueOf(row, run.TransactionId));
-        foreach (TableIndex index in table.Indexes)
+        PutRow(key, Storage.ValueOf(row, run.TransactionId));
+        for (int i = 0; i < table.Indexes.Count; i++)
         {
-            if (!index.IsPrimary && Storage.EntryOf(index, row) is { } entry)
+            if (!table.Indexes[i].IsPrimary && Storage.EntryOf(table.Indexes[i], row) is { } entry)
                 Put(entry);
         }
     }
@@ -170,10 +170,13 @@ internal sealed class TableWriter(Table table, StatementRun run)
         }
     }
 
-    /// <summary>Entries that stay as they are are left alone.</summary>
+    /// <summary>The new row is prepared. Entries that stay as they are are left alone.</summary>
+    /// <exception cref="SqlException">23505.</exception>
     public void Update(byte[] oldKey, SqlValue[] old, SqlValue[] row)
     {
         byte[] key = Storage.KeyOf(row);
+        if (FindConflict(key, row, oldKey) is { } conflict)
+            throw Duplicate(conflict.Index, row);
         if (!IsSame(key, oldKey))
             PutRow(oldKey, null);
         UpdateInPlace(key, old, row);

@@ -112,8 +112,7 @@ internal sealed class QueryParser(Grammar grammar)
         }
 
         if (_tokens.Accept("values"))
-            return new ValuesBody(position,
-                _tokens.List<IReadOnlyList<Expression>>(() => _tokens.ListInBrackets(_grammar.Expressions.Parse)));
+            return ParseValues(position);
         if (_tokens.Accept("table"))
         {
             SelectItem all = new(position, new AllColumns(position, []), null);
@@ -121,6 +120,13 @@ internal sealed class QueryParser(Grammar grammar)
         }
 
         return _tokens.Accept("select") ? ParseSelect(position) : throw _tokens.Unexpected();
+    }
+
+    private ValuesBody ParseValues(int position)
+    {
+        Func<Expression> value = _grammar.Expressions.Parse;
+        List<Expression> row = [];
+        return new ValuesBody(position, _tokens.List<IReadOnlyList<Expression>>(() => row = _tokens.ListInBrackets(value, row.Count)));
     }
 
     // ---- SELECT

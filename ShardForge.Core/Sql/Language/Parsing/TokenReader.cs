@@ -105,18 +105,18 @@ internal sealed class TokenReader
 
     // ---- lists
 
-    public List<T> List<T>(Func<T> item)
+    public List<T> List<T>(Func<T> item, int expectedCount = 0)
     {
-        List<T> items = [item()];
+        List<T> items = new(Math.Max(1, expectedCount)) { item() };
         while (Accept(","))
             items.Add(item());
         return items;
     }
 
-    public List<T> ListInBrackets<T>(Func<T> item)
+    public List<T> ListInBrackets<T>(Func<T> item, int expectedCount = 0)
     {
         Expect("(");
-        List<T> items = List(item);
+        List<T> items = List(item, expectedCount);
         Expect(")");
         return items;
     }
