@@ -1,4 +1,5 @@
 using System.Runtime.ExceptionServices;
+using ShardForge.Common;
 using ShardForge.Replication.Reads;
 
 namespace ShardForge.Transactions;
@@ -10,9 +11,15 @@ namespace ShardForge.Transactions;
 internal sealed class SharedKey(byte[] key)
 {
     private readonly KnownVersion _known = new(key);
+    private readonly Lock _gate = new();
     private Question? _last;
+    private Task<Answer>? _unsent;      // for the newest value; under the gate
+    private int _newestCount;           // such questions that are not answered
 
     public byte[] Key => key;
+
+    /// <summary>The last <see cref="TryGet"/> had no answer, so the next one is likely to have none. About right is enough.</summary>
+    public bool SeemsElsewhere { get; private set; }
 
     /// <summary>The value as of a timestamp; null: it is absent. Nobody changes the array.</summary>
     public ValueTask<byte[]?> GetAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken) =>
@@ -22,7 +29,44 @@ internal sealed class SharedKey(byte[] key)
     public bool TryGet(TransactionContext context, Timestamp readAt, out byte[]? value)
     {
         value = null;
-        return context.Local is { } local && local.TryGet(_known, readAt, out value) && !context.Stopping.IsCancellationRequested;
+        bool isKnown = context.Local is { } local && local.TryGet(_known, readAt, out value) && !context.Stopping.IsCancellationRequested;
+        if (SeemsElsewhere == isKnown)
+            SeemsElsewhere = !isKnown;
+        return isKnown;
+    }
+
+    /// <summary>The value of a moment after this call (R08): only a question that has not left yet is shared.</summary>
+    public async ValueTask<byte[]?> GetNewestAsync(TransactionContext context, CancellationToken cancellationToken)
+    {
+        if (TryGet(context, Timestamp.Max, out byte[]? value))
+            return value;
+        Task<Answer>? asking;
+        lock (_gate)
+            asking = _unsent ??= ++_newestCount == 1 ? null : AskNewestAsync(context, isShared: true);
+        Answer answer = await (asking ?? AskNewestAsync(context, isShared: false)).WaitAsync(cancellationToken).ConfigureAwait(false);
+        answer.Error?.Throw();
+        return answer.Value;
+    }
+
+    // A lone one leaves at once. Where others ask too, more of them are in the pool's queue: behind them, one question serves all.
+    private async Task<Answer> AskNewestAsync(TransactionContext context, bool isShared)
+    {
+        if (isShared)
+        {
+            await PoolTurn.Wait();
+            lock (_gate)
+                _unsent = null;
+        }
+
+        try
+        {
+            return await AskAsync(context, at: null).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_gate)
+                _newestCount--;
+        }
     }
 
     private async ValueTask<byte[]?> JoinAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken)
@@ -43,7 +87,7 @@ internal sealed class SharedKey(byte[] key)
     }
 
     // No caller cancels it, and its error is a result, since all of them may have left.
-    private async Task<Answer> AskAsync(TransactionContext context, Timestamp at)
+    private async Task<Answer> AskAsync(TransactionContext context, Timestamp? at)
     {
         try
         {

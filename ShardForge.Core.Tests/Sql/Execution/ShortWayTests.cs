@@ -1,4 +1,6 @@
+using Microsoft.Extensions.Time.Testing;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Execution;
@@ -28,6 +30,83 @@ public sealed class ShortWayTests
                 Assert.That(await SqlAnswers.AnswerAsync(reader, "select * from t where id = 1"), Is.EqualTo(answer), change);
             }
         }
+    }
+
+    [Test]
+    public async Task A_query_by_key_in_a_transaction_sees_its_own_writes_and_new_definitions_on_every_node()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using ShardForgeConnection other = await cluster[0].Sql.OpenConnectionAsync();
+        for (int node = 0; node < 3; node++)
+        {
+            await using ShardForgeConnection own = await cluster[node].Sql.OpenConnectionAsync();
+            await RunAsync(other, "drop table if exists t; create table t (id int primary key, a int); insert into t values (1, 10)");
+            (ShardForgeConnection By, string Change, string Answer)[] steps =
+            [
+                (own, "begin", "id integer|a integer\n1|10"),
+                (other, "update t set a = a + 1 where id = 1", "id integer|a integer\n1|11"),
+                (other, "alter table t add b int default 5", "id integer|a integer|b integer\n1|11|5"),
+                (own, "update t set a = a + 1 where id = 1", "id integer|a integer|b integer\n1|12|5"),
+                (own, "update t set a = a + 1 where id = 1", "id integer|a integer|b integer\n1|13|5"),
+                (own, "delete from t where id = 1", "id integer|a integer|b integer"),
+                (own, "rollback", "id integer|a integer|b integer\n1|11|5"),
+            ];
+            foreach ((ShardForgeConnection by, string change, string answer) in steps)
+            {
+                await RunAsync(by, change);
+                for (int i = 0; i < 2; i++)
+                    Assert.That(await SqlAnswers.AnswerAsync(own, "select * from t where id = 1"), Is.EqualTo(answer), $"{node}: {change}");
+            }
+        }
+    }
+
+    [Test]
+    public async Task A_question_for_the_catalog_that_has_left_is_no_answer_for_a_later_query()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using ShardForgeConnection writer = await cluster[0].Sql.OpenConnectionAsync();
+        await RunAsync(writer, "create table t (id int primary key, c0 int); insert into t values (1, 0)");
+        byte[] version = new CatalogReader().VersionKey;
+        await using ShardForgeConnection reader = await cluster[(cluster.LeaderOf(version) + 1) % 3].Sql.OpenConnectionAsync();
+        await using ShardForgeConnection changer = await cluster[cluster.LeaderOf(version)].Sql.OpenConnectionAsync();
+        using CancellationTokenSource stop = new();
+        Task[] others = [.. Enumerable.Range(0, 8).Select(_ => Task.Run(async () =>
+        {
+            await using ShardForgeConnection connection = await reader.Source.OpenConnectionAsync();
+            while (!stop.IsCancellationRequested)
+                await RunAsync(connection, "select * from t where id = 1");
+        }))];
+        try
+        {
+            cluster.DelayLinks(TimeSpan.FromMilliseconds(2));
+            for (int i = 1; i <= 15; i++)
+            {
+                await RunAsync(changer, $"alter table t rename c{i - 1} to c{i}");
+                Assert.That(await SqlAnswers.AnswerAsync(reader, "select * from t where id = 1"),
+                    Is.EqualTo($"id integer|c{i} integer\n1|0"));
+            }
+        }
+        finally
+        {
+            await stop.CancelAsync();
+            await Task.WhenAll(others);
+        }
+    }
+
+    [Test]
+    public async Task A_query_by_key_reads_its_parameters_with_the_time_of_its_call()
+    {
+        FakeTimeProvider time = new(new DateTimeOffset(2030, 1, 1, 23, 0, 0, TimeSpan.Zero));
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await RunAsync(connection, "create table t (day date primary key, n int)");
+        await RunAsync(connection, "insert into t values ('2030-01-01', 1), ('2030-01-02', 2)");
+        await using ShardForgeCommand find = new("select n from t where day = @day", connection);
+        find.Parameters.AddWithValue("day", "today");
+        for (int i = 0; i < 3; i++)
+            Assert.That(await find.ExecuteScalarAsync(), Is.EqualTo(1));
+        time.AdjustTime(time.GetUtcNow().AddHours(2));
+        Assert.That(await find.ExecuteScalarAsync(), Is.EqualTo(2));
     }
 
     [Test]

@@ -160,7 +160,7 @@ public sealed class ShardForgeCommand : DbCommand
 
         try
         {
-            return ShortWays.TryRun(connection.Session, text, Parameters.ToStatement());
+            return ShortWays.TryRun(connection.Session, text, Parameters.Lend());
         }
         catch (Exception error) when (error is SqlException or NotSupportedException)
         {

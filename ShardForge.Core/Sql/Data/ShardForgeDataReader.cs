@@ -16,7 +16,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     private readonly ShardForgeConnection _connection;
     private readonly StatementTexts? _texts;        // null: the one result was there at once
     private readonly CommandBehavior _behavior;
-    private StatementResult? _result;
+    private ResultColumn[]? _columns;               // null: it stands on no result
     private IAsyncEnumerator<List<SqlValue[]>>? _batches;
     private List<SqlValue[]> _rows = s_noRows;
     private int _at = -1;
@@ -34,7 +34,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     internal ShardForgeDataReader(ShardForgeConnection connection, StatementResult ready, CommandBehavior behavior)
     {
-        (_connection, _result, _behavior, _hasEnded) = (connection, ready, behavior, true);
+        (_connection, _columns, _behavior, _hasEnded) = (connection, ColumnsOf(ready), behavior, true);
         _rows = (ready.Rows as ReadyRows)?.Current ?? s_noRows;
         _changedCount = ready.ChangedCount;
         _hasRows = _rows.Count > 0;
@@ -44,10 +44,10 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     public override int Depth => 0;
 
     /// <inheritdoc/>
-    public override int FieldCount => Columns.Count;
+    public override int FieldCount => Columns.Length;
 
     /// <inheritdoc/>
-    public override bool HasRows => _result is not null && _hasRows;
+    public override bool HasRows => _columns is not null && _hasRows;
 
     /// <inheritdoc/>
     public override bool IsClosed => _isClosed;
@@ -61,7 +61,9 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     /// <inheritdoc/>
     public override object this[string name] => GetValue(GetOrdinal(name));
 
-    private IReadOnlyList<ResultColumn> Columns => _result?.Columns ?? [];
+    private ResultColumn[] Columns => _columns ?? [];
+
+    private static ResultColumn[] ColumnsOf(StatementResult result) => result.Columns as ResultColumn[] ?? [.. result.Columns];
 
     // ---- results and rows
 
@@ -108,7 +110,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
                 _changedCount = Math.Max(_changedCount, 0) + result.ChangedCount;
             if (!result.HasRows)
                 continue;
-            _result = result;
+            _columns = ColumnsOf(result);
             _batches = result.Rows.GetAsyncEnumerator();
 
             // The first rows tell whether there are any, and an error comes before the reader is handed out.
@@ -126,7 +128,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         if (_batches is not null)
             await _batches.DisposeAsync().ConfigureAwait(false);
         _batches = null;
-        _result = null;
+        _columns = null;
         _rows = s_noRows;
         _at = -1;
     }
@@ -156,7 +158,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     /// <inheritdoc/>
     public override Task<bool> ReadAsync(CancellationToken cancellationToken) =>
-        _at + 1 < _rows.Count ? Task.FromResult(MoveWithinBatch()) : ReadNextBatchAsync(cancellationToken);
+        _at + 1 < _rows.Count ? Task.FromResult(MoveWithinBatch())
+        : _isClosed || (_rows.Count > 0 && _texts is not null) ? ReadNextBatchAsync(cancellationToken) : Task.FromResult(MoveBehindLast());
 
     private bool MoveWithinBatch()
     {
@@ -164,18 +167,18 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         return true;
     }
 
+    private bool MoveBehindLast()
+    {
+        _rows = s_noRows;
+        return false;
+    }
+
     private async Task<bool> ReadNextBatchAsync(CancellationToken cancellationToken)
     {
         if (_isClosed)
             throw new InvalidOperationException("The reader is closed.");
-        if (_rows.Count == 0 || _texts is null)
-        {
-            _rows = s_noRows;
-            return false;
-        }
-
         using CancellationTokenRegistration caller = Register(cancellationToken);
-        _texts.StartClock();
+        _texts!.StartClock();
         await FetchAsync().ConfigureAwait(false);
         _texts.StopClock();
         return _rows.Count > 0 && MoveWithinBatch();
@@ -189,13 +192,13 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     /// <inheritdoc/>
     public override int GetOrdinal(string name)
     {
-        for (int i = 0; i < Columns.Count; i++)
+        for (int i = 0; i < Columns.Length; i++)
         {
             if (Columns[i].Name == name)
                 return i;
         }
 
-        for (int i = 0; i < Columns.Count; i++)
+        for (int i = 0; i < Columns.Length; i++)
         {
             if (Columns[i].Name.Equals(name, StringComparison.OrdinalIgnoreCase))
                 return i;
@@ -359,11 +362,19 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     }
 
     /// <summary>Runs the statements that are left. An error of theirs comes here.</summary>
-    public override async Task CloseAsync()
+    public override Task CloseAsync()
     {
         if (_isClosed)
-            return;
+            return Task.CompletedTask;
         _isClosed = true;
+        if (!_hasEnded)
+            return CloseAfterRestAsync();
+        LeaveConnection();
+        return Task.CompletedTask;
+    }
+
+    private async Task CloseAfterRestAsync()
+    {
         try
         {
             while (!_hasEnded && await MoveToResultAsync().ConfigureAwait(false))
@@ -373,20 +384,22 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         }
         finally
         {
-            (_result, _rows) = (null, s_noRows);
-            _texts?.Dispose();
-            _connection.Reader = null;
-            if (_behavior.HasFlag(CommandBehavior.CloseConnection))
-                _connection.Close();
+            LeaveConnection();
         }
     }
 
-    /// <inheritdoc/>
-    public override async ValueTask DisposeAsync()
+    private void LeaveConnection()
     {
-        await CloseAsync().ConfigureAwait(false);
-        await base.DisposeAsync().ConfigureAwait(false);
+        (_columns, _rows) = (null, s_noRows);
+        _texts?.Dispose();
+        _connection.Reader = null;
+        if (_behavior.HasFlag(CommandBehavior.CloseConnection))
+            _connection.Close();
     }
+
+    /// <inheritdoc/>
+    public override ValueTask DisposeAsync() =>
+        CloseAsync() is { IsCompletedSuccessfully: false } closing ? new(closing) : base.DisposeAsync();
 
     /// <inheritdoc/>
     protected override void Dispose(bool disposing)

@@ -8,6 +8,7 @@ namespace ShardForge.Sql;
 public sealed class ShardForgeParameterCollection : DbParameterCollection
 {
     private readonly List<ShardForgeParameter> _parameters = [];
+    private StatementParameter[] _lent = [];
 
     // What the command ran last: how a text is parsed depends on the names of its parameters.
     private (SqlEngine Engine, string Text, string[] Names, PreparedText Prepared) _last;
@@ -24,9 +25,13 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection
 
     internal IReadOnlyList<ShardForgeParameter> All => _parameters;
 
-    internal StatementParameter[] ToStatement()
+    internal StatementParameter[] ToStatement() => Fill(_parameters.Count == 0 ? [] : new StatementParameter[_parameters.Count]);
+
+    /// <summary>For a statement that keeps nothing of the array: the next call fills it again.</summary>
+    internal StatementParameter[] Lend() => _lent.Length == _parameters.Count ? Fill(_lent) : _lent = ToStatement();
+
+    private StatementParameter[] Fill(StatementParameter[] values)
     {
-        StatementParameter[] values = _parameters.Count == 0 ? [] : new StatementParameter[_parameters.Count];
         for (int i = 0; i < values.Length; i++)
             values[i] = _parameters[i].ToStatement();
         return values;

@@ -27,7 +27,7 @@ internal sealed class TableScanNode : PlanNode
     private readonly Table _table;
     private readonly ScopeTable _names;
     private readonly IndexRange _range;
-    private readonly IReadOnlyList<BoundExpression> _filter;
+    private readonly BoundExpression[] _filter;
     private int[]? _places;
     private StrongBox<IndexPrefixes?>? _prefixes;
     private bool? _isCovered, _isFilterPure, _isPureLookup;
@@ -41,7 +41,7 @@ internal sealed class TableScanNode : PlanNode
         _table = table;
         _names = names;
         _range = range;
-        _filter = filter;
+        _filter = [.. filter];
     }
 
     public bool IsReverse { get; init; }
@@ -50,7 +50,7 @@ internal sealed class TableScanNode : PlanNode
     public (BoundExpression? Limit, BoundExpression? Offset) Wanted { get; init; }
 
     /// <summary>The same scan for a LIMIT right above it; null: rows are left out here, so it says nothing about what is read.</summary>
-    public TableScanNode? WithLimit(BoundExpression? limit, BoundExpression? offset) => _filter.Count > 0 ? null
+    public TableScanNode? WithLimit(BoundExpression? limit, BoundExpression? offset) => _filter.Length > 0 ? null
         : new TableScanNode(_table, _names, _range, _filter)
         {
             IsReverse = IsReverse,
@@ -100,7 +100,7 @@ internal sealed class TableScanNode : PlanNode
     // The entries of the index have all that is needed, so no row is read.
     private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Places);
 
-    public bool HasFilter => _filter.Count > 0;
+    public bool HasFilter => _filter.Length > 0;
 
     private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
 
@@ -119,7 +119,7 @@ internal sealed class TableScanNode : PlanNode
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
-        RowProgram program = new(Decoder, [.. _filter], stage, seed, run);
+        RowProgram program = new(Decoder, _filter, stage, seed, run);
         return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
             .ToAsyncEnumerable().SelectMany(range => ProgramScans.RunAsync(program, range));
     }
@@ -138,9 +138,9 @@ internal sealed class TableScanNode : PlanNode
         .SelectMany(static condition => condition.Values)
         .Concat(new[] { _range.Low?.Value, _range.High?.Value, Wanted.Limit, Wanted.Offset }.OfType<BoundExpression>()));
 
-    /// <summary>Of one that <see cref="IsPureRange"/>: all rows, read on the caller's thread.</summary>
+    /// <summary>Of one that <see cref="IsPureRange"/>: what is shown of all rows, read on the caller's thread.</summary>
     /// <returns>Null: something would have to be waited for, or they are more than a small batch.</returns>
-    public List<SqlValue[]>? TryReadNow(SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed)
+    public List<SqlValue[]>? TryReadNow(SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed, BoundExpression[] shown)
     {
         int? wanted = CountWanted(run, seed);
         if ((Wanted.Limit is not null && wanted is not (> 0 and <= RowsAtOnceMax))
@@ -163,12 +163,8 @@ internal sealed class TableScanNode : PlanNode
                 return null;
         }
 
-        return entries is null ? null : TryMakeRows(entries, reads, readAt, run, seed);
-    }
-
-    private List<SqlValue[]>? TryMakeRows(
-        List<KeyValuePair<byte[], byte[]>> entries, SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed)
-    {
+        if (entries is null)
+            return null;
         List<SqlValue[]> rows = new(entries.Count);
         long bytes = 0;
         foreach (KeyValuePair<byte[], byte[]> entry in entries)
@@ -178,7 +174,8 @@ internal sealed class TableScanNode : PlanNode
                 return null;
             if (value is null || (bytes += value.Length) > BatchBytesMax)
                 return null;
-            AddRow(rows, key, value, run, seed);
+            if (TryRead(key, value, seed, run))
+                rows.Add(BoundExpression.EvaluateAll(shown, seed, run));
         }
 
         return rows;
@@ -227,7 +224,7 @@ internal sealed class TableScanNode : PlanNode
             Layout.Read(key, value, Places, row);
         else
             Decoder.Read(key, value, row);
-        return FilterNode.Holds(_filter, row, run);
+        return _filter.Length == 0 || FilterNode.Holds(_filter, row, run);
     }
 
     /// <summary>Of a look-up: what each of the outer rows leads to, all of them read side by side.</summary>
@@ -361,7 +358,7 @@ internal sealed class TableScanNode : PlanNode
     {
         if (!_range.Index.IsPrimary || IsReverse || !IsFilterPure || range.Slots != SlotRange.All)
             return null;
-        RowProgram program = new(FilterDecoder, [.. _filter], Stage: null, seed, run);
+        RowProgram program = new(FilterDecoder, _filter, Stage: null, seed, run);
         return run.Store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation) is { } results
             ? ProgramScans.InKeyOrderAsync(results) : null;
     }

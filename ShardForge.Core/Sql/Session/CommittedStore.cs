@@ -103,6 +103,13 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         return true;
     }
 
+    /// <summary>The same where other nodes have to be asked, of a store that <see cref="HasCommittedCatalog"/>.</summary>
+    public async ValueTask<bool> TryBeginStatementAsync(CatalogReader catalogs, CatalogImage planned, CancellationToken cancellationToken)
+    {
+        await BeginStatementAsync(cancellationToken).ConfigureAwait(false);
+        return catalogs.IsVersionOf(await GetSharedAsync(catalogs.Version, cancellationToken).ConfigureAwait(false), planned);
+    }
+
     /// <summary>A statement is planned as a statement alone would be.</summary>
     public bool HasCommittedCatalog(CatalogReader catalogs) =>
         use != SnapshotUse.Transaction && Schema is null && !Transaction.Writes.Contains(catalogs.VersionKey);

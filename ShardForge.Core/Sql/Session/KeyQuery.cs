@@ -4,6 +4,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -27,13 +28,22 @@ internal sealed class KeyQuery
     private readonly TableScanNode _scan;
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
+    private readonly SqlType[] _plannedTypes;
+    private readonly BoundExpression[] _shown;
+    private readonly bool _isOneRow, _mayReadClock;
     private int _callsToSkip;       // about right is enough
     private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
 
-    private KeyQuery(StatementPlan plan, TableScanNode scan, SqlType[] givenTypes, string settings) =>
+    private KeyQuery(StatementPlan plan, TableScanNode scan, SqlType[] givenTypes, string settings)
+    {
         (_plan, _scan, _givenTypes, _settings) = (plan, scan, givenTypes, settings);
+        _plannedTypes = [.. plan.ParameterTypes];
+        _shown = [.. plan.Rows.Columns.Select(static column => column.Value)];
+        _isOneRow = scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
-    private bool IsOneRow => _scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
+        // Its expressions do not ask for the time, but the text of a parameter may be 'now'.
+        _mayReadClock = !Array.TrueForAll(_plannedTypes, static type => type.Format is IntegerFormat or TextFormat or UuidFormat);
+    }
 
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
     public static KeyQuery? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
@@ -55,9 +65,9 @@ internal sealed class KeyQuery
         TransactionContext context = session.Engine.Client.Context;
         try
         {
-            if (!IsOneRow)
+            if (!_isOneRow)
                 return own?.Count > 0 ? null : TryReadRange(session, parameters);
-            return TryBegin(session, parameters) is ({ } run, { } row, { } key)
+            return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
                 ? Finish(run, row, key, value) : null;
@@ -68,12 +78,13 @@ internal sealed class KeyQuery
         }
     }
 
+    /// <summary>The same where other nodes have to be asked.</summary>
     public async ValueTask<StatementResult?> TryRunAsync(
-        SqlSession session, IReadOnlyList<StatementParameter> parameters, CancellationToken cancellationToken)
+        SqlSession session, IReadOnlyList<StatementParameter> parameters, TransactionWrites? own, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        StatementResult? result = TryRunNow(session, parameters);
-        if (result is not null || !IsOneRow)
+        StatementResult? result = TryRunNow(session, parameters, own);
+        if (result is not null || !_isOneRow)
             return result;
         TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
@@ -82,16 +93,18 @@ internal sealed class KeyQuery
             if (TryBegin(session, parameters) is not ({ } run, { } row, { } key))
                 return null;
             Timestamp beforeCall = Timestamp.Later(context.Timestamps.LastKnown, new(Volatile.Read(ref _seenWritten)));
-            (byte[]? Value, Timestamp Written)[] both = await Task.WhenAll(
-                context.Reads.AskAsync(key, readAt: null, cancellationToken).AsTask(),
-                context.Reads.AskAsync(catalogs.VersionKey, readAt: null, cancellationToken).AsTask()).ConfigureAwait(false);
-            if (both[0].Written > beforeCall)
+            Task<byte[]?> version = catalogs.Version.GetNewestAsync(context, cancellationToken).AsTask();
+            Task<(byte[]? Value, Timestamp Written)> stored = own is not null && own.TryGet(key, out byte[]? written)
+                ? Task.FromResult((written, default(Timestamp))) : context.Reads.AskAsync(key, readAt: null, cancellationToken).AsTask();
+            await Task.WhenAll(version, stored).ConfigureAwait(false);
+            (byte[]? value, Timestamp at) = await stored.ConfigureAwait(false);
+            if (at > beforeCall)
             {
-                Volatile.Write(ref _seenWritten, both[0].Written.Value);
-                both[1] = await context.Reads.AskAsync(catalogs.VersionKey, readAt: null, cancellationToken).ConfigureAwait(false);
+                Volatile.Write(ref _seenWritten, at.Value);
+                version = catalogs.Version.GetNewestAsync(context, cancellationToken).AsTask();
             }
 
-            return catalogs.IsVersionOf(both[1].Value, _plan.Catalog) ? Finish(run, row, key, both[0].Value) : null;
+            return catalogs.IsVersionOf(await version.ConfigureAwait(false), _plan.Catalog) ? Finish(run, row, key, value) : null;
         }
         catch (SqlException)
         {
@@ -114,8 +127,8 @@ internal sealed class KeyQuery
             return null;
         }
 
-        if (_scan.TryReadNow(context.Reads, now, run, seed) is { } rows)
-            return Show(rows, run);
+        if (_scan.TryReadNow(context.Reads, now, run, seed, _shown) is { } rows)
+            return ResultOf(rows);
         _callsToSkip = CallsSkippedAfterFailure;
         return null;
     }
@@ -124,25 +137,21 @@ internal sealed class KeyQuery
     {
         if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
             return default;
-        EvaluationContext evaluation = session.CreateContext(_plan.Catalog);
+        EvaluationContext evaluation = _mayReadClock ? session.CreateContext(_plan.Catalog) : session.GetTimelessContext(_plan.Catalog);
         StatementRun run = new()
         {
-            Parameters = StatementParameter.ConvertAll(parameters, _plan.ParameterTypes, evaluation),
+            Parameters = StatementParameter.ConvertAll(parameters, _plannedTypes, evaluation),
             Context = evaluation,
             Store = null!,
             Width = _plan.Width,
         };
         SqlValue[] row = new SqlValue[_plan.Width];
-        return (run, row, IsOneRow ? _scan.SingleKeyOf(run, row) : null);
+        return (run, row, _isOneRow ? _scan.SingleKeyOf(run, row) : null);
     }
 
     private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value) =>
-        Show(value is not null && _scan.TryRead(key, value, row, run) ? [row] : [], run);
+        ResultOf(value is not null && _scan.TryRead(key, value, row, run) ? [BoundExpression.EvaluateAll(_shown, row, run)] : []);
 
-    private StatementResult Show(List<SqlValue[]> rows, StatementRun run)
-    {
-        for (int i = 0; i < rows.Count; i++)
-            rows[i] = ResultRows.Show(_plan, rows[i], run);
-        return new StatementResult { Tag = _plan.Tag, Columns = ResultRows.Describe(_plan), HasRows = true, Rows = rows.ToBatches() };
-    }
+    private StatementResult ResultOf(List<SqlValue[]> rows) =>
+        new() { Tag = _plan.Tag, Columns = ResultRows.Describe(_plan), HasRows = true, Rows = rows.ToBatches() };
 }

@@ -6,9 +6,9 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Session;
 
 /// <summary>A statement that inserts one row, or changes or deletes one by its primary key, and has run before.</summary>
-/// <remarks>It does what the ordinary way does, without batches of rows and without a look at what kind of statement it is. Where its
-/// snapshot or the table's gate would have to be waited for, or its plan is outdated, it leaves the statement to the ordinary way. Safe for
-/// concurrent use.</remarks>
+/// <remarks>It does what the ordinary way does, without batches of rows and without a look at what kind of statement it is. Where the
+/// table's gate would have to be waited for, or its plan is outdated, it leaves the statement to the ordinary way. Safe for concurrent
+/// use.</remarks>
 internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[] givenTypes, string settings)
 {
     private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 ? null
@@ -24,15 +24,18 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
 
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
-    /// <summary>Takes the statement's snapshot. False: it takes the ordinary way.</summary>
-    public bool TryBegin(SqlSession session, ScriptRun script, CommittedStore store) =>
+    /// <summary>False: it takes the ordinary way.</summary>
+    public bool Fits(SqlSession session, ScriptRun script, CommittedStore store) =>
         script.ComputeParameters is null && session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, script.Parameters)
-        && !session.Transaction.IsReadOnly && store.TryBeginStatementNow(session.Engine.Catalogs, plan.Catalog)
-        && store.Writer(session).TryEnter(plan.Targets);
+        && !session.Transaction.IsReadOnly && store.HasCommittedCatalog(session.Engine.Catalogs);
 
-    /// <summary>Follows <see cref="TryBegin"/>. Where the statement has to begin again (R45), it does so the ordinary way.</summary>
+    /// <summary>One that <see cref="Fits"/>. Where the statement has to begin again (R45), it does so the ordinary way.</summary>
     public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, CommittedStore store)
     {
+        bool isCurrent = store.TryBeginStatementNow(session.Engine.Catalogs, plan.Catalog)
+            || await store.TryBeginStatementAsync(session.Engine.Catalogs, plan.Catalog, script.Cancellation).ConfigureAwait(false);
+        if (!isCurrent || !store.Writer(session).TryEnter(plan.Targets))
+            return await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
         script.Promised?.RequireSame(ResultRows.Describe(plan));
         StatementRun run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), script.Cancellation);
 

@@ -15,25 +15,24 @@ internal static class ShortWays
     /// <returns>Null: nothing was done, and the statement takes the ordinary way.</returns>
     public static StatementResult? TryRun(SqlSession session, PreparedText text, IReadOnlyList<StatementParameter> parameters)
     {
-        SessionTransaction transaction = session.Transaction;
-        if (session.Locks.HoldsAny)
-            return null;
-        if (transaction.Status == TransactionStatus.Idle)
+        if (session.Transaction.Status == TransactionStatus.Idle && !session.Locks.HoldsAny)
         {
             session.Settings.EndTransaction();
             return text.KeyQuery?.TryRunNow(session, parameters);
         }
 
-        if (transaction is not { Status: TransactionStatus.Open, IsUsed: true, IsReadOnly: false, Store: CommittedStore store }
-            || !store.Transaction.IsInTime)
-        {
+        if (FindStore(session) is not { } store)
             return null;
-        }
-
         return text.KeyQuery is { } query && store.HasCommittedCatalog(session.Engine.Catalogs)
             ? query.TryRunNow(session, parameters, store.Transaction.Writes)
             : store.Repeated is { } insert && insert.IsOf(text) ? insert.TryRunNow(session, parameters) : null;
     }
+
+    /// <summary>The same in the open transaction, where other nodes may have to be asked.</summary>
+    public static ValueTask<StatementResult?> TryRunAsync(SqlSession session, ScriptRun script) =>
+        script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog(session.Engine.Catalogs)
+            ? query.TryRunAsync(session, script.Parameters, store.Transaction.Writes, script.Cancellation)
+            : new(TryRun(session, script.Text, script.Parameters));
 
     /// <summary>A query is about to take the ordinary way.</summary>
     public static void NoteQuery(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
@@ -56,6 +55,10 @@ internal static class ShortWays
         if (run.Store is CommittedStore { IsLoading: true } store)
             store.Repeated = RepeatedInsert.TryCreate(script, plan, run, session.Settings.View);
     }
+
+    private static CommittedStore? FindStore(SqlSession session) =>
+        session.Transaction is { Status: TransactionStatus.Open, IsUsed: true, IsReadOnly: false, Store: CommittedStore store }
+        && !session.Locks.HoldsAny && store.Transaction.IsInTime ? store : null;
 
     private static bool IsOfAnySession(SqlSession session, ScriptRun script, IRowStore store) =>
         script.Text.Statements is [{ AsOf: null }] && (store as CommittedStore)?.HasCommittedCatalog(session.Engine.Catalogs) == true;

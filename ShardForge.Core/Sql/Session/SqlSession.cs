@@ -44,6 +44,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private SessionLocks? _locks;
     private TemporaryObjects? _temporary;
     private StatementMemory? _memory;
+    private SettingsView? _viewOfContext;
 
     public SqlEngine Engine { get; } = engine;
 
@@ -225,7 +226,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private async ValueTask<StatementResult> ReadAloneAsync(ScriptRun script, int index)
     {
         if (script is { Text.KeyQuery: { } query, ComputeParameters: null }
-            && await query.TryRunAsync(this, script.Parameters, script.Cancellation).ConfigureAwait(false) is { } found)
+            && await query.TryRunAsync(this, script.Parameters, own: null, script.Cancellation).ConfigureAwait(false) is { } found)
         {
             return found;
         }
@@ -257,14 +258,16 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private ValueTask<StatementResult> RunInStoreAsync(ScriptRun script, int index, TransactionStore store)
     {
         script.Cancellation.ThrowIfCancellationRequested();
-        if (script.ComputeParameters is null && ShortWays.IsKnown(this, script.Text)
-            && ShortWays.TryRun(this, script.Text, script.Parameters) is { } result)
-        {
-            (store as CommittedStore)?.IsFresh = false;
-            return new(result);
-        }
+        return script.ComputeParameters is null && ShortWays.IsKnown(this, script.Text)
+            ? TryShortWayAsync(script, index, store) : ChooseWayAsync(script, index, store, script.Cancellation);
+    }
 
-        return ChooseWayAsync(script, index, store, script.Cancellation);
+    private async ValueTask<StatementResult> TryShortWayAsync(ScriptRun script, int index, TransactionStore store)
+    {
+        if (await ShortWays.TryRunAsync(this, script).ConfigureAwait(false) is not { } result)
+            return await ChooseWayAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
+        (store as CommittedStore)?.IsFresh = false;
+        return result;
     }
 
     private ValueTask<StatementResult> ChooseWayAsync(
@@ -272,7 +275,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         CommittedStore? committed = store as CommittedStore;
         committed?.LockTimeout = Settings.View.LockTimeout;
-        return committed is not null && script.Text.RowChange is { } change && change.TryBegin(this, script, committed)
+        return committed is not null && script.Text.RowChange is { } change && change.Fits(this, script, committed)
             ? change.RunAsync(this, script, committed) : RunUntilCurrentAsync(script, index, store, cancellationToken);
     }
 
@@ -483,9 +486,13 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         await store.Deferred.CompleteAsync(catalog, run, isCommit: true).ConfigureAwait(false);
     }
 
+    /// <summary>For a statement that does not ask for the time: that of the last one does, unless anything else has changed.</summary>
+    public EvaluationContext GetTimelessContext(CatalogImage catalog) =>
+        ReferenceEquals(_viewOfContext, Settings.View) && Context.Server!.Catalog == catalog ? Context : CreateContext(catalog);
+
     public EvaluationContext CreateContext(CatalogImage catalog)
     {
-        SettingsView view = Settings.View;
+        SettingsView view = _viewOfContext = Settings.View;
         long now = ToMicroseconds(Engine.Client.Context.TimeProvider.GetUtcNow());
         return Context = new EvaluationContext
         {
