@@ -11,10 +11,8 @@ namespace ShardForge.Transactions;
 internal sealed class SharedKey(byte[] key)
 {
     private readonly KnownVersion _known = new(key);
-    private readonly Lock _gate = new();
+    private readonly SharedQuestion<Answer> _newest = new();
     private Question? _last;
-    private Task<Answer>? _unsent;      // for the newest value; under the gate
-    private int _newestCount;           // such questions that are not answered
 
     public byte[] Key => key;
 
@@ -35,38 +33,15 @@ internal sealed class SharedKey(byte[] key)
         return isKnown;
     }
 
-    /// <summary>The value of a moment after this call (R08): only a question that has not left yet is shared.</summary>
-    public async ValueTask<byte[]?> GetNewestAsync(TransactionContext context, CancellationToken cancellationToken)
+    /// <summary>The value of a moment after this call (R08).</summary>
+    public ValueTask<byte[]?> GetNewestAsync(TransactionContext context, CancellationToken cancellationToken) =>
+        TryGet(context, Timestamp.Max, out byte[]? value) ? new(value) : JoinNewestAsync(context, cancellationToken);
+
+    private async ValueTask<byte[]?> JoinNewestAsync(TransactionContext context, CancellationToken cancellationToken)
     {
-        if (TryGet(context, Timestamp.Max, out byte[]? value))
-            return value;
-        Task<Answer>? asking;
-        lock (_gate)
-            asking = _unsent ??= ++_newestCount == 1 ? null : AskNewestAsync(context, isShared: true);
-        Answer answer = await (asking ?? AskNewestAsync(context, isShared: false)).WaitAsync(cancellationToken).ConfigureAwait(false);
+        Answer answer = await _newest.AskAsync(() => AskAsync(context, at: null)).WaitAsync(cancellationToken).ConfigureAwait(false);
         answer.Error?.Throw();
         return answer.Value;
-    }
-
-    // A lone one leaves at once. Where others ask too, more of them are in the pool's queue: behind them, one question serves all.
-    private async Task<Answer> AskNewestAsync(TransactionContext context, bool isShared)
-    {
-        if (isShared)
-        {
-            await PoolTurn.Wait();
-            lock (_gate)
-                _unsent = null;
-        }
-
-        try
-        {
-            return await AskAsync(context, at: null).ConfigureAwait(false);
-        }
-        finally
-        {
-            lock (_gate)
-                _newestCount--;
-        }
     }
 
     private async ValueTask<byte[]?> JoinAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken)

@@ -61,7 +61,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_question_for_the_catalog_that_has_left_is_no_answer_for_a_later_query()
+    public async Task A_query_by_key_sees_a_new_definition_while_others_on_its_node_ask_for_the_catalog()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection writer = await cluster[0].Sql.OpenConnectionAsync();
@@ -107,6 +107,34 @@ public sealed class ShortWayTests
             Assert.That(await find.ExecuteScalarAsync(), Is.EqualTo(1));
         time.AdjustTime(time.GetUtcNow().AddHours(2));
         Assert.That(await find.ExecuteScalarAsync(), Is.EqualTo(2));
+    }
+
+    [Test]
+    public async Task A_query_by_key_shows_its_values_with_the_settings_of_its_call()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
+        await RunAsync(first, "create table t (id int primary key, at timestamptz); insert into t values (1, '2030-01-01 12:00Z')");
+        foreach ((string zone, string time) in ((string, string)[])[("UTC", "12:00:00+00"), ("Asia/Tokyo", "21:00:00+09")])
+        {
+            foreach (ShardForgeConnection connection in (ShardForgeConnection[])[first, second])
+            {
+                await RunAsync(connection, $"set time zone '{zone}'");
+                Assert.That(await SqlAnswers.AnswerAsync(connection, "select at from t where id = 1"), Does.EndWith(time));
+            }
+        }
+    }
+
+    [Test]
+    public async Task Rows_of_all_shards_come_in_order_where_their_keys_differ_late([Values("asc", "desc")] string direction)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await RunAsync(connection, "create table t (name text primary key, n int)");
+        await RunAsync(connection, "insert into t select 'a long beginning ' || i, i from generate_series(100, 199) i");
+        IEnumerable<int> all = Enumerable.Range(100, 100);
+        Assert.That(await SqlAnswers.AnswerAsync(connection, $"select n from t order by name {direction} limit 50"),
+            Is.EqualTo($"n integer\n{string.Join('\n', (direction == "asc" ? all : all.Reverse()).Take(50))}"));
     }
 
     [Test]
