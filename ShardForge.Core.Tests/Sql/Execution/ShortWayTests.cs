@@ -131,10 +131,17 @@ public sealed class ShortWayTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (name text primary key, n int)");
-        await RunAsync(connection, "insert into t select 'a long beginning ' || i, i from generate_series(100, 199) i");
-        IEnumerable<int> all = Enumerable.Range(100, 100);
-        Assert.That(await SqlAnswers.AnswerAsync(connection, $"select n from t order by name {direction} limit 50"),
-            Is.EqualTo($"n integer\n{string.Join('\n', (direction == "asc" ? all : all.Reverse()).Take(50))}"));
+        await RunAsync(connection, "insert into t select 'a long beginning ' || i, i from generate_series(1000, 1999) i");
+        string query = $"select n from t order by name {direction} limit 20";
+        Assert.That(await SqlAnswers.AnswerAsync(connection, $"explain {query}"), Does.Not.Contain("Sort"));
+        IEnumerable<int> all = Enumerable.Range(1_000, 1_000), first = (direction == "asc" ? all : all.Reverse()).Take(20);
+
+        // Until the locks of the insert have ended, the shards are asked by requests.
+        for (int i = 0; i < 200; i++)
+        {
+            Assert.That(await SqlAnswers.AnswerAsync(connection, query), Is.EqualTo($"n integer\n{string.Join('\n', first)}"));
+            await Task.Delay(1);
+        }
     }
 
     [Test]
