@@ -70,10 +70,10 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
         {
+            program.Run.Cancellation.ThrowIfCancellationRequested();
             program.Decoder.Read(key, value, _row);
             foreach (BoundExpression condition in program.Filter)
             {
-                program.Run.Cancellation.ThrowIfCancellationRequested();
                 if (condition.Evaluate(_row, program.Run) is not { IsNull: false, Boolean: true })
                     return;
             }

@@ -1,0 +1,21 @@
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Tests.Sql.Execution;
+
+internal sealed class RowProgramTests
+{
+    [Test]
+    public async Task A_page_without_a_filter_ends_at_the_row_after_a_cancellation()
+    {
+        using CancellationTokenSource cancel = new();
+        await using StatementRun run =
+            new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 0, Cancellation = cancel.Token };
+        RowProgram.Page page = new(new RowProgram(new RowDecoder(0, [], []), [], CollectStage.Instance, [], run));
+        page.Add([], []);
+        await cancel.CancelAsync();
+        Assert.That(() => page.Add([], []), Throws.TypeOf<OperationCanceledException>());
+    }
+}
