@@ -17,7 +17,7 @@ public sealed class StoppedNodeTests
         using TempFolder folder = new();
         await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(ConfigOf(folder)))
         {
-            await db.WriteAsync(new WriteBatch().Put("a", "1").Put("b", "2").Put("c", "3"));
+            await db.WithLocks().WriteAsync(new WriteBatch().Put("a", "1").Put("b", "2").Put("c", "3"));
             await db.SplitShardAsync(1);
             await db.PutAsync("a", "4");
             await db.DeleteAsync("b");

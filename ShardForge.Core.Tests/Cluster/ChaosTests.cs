@@ -54,6 +54,10 @@ public sealed class ChaosTests
             Splits = 3
         });
 
+    [Test]
+    public Task R57_Histories_hold_on_a_lone_node_that_fails_while_its_shards_are_split([ValueSource(nameof(SplitSeeds))] int seed) =>
+        RunAsync(seed, new() { Faults = FaultKinds.Ends | FaultKinds.Clocks, Nodes = 1, Shards = 2, Splits = 4 });
+
     // Most of all that is done to the cluster comes in the middle of a commit over all shards.
     [Test]
     public Task R15_Every_key_of_large_commits_is_there_after_splits_moves_and_ends_of_nodes([ValueSource(nameof(SplitSeeds))] int seed) =>

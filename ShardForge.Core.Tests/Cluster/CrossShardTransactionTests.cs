@@ -5,11 +5,13 @@ namespace ShardForge.Tests.Cluster;
 
 /// <summary>Transactions and batches whose keys lie in several shards, through the public surface of one node.</summary>
 [Parallelizable(ParallelScope.All)]
-public sealed class CrossShardTransactionTests
+[TestFixture(false), TestFixture(true)]
+public sealed class CrossShardTransactionTests(bool takesLocks)
 {
     private const int ShardCount = 16;
 
-    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = ShardCount });
+    private async Task<ShardForgeCluster> OpenAsync() =>
+        (await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = ShardCount })).WithLocks(takesLocks);
 
     [Test]
     public async Task All_keys_are_written_or_none()

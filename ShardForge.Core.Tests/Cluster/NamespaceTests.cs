@@ -176,7 +176,7 @@ public sealed class NamespaceTests
     public async Task R18_The_record_of_a_commit_of_rows_is_found_and_removed()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
-        await WriteRowsAsync(node, RowAt(1, 0), RowAt(2, ushort.MaxValue));
+        await WriteRowsAsync(node.WithLocks(), RowAt(1, 0), RowAt(2, ushort.MaxValue));
         await UntilAsync(() => node.Node.Replicas.Sum(static replica => replica.RecordCount) == 1, "the decision at the primary");
         foreach (ShardReplica replica in node.Node.Replicas)
         {

@@ -9,12 +9,13 @@ namespace ShardForge.Tests.Cluster;
 /// R20: locks on request. Who holds a key, who waits and in which order, what is shown, how circles and the end of an owner are noticed.
 /// </summary>
 [Parallelizable(ParallelScope.All)]
-public sealed class PessimisticLockTests
+[TestFixture(false), TestFixture(true)]
+public sealed class PessimisticLockTests(bool takesLocks)
 {
     private const int ShardCount = 8;
 
-    private static Task<ShardForgeCluster> OpenAsync(Limits? limits = null) =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = ShardCount, Limits = limits ?? Limits.Default });
+    private async Task<ShardForgeCluster> OpenAsync(Limits? limits = null) =>
+        (await ShardForgeCluster.OpenAsync(new() { ShardCount = ShardCount, Limits = limits ?? Limits.Default })).WithLocks(takesLocks);
 
     [Test]
     public async Task R20_Nobody_else_writes_a_locked_key_before_its_holder_has_ended([Values] bool commits)

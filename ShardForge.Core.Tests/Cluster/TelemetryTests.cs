@@ -14,8 +14,9 @@ public sealed class TelemetryTests
 {
     private static readonly byte[] s_key = "key"u8.ToArray();
 
-    [Test]
-    public async Task A_commit_over_shards_has_a_span_with_one_for_each_shard()
+    [TestCase(true, "prewrite")]
+    [TestCase(false, "commit_shard")]
+    public async Task A_commit_over_shards_has_a_span_with_one_for_each_shard(bool takesLocks, string step)
     {
         ConcurrentQueue<Activity> ended = new();
         using ActivityListener listener = Listen(ended);
@@ -24,14 +25,14 @@ public sealed class TelemetryTests
         WriteBatch batch = new();
         for (byte i = 0; i < 64; i++)
             batch.Put(new[] { i }, s_key);
-        await db.WriteAsync(batch);
+        await db.WithLocks(takesLocks).WriteAsync(batch);
 
         Assert.That(Activity.Current, Is.SameAs(outer), "the caller has its own activity back");
         Activity call = ended.Single(span => span.OperationName == "write_batch");
         Assert.That(call.ParentSpanId, Is.EqualTo(outer.SpanId));
-        Activity[] prewrites = [.. ended.Where(span => span.OperationName == "prewrite")];
-        Assert.That(prewrites.Select(span => span.GetTagItem(CallTracing.ShardTag)), Is.EquivalentTo(new[] { 1, 2, 3, 4 }));
-        Assert.That(prewrites.Select(span => span.ParentSpanId), Is.All.EqualTo(call.SpanId));
+        Activity[] steps = [.. ended.Where(span => span.OperationName == step)];
+        Assert.That(steps.Select(span => span.GetTagItem(CallTracing.ShardTag)), Is.EquivalentTo(new[] { 1, 2, 3, 4 }));
+        Assert.That(steps.Select(span => span.ParentSpanId), Is.All.EqualTo(call.SpanId));
     }
 
     [Test]

@@ -17,6 +17,14 @@ internal static class TestData
         return entries;
     }
 
+    /// <summary>A lone node commits as one with peers does: by requests, and over shards with locks.</summary>
+    public static ShardForgeCluster WithLocks(this ShardForgeCluster node, bool takesLocks = true)
+    {
+        if (takesLocks)
+            node.Node.Transactions.FindLoneReplica = null;
+        return node;
+    }
+
     /// <summary>Waits for a condition, at most half a minute; what it waits for is the message.</summary>
     public static Task UntilAsync(Func<bool> condition, string what) => UntilAsync(condition, TimeSpan.FromSeconds(30), what);
 

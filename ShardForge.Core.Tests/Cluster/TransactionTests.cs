@@ -5,10 +5,11 @@ namespace ShardForge.Tests.Cluster;
 
 /// <summary>Transactions within one shard, over the public surface.</summary>
 [Parallelizable(ParallelScope.All)]
-public sealed class TransactionTests
+[TestFixture(false), TestFixture(true)]
+public sealed class TransactionTests(bool sendsRequests)
 {
-    private static Task<ShardForgeCluster> OpenAsync() =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4, PartitionRule = PartitionRule.UpTo((byte)'/') });
+    private async Task<ShardForgeCluster> OpenAsync() =>
+        (await ShardForgeCluster.OpenAsync(new() { ShardCount = 4, PartitionRule = PartitionRule.UpTo((byte)'/') })).WithLocks(sendsRequests);
 
     // Thousands of transactions side by side would all run out of time together, with outcomes that nobody knows.
     [Test]

@@ -203,6 +203,8 @@ internal sealed class MemoryReplicaLog : IReplicaLog
 
     public Action? DurableRose { get; set; }
 
+    public byte[]? LoneConfiguration { get; set; }
+
     /// <summary>What is durable at once is told to nobody: as if it had been told too early.</summary>
     public bool TellsTooEarly { get; set; }
 

@@ -133,7 +133,7 @@ internal sealed class TransactionUpkeepTests
         WriteBatch batch = new();
         for (int i = 0; i < 40; i++)
             batch.Put(Bytes($"key{i}"), Bytes("a"));
-        await node.WriteAsync(batch);
+        await node.WithLocks().WriteAsync(batch);
         await UntilAsync(() => CountRecords() == 1, "the decision is written");
 
         long? CountRecords() => node.GetStatus().Shards.Sum(static shard => shard.Replicas.Single().TransactionRecords);

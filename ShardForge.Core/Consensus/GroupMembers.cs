@@ -32,6 +32,7 @@ internal sealed class GroupMembers
         _group = group;
         _log = group.Log.Stored;
         _view = ReadLocked(_log.LastConfiguration.Configuration, before: null);
+        TellLog(_view);
         Local = new RaftPeer(group, _view.Find(group.LocalReplica) ?? new RaftMember(group.LocalReplica, ""), RaftPeer.LocalOrdinal);
     }
 
@@ -147,9 +148,12 @@ internal sealed class GroupMembers
             RaftMembers after = ReadLocked(last, before);
             _group.Leader.Latest?.SetVoters([.. after.Remote.Select(static peer => peer.Ordinal)]);
             _view = after;
+            TellLog(after);
             return ([.. after.Remote.Except(before.Remote)], [.. before.Remote.Except(after.Remote)]);
         }
     }
+
+    private void TellLog(RaftMembers view) => _log.LoneConfiguration = view.IsAlone ? view.Configuration.ToArray() : null;
 
     private RaftMembers ReadLocked(ReadOnlyMemory<byte> configuration, RaftMembers? before)
     {

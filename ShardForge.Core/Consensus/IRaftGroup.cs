@@ -32,6 +32,10 @@ internal interface IRaftGroup : IAsyncDisposable
     /// (R34).</returns>
     bool TryPropose(Term term, ReadOnlyMemory<byte> entry, out LogIndex index);
 
+    /// <summary>How many bytes the entries of a <see cref="JointProposal"/> may have together; 0: this group cannot take part, since this
+    /// replica does not lead it in that term, or is not its only member.</summary>
+    int GetJointBytesMax(Term term) => 0;
+
     /// <summary>
     /// Whether commands that take room should be proposed (R34): this node's disk has some, and, where it leads, so have enough others for
     /// a majority. Where not, those that free some still may be; what is in the log already is never refused.

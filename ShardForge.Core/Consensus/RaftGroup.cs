@@ -202,6 +202,12 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         return true;
     }
 
+    public int GetJointBytesMax(Term term) => FindLoneLog(term)?.Node.JointBytesMax ?? 0;
+
+    /// <summary>Null: it has other members, or takes no proposals in that term.</summary>
+    internal ReplicaLog? FindLoneLog(Term term) =>
+        Leader.In(term) is { LeadsAlone: true, TakesProposals: true } && !IsStopped ? Log.Stored as ReplicaLog : null;
+
     public bool HasLease(Term term) => Leader.HasLease(term);
 
     public ValueTask<LogIndex?> ConfirmLeadershipAsync(Term term, CancellationToken cancellationToken) =>

@@ -219,6 +219,7 @@ internal sealed class NodeRuntime
             StartBackground = () => StartDeadline(CancellationToken.None),
             IsLocal = _replicas.IsLedHere,
             Local = new LocalReads(Router.Maps, _replicas.FindShard),
+            FindLoneReplica = _replicas.FindShard,
             Features = new ClusterFeatures(() => metadata.KnownFeatureLevel, () => metadata.State.FeatureLevel,
                 _core.RaiseFeatureLevelAsync),
             Holds = new HoldList(Config.NodeId, () => metadata.State, metadata.ProposeAsync, metadata.WaitForAsync),

@@ -206,6 +206,7 @@ internal sealed class ApplyLoop(
     {
         ReleasedWaiters released = new();
         LeaderState? begun = null, leader;
+        bool hasQueued;
 
         // Before locks go and whoever waits goes on: see ChangeBuffer.
         if (changes.IsActive)
@@ -220,6 +221,7 @@ internal sealed class ApplyLoop(
             foreach (CommittedEntry entry in entries)
                 proposals.NoteAppliedLocked(entry.Index, entry.Term, released);
             Core.Applied.TakePromiseLocked();
+            hasQueued = leader is { ToPropose.Count: > 0 } or { Lingering.Count: > 0 };
         }
 
         // R13: it counts once the entries up to the one that names it are applied.
@@ -228,7 +230,7 @@ internal sealed class ApplyLoop(
         WakeLockWaiters();
         if (begun is not null && Rules.R10WaitsForOwnEntry)
             leadership.BeginTakeOver(begun);
-        else if (leader is { IsServing: true })
+        else if (hasQueued && leader!.IsServing)
             proposals.Propose(leader);
     }
 

@@ -64,13 +64,17 @@ internal sealed class LeaderState(
     /// <summary>They get an entry of their own: their time is over, or somebody waits.</summary>
     public bool IsLingerOver { get; set; }
 
-    /// <summary>Transactions whose M is fixed and whose reads are being validated (R16).</summary>
+    /// <summary>Transactions whose M is fixed and that are not queued: their reads are being validated (R16), or they are appended jointly
+    /// (R57).</summary>
     public List<RegisteredWrite> Validating { get; } = [];
 
-    /// <summary>Entries proposed and not yet applied.</summary>
+    /// <summary>Entries of the queue that are proposed and not yet applied.</summary>
     public int EntriesInFlight { get; set; }
 
-    /// <summary>When the last of them was proposed, as <see cref="Stopwatch"/> counts.</summary>
+    /// <summary>Entries of joint writes that are being appended, past the queue. A split waits for them (R11).</summary>
+    public int JointAppendCount { get; set; }
+
+    /// <summary>When the last entry of the queue was proposed, as <see cref="Stopwatch"/> counts.</summary>
     public long ProposedAt { get; private set; }
 
     /// <summary>The time from one entry to the next: a running mean, in which a lull counts as a tenth of a second.</summary>
@@ -182,10 +186,10 @@ internal sealed class LeaderState(
             Recent.Note(hash, commit);
     }
 
-    /// <summary>Fixes M. From now on reads at or above it wait.</summary>
+    /// <summary>Fixes M; that of a joint write may rise once more. From now on reads at or above it wait.</summary>
     public void FixLocked(RegisteredWrite write, Timestamp commit)
     {
-        Invariant.Check(write.CommitTimestamp.IsZero && !write.IsRemoved && write.BlockedKeyCount == 0);
+        Invariant.Check(write.CommitTimestamp < commit && !write.IsRemoved && write.BlockedKeyCount == 0);
         write.CommitTimestamp = commit;
         foreach (ulong hash in write.KeyHashes)
             Recent.Note(hash, commit);
@@ -264,15 +268,15 @@ internal sealed class LeaderState(
         {
             if (write == own || !IsFixedAtOrBelow(write, readAt))
                 continue;
-            foreach (ReadOnlyMemory<byte> key in own.Request.ReadKeys)
+            for (int i = 0; i < own.Request.ReadKeys.Count; i++)
             {
-                if (write.Writes(key.Span))
+                if (write.Writes(own.Request.ReadKeys[i].Span))
                     return true;
             }
 
-            foreach (KeyRange range in own.Request.ReadRanges)
+            for (int i = 0; i < own.Request.ReadRanges.Count; i++)
             {
-                if (Meets(write, range))
+                if (Meets(write, own.Request.ReadRanges[i]))
                     return true;
             }
         }

@@ -56,10 +56,10 @@ internal sealed class PessimisticLockTable(
     /// <returns>The position; null: there are too many.</returns>
     public QueuePosition? Enter(ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order)
     {
-        List<QueuePosition> granted = [];
+        List<QueuePosition>? granted = null;
         QueuePosition? position;
         lock (_gate)
-            position = EnterLocked(key, id, age, order, isShared: false, granted);
+            position = EnterLocked(key, id, age, order, isShared: false, ref granted);
         Wake(granted);
         return position;
     }
@@ -77,12 +77,12 @@ internal sealed class PessimisticLockTable(
     public QueuePosition? EnterUnlessReleased(
         ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, out bool wasReleased, bool isShared = false)
     {
-        List<QueuePosition> granted = [];
+        List<QueuePosition>? granted = null;
         QueuePosition? position;
         lock (_gate)
         {
             wasReleased = _released.Remove((id, KeyComparer.Instance.GetHashCode(key)));
-            position = wasReleased ? null : EnterLocked(key, id, age, order, isShared, granted);
+            position = wasReleased ? null : EnterLocked(key, id, age, order, isShared, ref granted);
         }
 
         Wake(granted);
@@ -101,13 +101,13 @@ internal sealed class PessimisticLockTable(
     {
         if (IsEmpty)
             return null;
-        List<QueuePosition> granted;
+        List<QueuePosition>? granted = null;
         LockOwner? holder;
         lock (_gate)
         {
             if (!_queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out List<QueuePosition>? queue))
                 return null;
-            DropSilentLocked(queue, granted = []);
+            DropSilentLocked(queue, ref granted);
             holder = OtherHolder(queue, id);
         }
 
@@ -133,14 +133,14 @@ internal sealed class PessimisticLockTable(
     /// <summary>Gives up a transaction's lock on a key, held, waited for, or still on its way here.</summary>
     public void Release(OperationId id, ReadOnlySpan<byte> key)
     {
-        List<QueuePosition> granted = [];
+        List<QueuePosition>? granted = null;
         lock (_gate)
         {
             // Where there is one, too: its owner may have asked for it once more.
             NoteReleasedLocked((id, KeyComparer.Instance.GetHashCode(key)));
             while (FindLocked(id, key) is { } position)
             {
-                RemoveLocked(position, granted);
+                RemoveLocked(position, ref granted);
                 if (!position.IsShared)
                     break;
             }
@@ -154,13 +154,13 @@ internal sealed class PessimisticLockTable(
     {
         if (IsEmpty)
             return;
-        List<QueuePosition> granted = [];
+        List<QueuePosition>? granted = null;
         lock (_gate)
         {
             if (_owners.TryGetValue(id, out LockOwner? owner))
             {
                 foreach (QueuePosition position in owner.Positions.ToArray())
-                    RemoveLocked(position, granted);
+                    RemoveLocked(position, ref granted);
             }
         }
 
@@ -294,7 +294,7 @@ internal sealed class PessimisticLockTable(
     }
 
     private QueuePosition? EnterLocked(
-        ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, bool isShared, List<QueuePosition> granted)
+        ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, bool isShared, ref List<QueuePosition>? granted)
     {
         long now = timeProvider.GetTimestamp();
         if (_owners.TryGetValue(id, out LockOwner? owner))
@@ -303,9 +303,8 @@ internal sealed class PessimisticLockTable(
             _queues.GetAlternateLookup<ReadOnlySpan<byte>>();
         if (queues.TryGetValue(key, out List<QueuePosition>? queue))
         {
-            DropSilentLocked(queue, granted);
-            QueuePosition? there = queue.Find(position => position.Owner == owner && (isShared || !position.IsShared));
-            if (there is not null)
+            DropSilentLocked(queue, ref granted);
+            if (FindOwn(queue, owner, isShared) is { } there)
             {
                 there.IsTaken |= there.IsHeld;
                 return there;
@@ -317,36 +316,53 @@ internal sealed class PessimisticLockTable(
         // The key's last lock may just have gone, and the asker's with it.
         if (owner is null || !_owners.ContainsKey(id))
             _owners[id] = owner = new LockOwner(id, age, now);
-        if (!queues.TryGetValue(key, out queue))
+        Volatile.Write(ref _count, _count + 1);
+        if (queue is null or [])
         {
-            queue = [];
-            _queues.Add(key.ToArray(), queue);
+            QueuePosition only = new(key.ToArray(), owner, order, now, continuations: null)
+            {
+                IsShared = isShared,
+                IsHeld = true,
+                IsTaken = true,
+                GrantedAt = now,
+            };
+            _queues.Add(only.Key, [only]);
+            owner.Positions.Add(only);
+            return only;
         }
 
-        QueuePosition entered =
-            new(queue.Count == 0 ? key.ToArray() : queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
+        QueuePosition entered = new(queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
 
         // As in PostgreSQL, who can join the holders, or is one of them, passes those who wait.
-        bool passes = queue is [{ IsShared: true }, ..]
-            && (isShared || queue.Exists(position => position.IsHeld && position.Owner == owner));
+        bool passes = queue[0].IsShared && (isShared || FindOwn(queue, owner, mayBeShared: true) is { IsHeld: true });
         int place = queue.Count;
         while (place > 0 && !queue[place - 1].IsHeld && (passes || queue[place - 1].Order > order))
             place--;
         queue.Insert(place, entered);
         owner.Positions.Add(entered);
-        Volatile.Write(ref _count, _count + 1);
-        GrantLocked(queue, granted);
+        GrantLocked(queue, ref granted);
         entered.IsTaken = entered.IsHeld;
         return entered;
     }
 
-    private void DropSilentLocked(List<QueuePosition> queue, List<QueuePosition> granted)
+    private static QueuePosition? FindOwn(List<QueuePosition> queue, LockOwner? owner, bool mayBeShared)
+    {
+        foreach (QueuePosition position in queue)
+        {
+            if (position.Owner == owner && (mayBeShared || !position.IsShared))
+                return position;
+        }
+
+        return null;
+    }
+
+    private void DropSilentLocked(List<QueuePosition> queue, ref List<QueuePosition>? granted)
     {
         long now = timeProvider.GetTimestamp();
         for (int at = 0; at < queue.Count && queue[at].IsHeld;)
         {
             if (IsSilent(queue[at], now))
-                RemoveLocked(queue[at], granted);
+                RemoveLocked(queue[at], ref granted);
             else
                 at++;
         }
@@ -356,14 +372,15 @@ internal sealed class PessimisticLockTable(
         timeProvider.GetElapsedTime(first.Owner.Heard, now) >= ownerLife
         || (!first.IsTaken && timeProvider.GetElapsedTime(first.GrantedAt, now) >= s_untakenLife);
 
-    private void RemoveLocked(QueuePosition position, List<QueuePosition> granted)
+    private void RemoveLocked(QueuePosition position, ref List<QueuePosition>? granted)
     {
         List<QueuePosition> queue = _queues[position.Key];
         TakeOutLocked(queue, position);
-        GrantLocked(queue, granted);
+        if (queue.Count > 0)
+            GrantLocked(queue, ref granted);
     }
 
-    private void GrantLocked(List<QueuePosition> queue, List<QueuePosition> granted)
+    private void GrantLocked(List<QueuePosition> queue, ref List<QueuePosition>? granted)
     {
         long now = timeProvider.GetTimestamp();
         while (NextToGrant(queue) is { } first)
@@ -377,7 +394,7 @@ internal sealed class PessimisticLockTable(
             first.IsHeld = true;
             first.IsTaken = first.WaiterCount > 0;
             first.GrantedAt = now;
-            granted.Add(first);
+            (granted ??= []).Add(first);
         }
     }
 
@@ -412,11 +429,7 @@ internal sealed class PessimisticLockTable(
             _drain?.NoteEmpty();
     }
 
-    private static void Wake(List<QueuePosition> granted)
-    {
-        foreach (QueuePosition position in granted)
-            position.Complete(isHeld: true);
-    }
+    private static void Wake(List<QueuePosition>? granted) => granted?.ForEach(static position => position.Complete(isHeld: true));
 
     /// <summary>From the wish to have no locks until the leadership has gone, or will not go.</summary>
     private sealed class Drain(long begunAt, TimeSpan longest)
@@ -443,9 +456,10 @@ internal sealed class PessimisticLockTable(
 }
 
 /// <summary>A transaction's place in the queue of a key; the first one holds the key.</summary>
-internal sealed class QueuePosition(byte[] key, LockOwner owner, Timestamp order, long enteredAt, TaskCreationOptions continuations)
+/// <remarks><paramref name="continuations"/>: how its waiter is woken; null: it holds the key from the start.</remarks>
+internal sealed class QueuePosition(byte[] key, LockOwner owner, Timestamp order, long enteredAt, TaskCreationOptions? continuations)
 {
-    private readonly TaskCompletionSource<bool> _granted = new(continuations);
+    private readonly TaskCompletionSource<bool>? _granted = continuations is { } woken ? new(woken) : null;
 
     public byte[] Key => key;
 
@@ -470,9 +484,9 @@ internal sealed class QueuePosition(byte[] key, LockOwner owner, Timestamp order
     public int WaiterCount { get; set; }
 
     /// <summary>True: it is held. False: it was lost with the leadership.</summary>
-    public Task<bool> Granted => _granted.Task;
+    public Task<bool> Granted => _granted?.Task ?? Task.FromResult(true);
 
-    public void Complete(bool isHeld) => _granted.TrySetResult(isHeld);
+    public void Complete(bool isHeld) => _granted?.TrySetResult(isHeld);
 }
 
 /// <summary>A transaction that holds pessimistic locks, or waits for them. Guarded by the table.</summary>
@@ -485,5 +499,5 @@ internal sealed class LockOwner(OperationId id, Timestamp age, long heard)
 
     public long Heard { get; set; } = heard;
 
-    public List<QueuePosition> Positions { get; } = [];
+    public List<QueuePosition> Positions { get; } = new(1);
 }

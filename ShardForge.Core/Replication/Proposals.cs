@@ -32,7 +32,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     private int _proposingCount;
     private long _chargedBytes;
 
-    private sealed record ProposedEntry(Term Term, LeaderState Leader, List<PendingCommand> Commands);
+    private sealed record ProposedEntry(Term Term, LeaderState Leader, List<PendingCommand> Commands, bool IsJoint = false);
 
     /// <summary>Makes room for a command. One that is larger than the queue goes when nothing else does: else it would never.</summary>
     /// <param name="bytes">What the command takes.</param>
@@ -105,7 +105,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
                 lock (Core.Gate)
                 {
                     if (appended)
-                        NoteProposedLocked(leader, index, round, released);
+                        NoteProposedLocked(new ProposedEntry(leader.Term, leader, round), index, released);
                     else
                         RefuseLocked(leader, round, leads, released);
                 }
@@ -122,11 +122,46 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         finally
         {
             lock (Core.Gate)
-            {
-                if (--_proposingCount == 0)
-                    _appliedMeanwhile.Clear();
-            }
+                EndProposingLocked();
         }
+    }
+
+    private void EndProposingLocked()
+    {
+        if (--_proposingCount == 0)
+            _appliedMeanwhile.Clear();
+    }
+
+    /// <summary>An entry is about to be appended past the queue (R57). <see cref="EndJoint"/> follows.</summary>
+    public void BeginJointLocked(LeaderState leader)
+    {
+        leader.JointAppendCount++;
+        _proposingCount++;
+    }
+
+    /// <param name="commands">What is in the entry: one write.</param>
+    /// <param name="index">Where it was appended; null: it was not, and the write is still its caller's.</param>
+    public void EndJoint(List<PendingCommand> commands, LogIndex? index)
+    {
+        RegisteredWrite write = (RegisteredWrite)commands[0];
+        LeaderState leader = write.Leader;
+        ReleasedWaiters released = new();
+        bool splitWaits;
+        lock (Core.Gate)
+        {
+            if (index is { } appended)
+            {
+                leader.Validating.Remove(write);
+                NoteProposedLocked(new ProposedEntry(leader.Term, leader, commands, IsJoint: true), appended, released);
+            }
+
+            EndProposingLocked();
+            splitWaits = --leader.JointAppendCount == 0 && Core.SplitLocked is not null;
+        }
+
+        released.Wake();
+        if (splitWaits)
+            Propose(leader);
     }
 
 #if RULE_SWITCHES
@@ -254,6 +289,9 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     // one before.
     private bool MayProposeLocked(LeaderState leader)
     {
+        // R11: what was evaluated under the whole range comes before the split.
+        if (leader.JointAppendCount > 0 && Core.SplitLocked is not null)
+            return false;
         if (leader.EntriesInFlight == 0 || leader.EntriesInFlight >= Options.EntriesInFlightMax)
             return leader.EntriesInFlight == 0;
         return leader.RegisteredCount <= FewWritesMax || _chargedBytes >= PipelinedBytes
@@ -277,18 +315,17 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             leader.HighestRead = Timestamp.Later(leader.HighestRead, closing);
     }
 
-    private void NoteProposedLocked(LeaderState leader, LogIndex index, List<PendingCommand> round, ReleasedWaiters released)
+    private void NoteProposedLocked(ProposedEntry entry, LogIndex index, ReleasedWaiters released)
     {
         // An entry of an earlier term at this index was cut off, or this one could not be there.
         if (_proposed.Remove(index, out ProposedEntry? earlier))
             EndLocked(earlier, CommandFate.NotWritten, released);
-        ProposedEntry entry = new(leader.Term, leader, round);
         if (Core.Fault is not null)
             EndLocked(entry, CommandFate.Stopped, released);
         else if (index > Core.Applied.Index)
             _proposed.Add(index, entry);
         else if (_appliedMeanwhile.TryGetValue(index, out Term term))
-            EndLocked(entry, term == leader.Term ? CommandFate.Applied : CommandFate.NotWritten, released);
+            EndLocked(entry, term == entry.Term ? CommandFate.Applied : CommandFate.NotWritten, released);
         else
             EndLocked(entry, CommandFate.Unknown, released);
     }
@@ -325,7 +362,8 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
 
     private void EndLocked(ProposedEntry entry, CommandFate fate, ReleasedWaiters released)
     {
-        entry.Leader.EntriesInFlight--;
+        if (!entry.IsJoint)
+            entry.Leader.EntriesInFlight--;
         foreach (PendingCommand command in entry.Commands)
             EndLocked(command, fate, released);
     }

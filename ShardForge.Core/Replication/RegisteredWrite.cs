@@ -121,7 +121,7 @@ internal sealed class RegisteredWrite(WriteRequest request, TaskCreationOptions 
     public WriteRequest Request { get; } = request;
 
     /// <summary>Blind puts and deletes that are no retry may hold a key together: they look at nothing.</summary>
-    public bool IsShared { get; } = request
+    public bool IsShared { get; init; } = request
         is
     {
         Step: WriteStep.Commit, Change: ValueChange.None, HasCondition: false, Start: null, IsRetry: false, ReadKeys.Count: 0,

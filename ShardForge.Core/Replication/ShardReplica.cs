@@ -20,6 +20,7 @@ namespace ShardForge.Replication;
 /// ShardWrites      registration and latches, a timestamp, the answer   LockWaits     tries again what met a lock
 /// WriteEvaluation  may it be done, and what does it write?             WriteConflicts, CommitSteps (commits over shards)
 /// Proposals        many writes, one entry → IRaftGroup                 LockEnds      what may wait for an entry to share
+/// JointParts       one entry each in several shards, in one flush
 /// ApplyLoop        committed entries → the engine → whoever waits      EngineStall   a full disk
 /// ReplicaSplits, ReplicaSnapshots                                        the state as a whole: half of it, a copy of it
 ///
@@ -91,6 +92,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         CommitSteps steps = new(_core, _locks, _ended, conflicts);
         WriteEvaluation evaluation = new(_core, _locks, _ended, conflicts, steps, _validator);
         _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall);
+        Joint = new JointParts(_core, _writes, evaluation, conflicts, _proposals);
         _pessimisticLocks = new PessimisticLocks(_core, _pointReads);
         _lockDrain = new LockDrain(_core);
         _lockWaits = new LockWaits(_core, _locks, hints, _lockEnds, _pessimisticLocks, ExecuteOnceAsync);
@@ -114,6 +116,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public RaftStatus Status => _core.Status;
 
     public bool IsServing => _core.IsServing;
+
+    /// <summary>Its steps of commits that are made in several shards at once.</summary>
+    public JointParts Joint { get; }
 
     /// <summary>Writes that wait for their turn or for consensus, while the replica leads.</summary>
     public int WritesUnderWay => _core.Leader?.RegisteredCount ?? 0;

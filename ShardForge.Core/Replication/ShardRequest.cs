@@ -398,6 +398,9 @@ internal sealed record WriteRequest : ShardRequest
     /// <summary>Above which a version of the n-th written key is a conflict (R12); null: none is.</summary>
     public Timestamp? StartOf(int at) => LockedAt.Count > 0 && !LockedAt[at].IsZero ? LockedAt[at] : Start;
 
+    /// <summary>There is something to validate.</summary>
+    public bool HasReads => ReadKeys.Count > 0 || ReadRanges.Count > 0;
+
     /// <summary>A serializable transaction's point reads: validated up to the commit timestamp (R16).</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadKeys { get; init; } = [];
 

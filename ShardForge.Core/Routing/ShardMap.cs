@@ -66,7 +66,11 @@ internal sealed class ShardMap
 
     public ShardRoute Find(ReadOnlySpan<byte> key) => Find(PartitionRule.SlotOf(key));
 
-    private int IndexOf(int slot)
+    /// <summary>The place of a key's shard in <see cref="Shards"/>.</summary>
+    public int IndexOf(ReadOnlySpan<byte> key) => IndexOf(PartitionRule.SlotOf(key).Value);
+
+    /// <summary>The same of a slot.</summary>
+    public int IndexOf(int slot)
     {
         int at = _firstOfGroup[slot / GroupSlots];
         while (_shards[at].Slots.Last < slot)

@@ -36,7 +36,6 @@ internal sealed class ClientTransaction
     private readonly OpenSnapshots.Registration _snapshot;
     private readonly TransactionLocks _locks;
     private Timestamp _start, _known;
-    private KeyWrite[] _committing = [];
     private State _state;
 
     /// <param name="context">The node's.</param>
@@ -401,11 +400,23 @@ internal sealed class ClientTransaction
         if (_options.IsPatient)
             cancellationToken = CancellationToken.None;
         KeyWrite[] committed = [];
+        ShardCommit? commit = null;
+        CallGate? calls = null;
+        long bytes = _writes.Bytes;
         try
         {
             // R23: a snapshot alone is serializable; nothing is proposed.
-            Committed = _writes.Count == 0 && _locks.IsEmpty ? _start : await WriteAsync(cancellationToken).ConfigureAwait(false);
-            committed = _committing;
+            if ((_writes.Count == 0 && _locks.IsEmpty) || await PrepareAsync(cancellationToken).ConfigureAwait(false) is not { } spec)
+            {
+                Committed = _start;
+                return;
+            }
+
+            using Deadline deadline = StartDeadline(cancellationToken);
+            calls = await EnterAsync(bytes, deadline).ConfigureAwait(false);
+            commit = new ShardCommit(_context, spec);
+            Committed = await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
+            committed = spec.Writes;
         }
         catch (ShardForgeException error) when (IsOutOfTime(error))
         {
@@ -413,11 +424,14 @@ internal sealed class ClientTransaction
         }
         finally
         {
+            calls?.Leave(bytes);
+            Afterwards = commit?.Afterwards ?? Task.CompletedTask;
             _locks.Release(committed);
         }
     }
 
-    private async ValueTask<Timestamp> WriteAsync(CancellationToken cancellationToken)
+    /// <returns>Null: it writes nothing.</returns>
+    private async ValueTask<CommitSpec?> PrepareAsync(CancellationToken cancellationToken)
     {
         // What was locked and is not written must not have changed, as what a serializable transaction has read.
         KeyWrite[] writes = _writes.ToArray();
@@ -431,7 +445,7 @@ internal sealed class ClientTransaction
         }
 
         if (writes.Length == 0)
-            return _start;
+            return null;
         if (_writes.HasNamespaces)
             await _context.Features.RequireAsync(FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
 
@@ -444,7 +458,7 @@ internal sealed class ClientTransaction
             Fence = null;
         }
 
-        ShardCommit commit = new(_context, new CommitSpec
+        return new CommitSpec
         {
             Id = _id,
             Age = _age,
@@ -455,22 +469,8 @@ internal sealed class ClientTransaction
             LockedAt = lockedAt,
             Fence = Fence,
             ReadKeys = readKeys,
-            ReadRanges = [.. _reads.Ranges],     // a scan that ends while this goes on narrows its own
-        });
-
-        using Deadline deadline = StartDeadline(cancellationToken);
-        CallGate? calls = await EnterAsync(_writes.Bytes, deadline).ConfigureAwait(false);
-        try
-        {
-            Timestamp committed = await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
-            _committing = writes;
-            return committed;
-        }
-        finally
-        {
-            calls?.Leave(_writes.Bytes);
-            Afterwards = commit.Afterwards;
-        }
+            ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a scan that ends while this goes on narrows its own
+        };
     }
 
     /// <summary>

@@ -11,6 +11,7 @@ namespace ShardForge.Transactions;
 /// R21). Used once.
 /// </summary>
 /// <remarks><code>
+/// no other replica entries in all shards, in one flush (JointCommit) ──────► done
 /// one shard        write ──────────────────────────────────────────────────► done
 /// several          prewrites, in parallel ─ all durable: committed at C ───► the caller goes on
 ///                                            then  hints, decision at the primary, resolutions: in the background
@@ -33,11 +34,10 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     // After a refusal: what the other prewrites get to become durable, before those that wait for somebody's lock are stopped.
     private static readonly TimeSpan s_prewriteGrace = TimeSpan.FromMilliseconds(50);
 
-    private readonly Lock _gate = new();        // guards the machine
-    private readonly TaskCompletionSource<Exception> _failed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private CommitMachine _machine = new(spec.HasReads, spec.IsInDoubt);
-
     // Set before the first prewrite leaves.
+    private Lock _gate = null!;                 // guards the machine
+    private TaskCompletionSource<Exception> _failed = null!;
+    private CommitMachine _machine = null!;
     private CommitPlan _plan = null!;
     private CommitEnding _ending = null!;
     private TimeSpan _keptForAsking;
@@ -55,14 +55,18 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     /// <summary>Commits.</summary>
     /// <returns>The timestamp of the commit.</returns>
     /// <exception cref="OutcomeUnknownException">It may or may not be committed.</exception>
-    public async ValueTask<Timestamp> RunAsync(TimeSpan limit, CancellationToken cancellationToken)
+    public ValueTask<Timestamp> RunAsync(TimeSpan limit, CancellationToken cancellationToken) =>
+        !cancellationToken.IsCancellationRequested && JointCommit.TryStart(context, spec) is { } joint
+            ? joint.WaitAsync(limit, cancellationToken) : SendAsync(limit, cancellationToken);
+
+    private async ValueTask<Timestamp> SendAsync(TimeSpan limit, CancellationToken cancellationToken)
     {
         TimeSpan left;
         bool mayBeOneEntry = spec.IsInDoubt;
         using (Deadline deadline = context.StartCallOf(spec.IsPatient, limit, cancellationToken))
         {
             ShardMap map = context.Router.Maps.Current ?? await GetMapAsync(deadline).ConfigureAwait(false);
-            if (SingleShard.TryFind(spec.Writes, spec.ReadKeys, spec.ReadRanges, map) is not null)
+            if (!spec.IsInDoubt && SingleShard.TryFind(spec.Writes, spec.ReadKeys, spec.ReadRanges, map) is not null)
             {
                 try
                 {
@@ -72,7 +76,6 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
                 {
                     // The shard was split. An attempt may have been written before: the prewrites find what it left (R14).
                     mayBeOneEntry = true;
-                    _machine = new CommitMachine(spec.HasReads, isInDoubt: true);
                 }
             }
 
@@ -119,7 +122,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             Start = spec.Start,
             LockedAt = spec.LockedAt,
             ReadKeys = spec.Fence is null ? spec.ReadKeys : FenceBeside(spec.Writes[0]),
-            ReadRanges = [.. spec.ReadRanges.Select(static range => range.Keys)],
+            ReadRanges = spec.ReadRanges.Count == 0 ? [] : [.. spec.ReadRanges.Select(static range => range.Keys)],
         };
 
         // The request does not carry the slots of scans, which decide whether all of it is still in one shard.
@@ -137,6 +140,8 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         _keptForAsking = limit / 4 < s_askLimit ? limit / 4 : s_askLimit;
         Deadline deadline = context.StartCallOf(spec.IsPatient, limit - _keptForAsking, stop.Token);
+        (_gate, _machine) = (new Lock(), new CommitMachine(spec.HasReads, isInDoubt: mayBeOneEntry));
+        _failed = new TaskCompletionSource<Exception>(TaskCreationOptions.RunContinuationsAsynchronously);
         _plan = new CommitPlan(spec, context.Router.Maps.Current!, context.IsLocal);
         _ending = new CommitEnding(context, spec, _plan, mayBeOneEntry);
         context.Open.Add(spec.Id, _plan.Primary, context.TimeProvider.GetTimestamp());

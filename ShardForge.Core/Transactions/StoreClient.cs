@@ -432,14 +432,9 @@ internal sealed class StoreClient
     /// <param name="work">Called once for each attempt, with the transaction of that attempt, which it does not commit.</param>
     /// <param name="options">Isolation, attempts, and the time for all of them together; null: the defaults.</param>
     /// <param name="cancellationToken">Ends it. Cancelled while a commit is in flight: the commit may still happen.</param>
-    public async Task<T> RunInTransactionAsync<T>(
-        Func<ClientTransaction, CancellationToken, Task<T>> work, TransactionOptions? options, CancellationToken cancellationToken)
-    {
-        TransactionOptions checkedOptions = options ?? TransactionOptions.Default;
-        checkedOptions.Validate();
-        Check(cancellationToken);
-        return await new TransactionRetry(this, _context, checkedOptions).RunAsync(work, cancellationToken).ConfigureAwait(false);
-    }
+    public Task<T> RunInTransactionAsync<T>(
+        Func<ClientTransaction, CancellationToken, Task<T>> work, TransactionOptions? options, CancellationToken cancellationToken) =>
+        new TransactionRetry(this, _context, options ?? TransactionOptions.Default).RunAsync(work, cancellationToken);
 
     /// <summary>Starts one attempt of a call.</summary>
     /// <param name="options">Checked.</param>

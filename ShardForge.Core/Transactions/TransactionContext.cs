@@ -34,6 +34,9 @@ internal sealed class TransactionContext
     /// <summary>The short way to shards that this node leads; null: every read is a request.</summary>
     public LocalReads? Local { get; init; }
 
+    /// <summary>This node's replica of a shard, for a <see cref="JointCommit"/>; null: commits over shards always take locks.</summary>
+    public Func<ShardId, ShardReplica?>? FindLoneReplica { get; set; }
+
     public SnapshotReads Reads => field ??= new SnapshotReads(this);
 
     /// <summary>Where the node records what happens.</summary>

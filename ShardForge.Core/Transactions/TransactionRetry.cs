@@ -29,6 +29,9 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     /// <summary>Runs the work until it is committed, or fails for good.</summary>
     public async Task<T> RunAsync<T>(Func<ClientTransaction, CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
+        options.Validate();
+        context.ThrowIfDisposed();
+        cancellationToken.ThrowIfCancellationRequested();
         try
         {
             for (int attempt = 1; ; attempt++)

@@ -78,9 +78,19 @@ internal sealed class TransactionWrites(Limits limits)
     }
 
     /// <summary>All writes, in key order, as the shards take them.</summary>
-    public KeyWrite[] ToArray() => Array.ConvertAll(Current.ToArray(), write => write.Value is { } value
-        ? new KeyWrite(write.Key, value) { LifeMilliseconds = _lives?.GetValueOrDefault(value) ?? 0 }
-        : new KeyWrite(write.Key, Value: null));
+    public KeyWrite[] ToArray()
+    {
+        SortedMapEntry[] entries = Current.ToArray();
+        KeyWrite[] writes = new KeyWrite[entries.Length];
+        for (int i = 0; i < writes.Length; i++)
+        {
+            writes[i] = entries[i].Value is { } value
+                ? new KeyWrite(entries[i].Key, value) { LifeMilliseconds = _lives?.GetValueOrDefault(value) ?? 0 }
+                : new KeyWrite(entries[i].Key, Value: null);
+        }
+
+        return writes;
+    }
 
     /// <summary>Remembers what is written now.</summary>
     public Savepoint SetSavepoint() => new(Current, ++_savepointCount);

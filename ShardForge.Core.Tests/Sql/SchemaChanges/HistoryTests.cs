@@ -6,7 +6,7 @@ using ShardForge.Tests.Cluster.Chaos;
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
 /// <summary>
-/// Clients use SQL on three nodes while their tables are changed. The seed chooses the isolation level and all that happens.
+/// Clients use SQL on three nodes, or one, while their tables are changed. The seed chooses the isolation level and all that happens.
 /// </summary>
 /// <remarks>Long form: <c>SHARDFORGE_SEEDS</c> seeds from <c>SHARDFORGE_FIRST_SEED</c> on.</remarks>
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
@@ -30,17 +30,21 @@ public sealed class HistoryTests
     public Task Histories_hold_under_kills_splits_and_schema_changes(int seed) => RunAsync(seed, s_levels[seed % 3], hasFaults: true);
 
     [TestCaseSource(nameof(Seeds), new object[] { 1 })]
+    public Task Histories_hold_on_a_lone_node(int seed) => RunAsync(seed, s_levels[(seed + 1) % 3], hasFaults: true, nodes: 1);
+
+    [TestCaseSource(nameof(Seeds), new object[] { 1 })]
     public async Task Schema_changes_make_no_writer_fail(int seed)
     {
         await RunAsync(seed, "read committed", hasFaults: false);
         Assert.That(_states.Distinct(), Is.EqualTo(new[] { "done" }));
     }
 
-    private async Task RunAsync(int seed, string level, bool hasFaults)
+    private async Task RunAsync(int seed, string level, bool hasFaults, int nodes = 3)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
         {
             Seed = seed,
+            Nodes = nodes,
             ShardCount = 2,
 
             // Without faults there is to be no election on a busy machine either: it would lose the locks of rows.
@@ -49,7 +53,8 @@ public sealed class HistoryTests
         await cluster[0].RunAsync(SqlWorkloads.Tables);
         SqlWorkloads workloads = new(level);
         Random random = new(seed);
-        Nemesis nemesis = new(cluster, [], FaultKinds.Ends | FaultKinds.Links, random, calls => GoOnAsync(calls / 2), _events.Enqueue);
+        FaultKinds faults = nodes > 1 ? FaultKinds.Ends | FaultKinds.Links : FaultKinds.Ends;
+        Nemesis nemesis = new(cluster, [], faults, random, calls => GoOnAsync(calls / 2), _events.Enqueue);
         _clients = [.. Enumerable.Range(0, 4).Select(_ => new Random(random.Next()))
             .Select((own, client) => Task.Run(() => ClientAsync(cluster, nemesis, workloads, client, own, kinds: hasFaults ? 4 : 2)))];
         try
@@ -59,7 +64,7 @@ public sealed class HistoryTests
                 await GoOnAsync(random.Next(10, 30));
                 await nemesis.StrikeAsync();
                 if (fault == 0)
-                    await SqlCalls.UntilAsync(() => SplitAsync(cluster[random.Next(3)], seed), "the split");
+                    await SqlCalls.UntilAsync(() => SplitAsync(cluster[random.Next(nodes)], seed), "the split");
             }
 
             while (Volatile.Read(ref _changed) < 8)

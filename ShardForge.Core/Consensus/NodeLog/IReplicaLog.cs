@@ -96,6 +96,10 @@ internal interface IReplicaLog
     /// the first append.</summary>
     Action? DurableRose { get; set; }
 
+    /// <summary>The configuration that counts, where this replica is the only member in it; null: there are others. Told by the
+    /// group.</summary>
+    byte[]? LoneConfiguration { get; set; }
+
     /// <summary>Completes when everything up to <paramref name="index"/> is durable.</summary>
     ValueTask WaitDurableAsync(LogIndex index, CancellationToken cancellationToken = default);
 

@@ -115,6 +115,9 @@ internal struct PendingRecord
     /// <summary>Entries that nobody needs once this record is durable.</summary>
     public IReadOnlyList<LogEntry>? Released { get; init; }
 
+    /// <summary>So many records from this one on go into one batch (R57); 0: it is not the first of such.</summary>
+    public int JointCount { get; set; }
+
     /// <summary>How much of the body has gone out in fragments.</summary>
     public int FragmentedBytes { get; set; }
 

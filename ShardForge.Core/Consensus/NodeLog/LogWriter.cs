@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.InteropServices;
 using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
@@ -8,7 +9,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// <remarks>
 /// Invariants: <c>durable</c> is the end of the last flushed batch and never goes back; a segment is left only when its last batch is
 /// durable, so the next batch's promise can always name all that is before it (R29).
-/// <para>Where many write, it lets more records come for a moment before it writes: <see cref="FlushPace"/>.</para>
+/// <para>Where many write, it lets more records come for a moment before it writes: <see cref="FlushPace"/>. Not for groups of one
+/// member: no answers travel there, and the writers would idle.</para>
 /// <para>A write that meets a full disk is tried again; appends are refused meanwhile (R34). After any other error of a write, or one of a
 /// flush, nothing is written any more (R35): the kernel may have dropped the pages, and a second flush could succeed without them.</para>
 /// </remarks>
@@ -72,6 +74,10 @@ internal sealed partial class LogWriter
         ? Volatile.Read(ref _current).Bytes - Interlocked.Read(ref _offset) - _queue.WaitingBytes
         : long.MaxValue;
 
+    /// <summary>So much fits into a batch, and into every empty segment that follows.</summary>
+    public int JointBytesMax =>
+        (int)Math.Min(BatchBytesMax - LogFormat.PromiseBytes, Math.Min(Volatile.Read(ref _current).Bytes, _options.SegmentBytes) / 4);
+
     public void Start()
     {
         try
@@ -134,7 +140,7 @@ internal sealed partial class LogWriter
 
             bool idles = _owesPromise && _options.IdleDelay != Timeout.InfiniteTimeSpan;
             bool came = _queue.Take(_work, _work.Count > 0 ? TimeSpan.Zero : idles ? _options.IdleDelay : Timeout.InfiniteTimeSpan);
-            if (came && _pace.Gathers(_work.Count))
+            if (came && _pace.Gathers(_work.Count) && _work.Exists(static record => record.Owner.LoneConfiguration is null))
             {
                 ShortSleep.For(_pace.Pause);
                 _queue.Take(_work, TimeSpan.Zero);
@@ -190,6 +196,13 @@ internal sealed partial class LogWriter
         {
             PendingRecord record = _work[i];
             ReplicaLog owner = record.Owner;
+            if (record.JointCount > 0)
+            {
+                segmentIsFull |= !PlaceJoint(CollectionsMarshal.AsSpan(_work).Slice(i, record.JointCount), reserved) && endsInSegment;
+                i += record.JointCount - 1;
+                continue;
+            }
+
             if (owner.DeferredIn == _batchNumber)
             {
                 _rest.Add(record);
@@ -223,6 +236,33 @@ internal sealed partial class LogWriter
         }
 
         return segmentIsFull;
+    }
+
+    // R57: all of them, or all wait. False: they wait since the batch has no room.
+    private bool PlaceJoint(ReadOnlySpan<PendingRecord> records, long reserved)
+    {
+        long bytes = 0;
+        bool isTheirTurn = true;
+        foreach (ref readonly PendingRecord record in records)
+        {
+            bytes += LogFormat.RecordHeaderBytes + record.BodyBytes;
+            isTheirTurn &= record.Owner.DeferredIn != _batchNumber;
+        }
+
+        bool mayPlace = isTheirTurn && (reserved == 0 || _batch.SegmentRoomBytes - bytes > reserved), fits = bytes <= _batch.RoomBytes;
+        foreach (ref readonly PendingRecord record in records)
+        {
+            if (mayPlace && fits)
+            {
+                Invariant.Require(_batch.TryPlace(record));
+                continue;
+            }
+
+            record.Owner.DeferredIn = _batchNumber;
+            _rest.Add(record);
+        }
+
+        return !mayPlace || fits;
     }
 
     private void WriteAndFlush()

@@ -80,6 +80,9 @@ internal sealed class NodeLog : INodeLog
     /// <summary>As <see cref="IReplicaLog.HasRoomForElections"/>.</summary>
     public bool HasRoomForElections => _writer.RoomBytes > _writer.CommandReserveBytes / 2;
 
+    /// <summary>Most bytes of records that can be promised one batch (R57). It grows with the segments.</summary>
+    public int JointBytesMax => _writer.JointBytesMax;
+
     public Exception? Failure => _queue.Failure;
 
     public long CachedBytes => Interlocked.Read(ref _cachedBytes);

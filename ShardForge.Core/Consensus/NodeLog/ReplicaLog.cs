@@ -101,6 +101,13 @@ internal sealed partial class ReplicaLog : IReplicaLog
 
     public Action? DurableRose { get; set; }
 
+    public byte[]? LoneConfiguration { get; set; }
+
+    public NodeLog Node => _log;
+
+    /// <summary>For <see cref="JointAppend"/>, which holds those of several replicas.</summary>
+    public Lock Gate => _gate;
+
     public Term LastTerm
     {
         get
@@ -179,10 +186,33 @@ internal sealed partial class ReplicaLog : IReplicaLog
             _log.CheckRoom(isForCommands: kind == RaftEntryKind.Command, payload.Length);
             index = new(_lastIndex + 1);
             _outgoing.Clear();
-            PrepareEntry(index.Value, term, kind, payload, _lastTicket + 1);
+            _outgoing.Add(RecordOf(index.Value, term, kind, payload, _lastTicket + 1));
             SendOutgoingLocked();
             return true;
         }
+    }
+
+    /// <summary>Makes the record of a next command, and changes nothing. False: the term is another one, or another member may get the
+    /// entry.</summary>
+    public bool TryPrepareAloneLocked(Term term, ReadOnlyMemory<byte> payload, out PendingRecord record)
+    {
+        record = default;
+        if (_isRemoved || term != _term || LoneConfiguration is not { } lone || _configurations is [.., { IsDurable: false }]
+            || !ConfigurationAtLocked(_lastIndex).Span.SequenceEqual(lone))
+        {
+            return false;
+        }
+
+        _entries.Reserve(1);
+        record = RecordOf(_lastIndex + 1, term, RaftEntryKind.Command, payload, _lastTicket + 1);
+        return true;
+    }
+
+    /// <summary>The queue has taken that record.</summary>
+    public void NoteSentLocked(in PendingRecord record)
+    {
+        _lastTicket = record.Ticket;
+        AddLocked(record.Entry!);
     }
 
     public ValueTask AppendAsync(
@@ -421,20 +451,20 @@ internal sealed partial class ReplicaLog : IReplicaLog
             Memory<byte> copy = shared is null ? new byte[payload.Length] : shared.AsMemory(at, payload.Length);
             payload.CopyTo(copy);
             at += payload.Length;
-            PrepareEntry(first + i, entries[i].Term, entries[i].Kind, copy, ++ticket);
+            _outgoing.Add(RecordOf(first + i, entries[i].Term, entries[i].Kind, copy, ++ticket));
         }
 
         SendOutgoingLocked();
     }
 
-    private void PrepareEntry(long index, Term term, RaftEntryKind kind, ReadOnlyMemory<byte> payload, long ticket)
+    private PendingRecord RecordOf(long index, Term term, RaftEntryKind kind, ReadOnlyMemory<byte> payload, long ticket)
     {
         Invariant.Require(term <= _term);
         LogEntry entry = new(this, new(index), term, kind, payload.Length) { Ticket = ticket };
         entry.Cache(payload);
         if (kind == RaftEntryKind.Configuration)
             _configurations.EnsureCapacity(_configurations.Count + _outgoing.Count + 1);
-        _outgoing.Add(new PendingRecord { Owner = this, Kind = LogRecordKind.Entry, Ticket = ticket, Entry = entry });
+        return new PendingRecord { Owner = this, Kind = LogRecordKind.Entry, Ticket = ticket, Entry = entry };
     }
 
     private void SendOutgoingLocked()

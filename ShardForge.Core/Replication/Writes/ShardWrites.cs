@@ -24,20 +24,8 @@ internal sealed class ShardWrites(
             if (leader is null)
                 return refusal!;
             shape = Core.Shape;
-            foreach (KeyWrite keyWrite in request.Writes)
-            {
-                if (CheckKey(shape, epoch, keyWrite.Key.Span) is { } wrong)
-                    return wrong;
-            }
-
-            foreach (ReadOnlyMemory<byte> key in request.ReadKeys)
-            {
-                if (CheckKey(shape, epoch, key.Span) is { } wrong)
-                    return wrong;
-            }
-
-            if (request.ReadRanges.Count > 0 && CheckRanges(shape, epoch) is { } other)
-                return other;
+            if (CheckKeys(request, shape, epoch) is { } wrong)
+                return wrong;
             if (request.Writes.Length == 0)
                 return Responses.Written(default, shape.Epoch);
             if (request.Step == WriteStep.Resolve && !locks.HoldsAny(request))
@@ -106,6 +94,36 @@ internal sealed class ShardWrites(
         return AnswerOf(write, shape, fate);
     }
 
+    /// <summary>Registers a write that is to hold its keys alone, for a caller that evaluates and proposes it by itself.</summary>
+    /// <returns>Null: it would have to wait, or is refused.</returns>
+    public RegisteredWrite? TryHold(WriteRequest request, LeaderState leader, ShardShape shape, Epoch epoch)
+    {
+        RegisteredWrite write = new(request, Core.Continuations) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
+        if (CheckKeys(request, shape, epoch) is not null || TryRegister(write, out bool hasLatches) is not null)
+            return null;
+        if (hasLatches)
+            return write;
+        Release(write);
+        return null;
+    }
+
+    private ShardResponse? CheckKeys(WriteRequest request, ShardShape shape, Epoch epoch)
+    {
+        foreach (ref readonly KeyWrite keyWrite in request.Writes.AsSpan())
+        {
+            if (CheckKey(shape, epoch, keyWrite.Key.Span) is { } wrong)
+                return wrong;
+        }
+
+        for (int i = 0; i < request.ReadKeys.Count; i++)
+        {
+            if (CheckKey(shape, epoch, request.ReadKeys[i].Span) is { } wrong)
+                return wrong;
+        }
+
+        return request.ReadRanges.Count > 0 ? CheckRanges(shape, epoch) : null;
+    }
+
     // What ends locks fixes no M and is not judged by the horizon: it does something only where it meets the lock. A decision to commit is
     // kept from C on, and whatever may still ask for it knew a timestamp below C when it began (R18).
     private ValueTask<Timestamp> AskAsync(WriteRequest request, CancellationToken cancellationToken) =>
@@ -139,8 +157,8 @@ internal sealed class ShardWrites(
         return stalledBy is not null || !Core.Group!.HasRoom ? Responses.DiskFull(stalledBy?.Message ?? "deletes are still taken") : null;
     }
 
-    // Only for a write that was not handed over to be proposed.
-    private void Release(RegisteredWrite write)
+    /// <summary>Only for a write that was not handed over to be proposed.</summary>
+    public void Release(RegisteredWrite write)
     {
         ReleasedWaiters released = new();
         lock (Core.Gate)

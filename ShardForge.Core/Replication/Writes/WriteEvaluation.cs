@@ -128,21 +128,8 @@ internal sealed class WriteEvaluation(
                 return Responses.Conflict(primary, $"a mark or an abort of {request.Id}");
         }
 
-        if (!locks.IsEmpty)
-        {
-            for (int i = 0; i < request.Writes.Length; i++)
-            {
-                if (conflicts.MeetForeignLock(engine, write, i, own: default) is { } refusal)
-                    return refusal;
-            }
-        }
-
-        for (int i = 0; i < request.Writes.Length; i++)
-        {
-            if (conflicts.FindPessimisticLock(write, i) is { } locked)
-                return locked;
-        }
-
+        if (FindLock(engine, write) is { } locked)
+            return locked;
         if (request.HasCondition)
         {
             VersionRead found = MvccReader.Read(engine, primary, Timestamp.Max);
@@ -157,9 +144,32 @@ internal sealed class WriteEvaluation(
             }
         }
 
-        if (request.Change != ValueChange.None)
-            return ComputeChange(engine, write, shape, answer, ref needsLease);
-        for (int i = 0; i < request.Writes.Length; i++)
+        return request.Change != ValueChange.None
+            ? ComputeChange(engine, write, shape, answer, ref needsLease) : FindConflict(engine, write);
+    }
+
+    /// <summary>Null: no lock of another transaction is on a key of the write.</summary>
+    public ShardResponse? FindLock(IStorageEngine engine, RegisteredWrite write)
+    {
+        for (int i = 0; i < write.KeyHashes.Length && !locks.IsEmpty; i++)
+        {
+            if (conflicts.MeetForeignLock(engine, write, i, own: default) is { } refusal)
+                return refusal;
+        }
+
+        for (int i = 0; i < write.KeyHashes.Length; i++)
+        {
+            if (conflicts.FindPessimisticLock(write, i) is { } locked)
+                return locked;
+        }
+
+        return null;
+    }
+
+    /// <summary>Null: no key of the write has a version above its transaction's start (R12).</summary>
+    public ShardResponse? FindConflict(IStorageEngine engine, RegisteredWrite write)
+    {
+        for (int i = 0; i < write.KeyHashes.Length; i++)
         {
             if (conflicts.FindConflict(engine, write, i) is { } conflict)
                 return conflict;
@@ -204,7 +214,7 @@ internal sealed class WriteEvaluation(
     {
         WriteRequest request = write.Request;
         LeaderState leader = write.Leader;
-        bool validates = request.ReadKeys.Count > 0 || request.ReadRanges.Count > 0;
+        bool validates = request.HasReads;
         refusal = null;
         lock (Core.Gate)
         {
@@ -261,6 +271,35 @@ internal sealed class WriteEvaluation(
         }
     }
 
+    /// <summary>R06's critical section for an M that is given: a timestamp that the oracle has answered after the registration.</summary>
+    /// <returns>False: it is too low, or the write is refused.</returns>
+    public bool TryFixAt(RegisteredWrite write, ShardShape shape, Timestamp commit)
+    {
+        LeaderState leader = write.Leader;
+        bool validates = write.Request.HasReads;
+        lock (Core.Gate)
+        {
+            if (conflicts.CheckBeforeQueueLocked(write, shape) is not null || IsTooOld(write.Request, commit)
+                || commit <= leader.HighestRead || commit <= write.Met?.Highest || (validates && leader.HasFixedLocked(write, commit)))
+            {
+                return false;
+            }
+
+            foreach (ulong hash in write.KeyHashes)
+            {
+                if (commit <= leader.Recent.Bound(hash))
+                    return false;
+            }
+
+            if (validates)
+                leader.HighestRead = commit;
+            if (write.CommitTimestamp.IsZero)
+                leader.Validating.Add(write);
+            leader.FixLocked(write, commit);
+            return true;
+        }
+    }
+
     private bool IsTooOld(WriteRequest request, Timestamp now) =>
         Rules.R18RefusesTooOld && !request.EndsLocks
         && now.Milliseconds - request.KnownTimestamp.Milliseconds > (long)Options.Horizon.TotalMilliseconds;
@@ -273,9 +312,10 @@ internal sealed class WriteEvaluation(
         return newest;
     }
 
-    // R16 within one shard: its reads, as a read at M. Later writes of what it read land above M, since highestRead is there; earlier ones
-    // in flight were looked at when M was fixed. What is left is what is applied: any version above its start and up to M is a conflict.
-    private ShardResponse? Validate(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
+    /// <summary>R16 within one shard: its reads, as a read at M.</summary>
+    /// <remarks>Later writes of what it read land above M, since highestRead is there; earlier ones in flight were looked at when M was
+    /// fixed. What is left is what is applied: any version above its start and up to M is a conflict.</remarks>
+    public ShardResponse? Validate(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
     {
         WriteRequest request = write.Request;
         ReadSet reads = new(request.Id, request.Start ?? default, write.CommitTimestamp, request.ReadKeys, request.ReadRanges, []);

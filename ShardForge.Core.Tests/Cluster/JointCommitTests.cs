@@ -1,0 +1,246 @@
+using ShardForge.Consensus;
+using ShardForge.Node;
+using ShardForge.Replication;
+using ShardForge.Replication.Writes;
+using ShardForge.Routing;
+using ShardForge.Testing;
+using ShardForge.Transactions;
+using static ShardForge.Tests.Cluster.TestData;
+
+namespace ShardForge.Tests.Cluster;
+
+/// <summary>R57: a node that has the only replicas of its shards commits in all of them with one flush, and without locks.</summary>
+[Parallelizable(ParallelScope.All)]
+public sealed class JointCommitTests
+{
+    private const int KeyCount = 24;
+
+    private static readonly ShardForgeConfig s_config = new() { DataDirectory = "/data", ShardCount = 4 };
+
+    [Test]
+    public async Task R57_A_batch_is_one_entry_in_each_shard_and_leaves_no_decision()
+    {
+        await using ShardForgeCluster node = await OpenAsync(new FaultyFileSystem());
+        await node.WriteAsync(BatchOf("a", 1));
+
+        Assert.That(node.Node.Replicas.SelectMany(static replica => replica.LocksSeenBefore(long.MaxValue)), Is.Empty);
+        Assert.That(node.Node.Transactions.Background.Count, Is.Zero);
+        Assert.That(CountRecords(node), Is.Zero);
+        Assert.That(await ValuesAsync(node, "a"), Has.Length.EqualTo(KeyCount).And.All.EqualTo(1));
+    }
+
+    [Test]
+    public async Task R57_What_is_too_large_for_one_flush_takes_locks()
+    {
+        await using ShardForgeCluster node = await OpenAsync(new FaultyFileSystem());
+        await node.WriteAsync(BatchOf("a", 1, valueBytes: 16 * 1024));
+
+        await UntilAsync(() => CountRecords(node) == 1, "the decision is written");
+        Assert.That(await ValuesAsync(node, "a"), Has.Length.EqualTo(KeyCount).And.All.EqualTo(1));
+    }
+
+    [Test]
+    public async Task R57_After_a_power_cut_each_batch_is_whole_and_none_that_was_acknowledged_is_missing([Range(1, 4)] int seed)
+    {
+        FaultyFileSystem files = new();
+        Random random = new(seed);
+        int[] acknowledged = new int[6];
+        for (int life = 0; life < 3; life++)
+        {
+            await using ShardForgeCluster node = await OpenAsync(files);
+            for (int writer = 0; writer < acknowledged.Length; writer++)
+            {
+                int[] found = await ValuesAsync(node, $"w{writer}");
+                Assert.That(found, life == 0 ? Is.Empty : Has.Length.EqualTo(KeyCount).And.All.EqualTo(found[0]));
+                Assert.That(found.FirstOrDefault() - acknowledged[writer], Is.InRange(0, 1));
+                await node.WriteAsync(BatchOf($"w{writer}", acknowledged[writer] += 2));
+            }
+
+            files.FailAt(random.Next(20, 120), FileFault.PowerOff);
+            Task[] writers = [.. Enumerable.Range(0, acknowledged.Length).Select(writer => Task.Run(async () =>
+            {
+                for (; ; acknowledged[writer]++)
+                    await node.WriteAsync(BatchOf($"w{writer}", acknowledged[writer] + 1, valueBytes: 100 + (300 * writer)));
+            }))];
+            await UntilAsync(() => node.Node.LogFailure is not null || !HasPower(files), "the power goes");
+            await node.Node.KillAsync();
+            await Task.WhenAll(writers).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            files.PowerOn(random.Next());
+        }
+    }
+
+    [Test]
+    public async Task R57_Who_has_got_one_key_of_a_commit_gets_the_others_too()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.WriteAsync(BatchOf("a", 0));
+        Task writer = Task.Run(async () =>
+        {
+            for (int value = 1; value <= 300; value++)
+                await node.WriteAsync(BatchOf("a", value));
+        });
+        for (int i = 0, last = 0; !writer.IsCompleted; i++)
+        {
+            int value = BitConverter.ToInt32(await node.GetAsync(Bytes($"a/{i % KeyCount}")));
+            Assert.That(value, Is.GreaterThanOrEqualTo(last));
+            last = value;
+            if (i % KeyCount == 0)
+                Assert.That((await ValuesAsync(node, "a")).Distinct(), Has.One.Items);
+        }
+
+        await writer;
+    }
+
+    [Test]
+    public async Task R57_A_commit_whose_flush_takes_too_long_is_unknown_until_it_is_asked_for()
+    {
+        FaultyFileSystem files = new();
+        await using ShardForgeCluster node = await OpenAsync(files, s_config with { OperationTimeout = TimeSpan.FromSeconds(1) });
+        using ManualResetEventSlim mayFlush = new();
+        files.BeforeOperation = operation => mayFlush.Wait(IsOfLog(operation) ? Timeout.Infinite : 0);
+        Task write = node.WriteAsync(BatchOf("a", 1)).AsTask();
+        await write.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        files.BeforeOperation = null;
+        mayFlush.Set();
+
+        Assert.That(write.Exception?.InnerException, Is.InstanceOf<OutcomeUnknownException>());
+        await UntilServedAsync(async () => Assert.That(await ((OutcomeUnknownException)write.Exception!.InnerException!).ResolveAsync()));
+        Assert.That(await ValuesAsync(node, "a"), Has.Length.EqualTo(KeyCount).And.All.EqualTo(1));
+    }
+
+    [Test]
+    public async Task R57_A_commit_that_a_fault_leaves_in_doubt_is_found_or_made_again([Values] bool isWritten)
+    {
+        FaultyFileSystem files = new();
+        await using ShardForgeCluster node = await OpenAsync(files, s_config with { OperationTimeout = TimeSpan.FromMinutes(1) });
+        await using ShardForgeTransaction transaction = await node.BeginTransactionAsync(new() { Timeout = TimeSpan.FromMinutes(1) });
+        for (int key = 0; key < KeyCount; key++)
+            await transaction.PutAsync(Bytes($"a/{key}"), BitConverter.GetBytes(1));
+        using ManualResetEventSlim mayWrite = new();
+        files.BeforeOperation = operation =>
+        {
+            if (!IsOfLog(operation))
+                return;
+            mayWrite.Wait();
+            files.BeforeOperation = null;
+            if (!isWritten)
+                throw new OutOfMemoryException("planned");
+        };
+        ValueTask commit = transaction.CommitAsync();
+        if (isWritten)
+            node.Node.Replicas.First().Joint.Stop(new OutOfMemoryException("planned"));
+        mayWrite.Set();
+        await commit;
+
+        Assert.That(await ValuesAsync(node, "a"), Has.Length.EqualTo(KeyCount).And.All.EqualTo(1));
+    }
+
+    [Test]
+    public async Task R57_Its_timestamp_is_above_every_read_and_what_is_closed_stays_below_it()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        JointPart part = Hold(node);
+        Timestamp early = node.Node.Timestamps.NextAtOnce();
+        Assert.That(await ScanAsync(node, KeyRange.All), Is.Empty, "a snapshot does not wait for a write that is open");
+
+        Assert.That(part.Shard.TryFixAt(part, early), Is.False);
+        Timestamp commit = node.Node.Timestamps.NextAtOnce();
+        Assert.That(part.Shard.TryFixAt(part, commit), Is.True);
+        Assert.That(part.Write!.Leader.LowestUnproposedLocked(), Is.EqualTo(commit));
+        Task<List<string>> scan = ScanAsync(node, KeyRange.All);
+        Assert.That(part.Shard.TryBeginAppend(part, out JointEntry entry), Is.True);
+        Append(part, entry);
+        Assert.That(await scan, Is.EqualTo(new[] { "k=v" }));
+    }
+
+    [Test]
+    public async Task R57_A_split_comes_behind_an_entry_that_is_being_appended_and_refuses_a_later_one()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        JointPart first = Hold(node), second = Hold(node, "l");
+        foreach (JointPart part in (JointPart[])[first, second])
+            Assert.That(part.Shard.TryFixAt(part, node.Node.Timestamps.NextAtOnce()), Is.True);
+        Assert.That(first.Shard.TryBeginAppend(first, out JointEntry entry), Is.True);
+        Task<int> split = node.Node.SplitShardAsync(1, firstSlot: 1, CancellationToken.None);
+        await UntilAsync(() => first.Write!.Leader.ToPropose.Count > 0 || split.IsCompleted, "the split is queued");
+
+        Assert.That(second.Shard.TryBeginAppend(second, out _), Is.False);
+        second.Shard.EndAppend(second, index: null);
+        Append(first, entry);
+        await split;
+        Assert.That(await ScanAsync(node, KeyRange.All), Is.EqualTo(new[] { "k=v" }));
+    }
+
+    [Test]
+    public async Task R57_A_batch_shares_no_key_with_a_put_in_flight()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        JointPart first = Hold(node), second = PartOf(node, "k");
+
+        Assert.That(second.Shard.TryHold(second), Is.False);
+        first.Shard.EndAppend(first, index: null);
+        Assert.That(node.Node.Replicas.Single().WritesUnderWay, Is.Zero);
+    }
+
+    private static JointPart PartOf(ShardForgeCluster node, string key)
+    {
+        TransactionContext context = node.Node.Transactions;
+        Timestamp now = context.Timestamps.NextAtOnce();
+        CommitSpec spec = new() { Id = context.NextId(), Age = now, Known = now, Writes = [new KeyWrite(Bytes(key), Bytes("v"))] };
+        ShardMap map = context.Router.Maps.Current!;
+        return JointPlan.TryCreate(spec, map, context.FindLoneReplica!)!.Single();
+    }
+
+    private static JointPart Hold(ShardForgeCluster node, string key = "k")
+    {
+        JointPart part = PartOf(node, key);
+        Assert.That(part.Shard.TryHold(part), Is.True);
+        return part;
+    }
+
+    private static void Append(JointPart part, JointEntry entry)
+    {
+        JointEntry[] entries = [entry];
+        Assert.That(JointProposal.TryPropose(entries), Is.True);
+        part.Shard.EndAppend(part, entries[0].Index);
+    }
+
+    private static async Task<ShardForgeCluster> OpenAsync(FaultyFileSystem files, ShardForgeConfig? config = null)
+    {
+        NodeEnvironment environment = new() { FileSystem = files, LogSegmentBytes = 256 * 1024, DiskReserveBytes = 0 };
+        ShardForgeCluster node = await ShardForgeCluster.OpenWithoutWaitAsync(config ?? s_config, environment, CancellationToken.None);
+        await node.WaitUntilReadyAsync();
+        await UntilAsync(() => node.Node.Replicas.All(static replica => replica.IsServing), "all shards serve");
+        return node;
+    }
+
+    private static bool IsOfLog(FileOperation operation) =>
+        operation.Kind == FileOperationKind.Write && operation.Path.EndsWith(".seg", StringComparison.Ordinal);
+
+    private static bool HasPower(FaultyFileSystem files)
+    {
+        try
+        {
+            return files.DirectoryExists("/data");
+        }
+        catch (IOException)
+        {
+            return false;
+        }
+    }
+
+    private static long CountRecords(ShardForgeCluster node) => node.Node.Replicas.Sum(static replica => replica.RecordCount);
+
+    private static WriteBatch BatchOf(string prefix, int value, int valueBytes = sizeof(int))
+    {
+        byte[] bytes = new byte[valueBytes];
+        BitConverter.TryWriteBytes(bytes, value);
+        WriteBatch batch = new();
+        for (int key = 0; key < KeyCount; key++)
+            batch.Put(Bytes($"{prefix}/{key}"), bytes);
+        return batch;
+    }
+
+    private static async Task<int[]> ValuesAsync(ShardForgeCluster node, string prefix) =>
+        await node.ScanAsync(KeyRange.Prefix(Bytes($"{prefix}/"))).Select(static entry => BitConverter.ToInt32(entry.Value)).ToArrayAsync();
+}
