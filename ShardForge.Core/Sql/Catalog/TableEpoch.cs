@@ -18,19 +18,23 @@ internal static class TableEpoch
 
     private const int TableId = 21;
 
+    [ThreadStatic]
+    private static ArrayBufferWriter<byte>? s_key;
+
     public static int PartOf(ReadOnlySpan<byte> rowKey) => NamespaceKey.SlotOf(rowKey).Value / PartCount;
 
     public static byte[] KeyOf(long table, int part)
     {
-        ArrayBufferWriter<byte> bytes = new(16);
+        ArrayBufferWriter<byte> bytes = s_key ??= new ArrayBufferWriter<byte>();
+        bytes.ResetWrittenCount();
         TableKey.AppendPrefix(bytes, TableId, TableIndex.PrimaryId);
         KeyEncoding.AppendInteger(bytes, table);
         KeyEncoding.AppendInteger(bytes, part);
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part * PartCount)));
     }
 
-    /// <summary>The epochs of tables as a <see cref="ShardFence"/>.</summary>
-    public static ReadOnlyMemory<byte>[]? KeysWithin(List<long> tables, SlotRange slots)
+    /// <summary>The epochs of tables, a copy of each for every shard.</summary>
+    public static ShardFence FenceOf(List<long> tables) => slots =>
     {
         int part = (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
         if (part * ClientTransaction.FenceSlots > slots.Last)
@@ -39,7 +43,7 @@ internal static class TableEpoch
         for (int i = 0; i < keys.Length; i++)
             keys[i] = KeyOf(tables[i], part);
         return keys;
-    }
+    };
 
     /// <summary>What the epochs of a storage begin with; null: the prefix is that of less than a storage.</summary>
     public static byte[]? PrefixOfEpochs(ReadOnlySpan<byte> storagePrefix)

@@ -90,9 +90,31 @@ public sealed class ShardForgeCommand : DbCommand
 
     /// <summary>Runs all statements.</summary>
     /// <returns>How many rows were changed; -1: no statement could.</returns>
-    public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken) =>
-        _connection is { } connection && !cancellationToken.IsCancellationRequested && TryRunNow(connection) is { } result
-            ? Task.FromResult((int)result.ChangedCount) : CountChangesAsync(cancellationToken);
+    public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken)
+    {
+        if (_connection is not { } connection || cancellationToken.IsCancellationRequested || FindPrepared(connection) is not { } text)
+            return CountChangesAsync(cancellationToken);
+        if (TryRunNow(connection, text) is { } result)
+            return Task.FromResult((int)result.ChangedCount);
+        return TryInsertAlone(connection, text) is { } commit ? InsertAsync(commit, cancellationToken) : CountChangesAsync(cancellationToken);
+    }
+
+    private async Task<int> InsertAsync(ValueTask<Timestamp> commit, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await commit.ConfigureAwait(false);
+            return 1;
+        }
+        catch (ShardForgeException error) when (error.IsTransient)
+        {
+            return await CountChangesAsync(cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception error) when (ErrorTranslation.Translate(error) is { } translated)
+        {
+            throw new ShardForgeSqlException(translated);
+        }
+    }
 
     private async Task<int> CountChangesAsync(CancellationToken cancellationToken)
     {
@@ -144,29 +166,43 @@ public sealed class ShardForgeCommand : DbCommand
         }
 
         bool mayRunNow = !cancellationToken.IsCancellationRequested && !behavior.HasFlag(CommandBehavior.SchemaOnly);
-        if (mayRunNow && TryRunNow(connection) is { } result)
+        if (mayRunNow && FindPrepared(connection) is { } text && TryRunNow(connection, text) is { } result)
             return new(connection.Reader = new ShardForgeDataReader(connection, result, behavior));
         _started ??= texts => _running = texts;
         return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, _started, cancellationToken);
     }
 
-    private StatementResult? TryRunNow(ShardForgeConnection connection)
+    /// <summary>Null: the text has not run last, or the connection takes no command.</summary>
+    private PreparedText? FindPrepared(ShardForgeConnection connection) =>
+        connection is { State: ConnectionState.Open, Reader: null } ? Parameters.FindPrepared(connection.Session.Engine, CommandText) : null;
+
+    private StatementResult? TryRunNow(ShardForgeConnection connection, PreparedText text)
     {
-        if (connection is not { State: ConnectionState.Open, Reader: null }
-            || Parameters.FindPrepared(connection.Session.Engine, CommandText) is not { } text || !ShortWays.IsKnown(connection.Session, text))
+        try
+        {
+            return ShortWays.IsKnown(connection.Session, text) ? ShortWays.TryRun(connection.Session, text, Parameters.Lend()) : null;
+        }
+        catch (Exception error) when (IsOfValue(error))
         {
             return null;
         }
+    }
 
+    private ValueTask<Timestamp>? TryInsertAlone(ShardForgeConnection connection, PreparedText text)
+    {
         try
         {
-            return ShortWays.TryRun(connection.Session, text, Parameters.Lend());
+            return text.RowChange?.Lone is { } insert && connection.Session.Transaction.Status == TransactionStatus.Idle
+                ? insert.TryStart(connection.Session, Parameters.Lend()) : null;
         }
-        catch (Exception error) when (error is SqlException or NotSupportedException)
+        catch (Exception error) when (IsOfValue(error))
         {
-            return null;        // a value that is none of its type: the ordinary way tells
+            return null;
         }
     }
+
+    // A value that is none of its type: the ordinary way tells.
+    private static bool IsOfValue(Exception error) => error is SqlException or NotSupportedException;
 
     /// <summary>Runs texts up to the first result that has rows, or the last one.</summary>
     internal static async ValueTask<ShardForgeDataReader> RunAsync(

@@ -16,6 +16,9 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
 
     private readonly bool _hasReferences = plan.Catalog.GetReferences(change.Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
 
+    /// <summary>Its way outside of a transaction; null: it has no shorter one there.</summary>
+    public LoneInsert? Lone { get; } = PureInsert.TryCreate(plan) is { } insert ? new LoneInsert(insert, givenTypes, settings) : null;
+
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
     public static RowChange? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
         plan is { IsReusable: true, CallsVolatileRoutine: false, Estimates.Matter: false }

@@ -99,11 +99,27 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
             return RunBlockAsync(block);
 
         // A statement that runs alone is repeated after a conflict, and has the modes of a new session.
-        bool hasModes = session.Settings.View is { IsReadOnlyByDefault: true } or { DefaultLevel: SqlIsolationLevel.Serializable };
-        if (isAlone && !hasModes && statement is not Copy)
-            return session.RunAloneAsync(run, index);
+        if (isAlone && !session.Settings.View.HasModes && statement is not Copy)
+        {
+            return ComputeParameters is null && !Cancellation.IsCancellationRequested
+                && Text.RowChange?.Lone?.TryStart(session, Parameters) is { } commit ? InsertAsync(commit) : session.RunAloneAsync(run, index);
+        }
+
         transaction.Begin(modes: null, isImplicit: true);
         return session.RunInTransactionAsync(run, index);
+    }
+
+    private async ValueTask<StatementResult> InsertAsync(ValueTask<Timestamp> commit)
+    {
+        try
+        {
+            await commit.ConfigureAwait(false);
+            return PureInsert.Inserted;
+        }
+        catch (ShardForgeException error) when (error.IsTransient)
+        {
+            return await session.RunAloneAsync(this, 0).ConfigureAwait(false);
+        }
     }
 
     /// <summary>An error ends the text, and the transaction with it or until it is rolled back.</summary>

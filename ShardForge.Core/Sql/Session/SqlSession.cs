@@ -67,6 +67,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>A LISTEN, UNLISTEN or notification waits for a commit.</summary>
     public bool HasChannelWork => _channels is { HasWork: true };
 
+    /// <summary>A commit has more to do than to write.</summary>
+    public bool HasWorkAtCommit => HasChannelWork || _temporary is not null;
+
     /// <summary>The session runs the statement of a node that has died; null: it has a client.</summary>
     public SchemaJob? ResumedJob { get; init; }
 

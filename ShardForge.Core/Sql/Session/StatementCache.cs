@@ -90,7 +90,7 @@ internal sealed class StatementCache
         TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames));
         lock (_gate)
         {
-            if (_texts.TryGetValue(key, out LinkedListNode<(TextKey Key, PreparedText Text)>? found))
+            if (text.Length <= TextLengthMax && _texts.TryGetValue(key, out LinkedListNode<(TextKey Key, PreparedText Text)>? found))
             {
                 _lastUsed.Remove(found);
                 _lastUsed.AddFirst(found);

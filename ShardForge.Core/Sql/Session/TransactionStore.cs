@@ -19,8 +19,8 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
 
     public ClientTransaction Transaction { get; } = transaction;
 
-    /// <summary>32 bits for the rows that it writes. The low half of an id is a counter that every node has, so the random half is added.</summary>
-    public uint Id => unchecked((uint)(Operation.High + Operation.Low));
+    /// <summary>32 bits for the rows that it writes.</summary>
+    public uint Id => RowMarkOf(Operation);
 
     public OperationId Operation { get; } = id;
 
@@ -48,6 +48,9 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
     public DeferredReferences Deferred { get; } = new();
 
     public abstract bool LocksRows { get; }
+
+    /// <summary>The low half of an id is a counter that every node has, so the random half is added.</summary>
+    public static uint RowMarkOf(OperationId id) => unchecked((uint)(id.High + id.Low));
 
     public GatedWriter Writer(SqlSession session)
     {
@@ -150,7 +153,7 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
                     tables.Add(table);
             }
 
-            Transaction.Fence = slots => TableEpoch.KeysWithin(tables, slots);
+            Transaction.Fence = TableEpoch.FenceOf(tables);
             return;
         }
 

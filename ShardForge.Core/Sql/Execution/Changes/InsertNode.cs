@@ -43,7 +43,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
     {
         SqlValue[] shown = ((ValuesNode)Source).RowOf(0, run, seed), row = await BuildAsync(shown, run).ConfigureAwait(false);
-        TableWriter writer = new(Table, run);
+        TableWriter writer = new(Table, run) { IsOfOneRow = true };
         await writer.PrepareAsync([row], failsOnConflict: OnConflict is null).ConfigureAwait(false);
         return await WriteAsync(writer, row, shown, touched: null, run).ConfigureAwait(false) ? shown : null;
     }

@@ -21,7 +21,7 @@ internal sealed class UpdateNode(PlanNode source, RowUpdate update, int keySlot,
             return null;
         byte[] key = shown[keySlot].Bytes;
         SqlValue[] old = Table.Storage.Read(key, shown[valueSlot].Bytes), row = update.Compute(old, shown, run);
-        TableWriter writer = new(Table, run);
+        TableWriter writer = new(Table, run) { IsOfOneRow = true };
         if (update.KeepsUniqueKeys)
         {
             writer.UpdateInPlace(key, old, row);

@@ -14,8 +14,12 @@ internal readonly record struct RowConflict(TableIndex Index, byte[] RowKey);
 /// those before it, one after the other, as PostgreSQL does.</remarks>
 internal sealed class TableWriter(Table table, StatementRun run)
 {
-    private readonly Dictionary<byte[], byte[]?> _known = new(KeyComparer.Instance);
     private readonly TableIndex[] _unique = table.Storage.UniqueIndexes;
+
+    /// <summary>Nothing is looked at after its first write.</summary>
+    public bool IsOfOneRow { get; init; }
+
+    private Dictionary<byte[], byte[]?> Known => field ??= new(KeyComparer.Instance);
 
     private TableStorage Storage => table.Storage;
 
@@ -26,7 +30,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
     public ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows, bool failsOnConflict = false)
     {
         List<ReadOnlyMemory<byte>> asked = new(rows.Count);
-        _known.EnsureCapacity(rows.Count);
+        Known.EnsureCapacity(rows.Count);
         for (int i = 0; i < rows.Count; i++)
         {
             Ask(asked, Storage.KeyOf(rows[i]));
@@ -74,7 +78,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
 
     private void Ask(List<ReadOnlyMemory<byte>> asked, byte[]? key)
     {
-        if (key is not null && _known.TryAdd(key, null))
+        if (key is not null && Known.TryAdd(key, null))
             asked.Add(key);
     }
 
@@ -88,7 +92,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
         for (int i = 0; i < values.Length; i++)
         {
             if (values[i] is not null)
-                _known[asked[i].ToArray()] = values[i];
+                Known[asked[i].ToArray()] = values[i];
         }
     }
 
@@ -99,12 +103,12 @@ internal sealed class TableWriter(Table table, StatementRun run)
     /// <param name="among">The indexes to look in; null: all unique ones.</param>
     public RowConflict? FindConflict(byte[] key, SqlValue[] row, byte[]? ownKey, IReadOnlyList<TableIndex>? among = null)
     {
-        if (among?.Contains(table.PrimaryKey) != false && !IsSame(key, ownKey) && _known[key] is not null)
+        if (among?.Contains(table.PrimaryKey) != false && !IsSame(key, ownKey) && Known[key] is not null)
             return new RowConflict(table.PrimaryKey, key);
         foreach (TableIndex index in _unique)
         {
             if (among?.Contains(index) == false || Storage.EntryOf(index, row) is not { } entry
-                || _known.GetValueOrDefault(entry.Key) is not { } value)
+                || Known.GetValueOrDefault(entry.Key) is not { } value)
                 continue;
 
             // An entry with a NULL has the primary key in its key: it is there because that row is, and is no duplicate itself.
@@ -126,10 +130,10 @@ internal sealed class TableWriter(Table table, StatementRun run)
     /// <summary>The row that is in the way, as it is now.</summary>
     public async ValueTask<(byte[] Value, SqlValue[] Row)> ReadRowAsync(byte[] key)
     {
-        if (!_known.TryGetValue(key, out byte[]? value))
+        if (!Known.TryGetValue(key, out byte[]? value))
         {
             await ReadAsync([key]).ConfigureAwait(false);
-            value = _known.GetValueOrDefault(key);
+            value = Known.GetValueOrDefault(key);
         }
 
         return value is null
@@ -207,6 +211,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
     private void Put(byte[] key, byte[]? value)
     {
         run.Store.Put(key, value);
-        _known[key] = value;
+        if (!IsOfOneRow)
+            Known[key] = value;
     }
 }

@@ -1,0 +1,166 @@
+using ShardForge.Common;
+using ShardForge.Node;
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Execution;
+
+/// <summary>An INSERT of one row that has run before commits without a transaction, and must do all that the ordinary way does.</summary>
+/// <param name="keepsCommand">A command that is run again takes a still shorter way than a new one with the same text.</param>
+[Parallelizable(ParallelScope.All)]
+[TestFixture(false), TestFixture(true)]
+public sealed class LoneInsertTests(bool keepsCommand)
+{
+    private const string Table = "create table t (id int primary key, code int unique check (code >= 0))";
+
+    [TestCase("", 1, 9, "23505")]
+    [TestCase("", 9, 1, "23505")]
+    [TestCase("", 9, -1, "23514")]
+    [TestCase("", 9, null, "done")]
+    [TestCase("", null, 9, "23502")]
+    [TestCase("alter table t add check (id < 9)", 9, 9, "23514")]
+    [TestCase("create table p (id int primary key); insert into p values (1), (2); alter table t add foreign key (id) references p", 9, 9, "23503")]
+    [TestCase("drop table t", 9, 9, "42P01")]
+    [TestCase("truncate t", 1, 1, "done")]
+    [TestCase("set default_transaction_read_only = on", 9, 9, "25006")]
+    [TestCase("create role guest; set role guest", 9, 9, "42501")]
+    [TestCase("create schema s; set search_path = s", 9, 9, "42P01")]
+    public async Task It_is_checked_as_the_first_one_was(string before, int? id, int? code, string state)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync(Table);
+        Func<object?, object?, Task> insert = await WarmAsync(connection);
+        await connection.RunAsync(before);
+
+        Assert.That(await insert(id, code).StateAsync(), Is.EqualTo(state));
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task In_a_transaction_it_is_a_part_of_that()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync(Table);
+        Func<object?, object?, Task> insert = await WarmAsync(connection);
+        await connection.RunAsync("begin");
+        await insert(3, 3);
+        await connection.RunAsync("rollback");
+
+        Assert.That(await node.RunAsync("select id from t order by 1"), Is.EqualTo("1 2"));
+    }
+
+    [Test]
+    public async Task Its_commit_empties_a_temporary_table()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync("create temp table t (id int primary key, code int) on commit delete rows");
+        await WarmAsync(connection);
+
+        Assert.That(await connection.RunAsync("select count(*) from t"), Is.EqualTo("0"));
+    }
+
+    [Test]
+    public async Task It_waits_for_a_transaction_that_has_its_key_or_has_closed_its_table(
+        [Values("insert into t values (3, 30)", "truncate t; insert into t values (3, 30)")] string change)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync(Table);
+        Func<object?, object?, Task> insert = await WarmAsync(connection);
+        await using ShardForgeConnection other = await node.OpenAsync($"begin; {change}");
+        Task<string> waiting = insert(3, 3).StateAsync();
+        await node.PutAsync("behind", "it in the log");
+        await other.RunAsync("commit");
+
+        Assert.That(await waiting, Is.EqualTo("23505"));
+    }
+
+    [Test]
+    public async Task Of_many_with_one_unique_value_one_wins_while_indexes_are_built()
+    {
+        const int Sessions = 4;
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        node.Hurry();
+        await node.RunAsync(Table);
+        Task changes = Task.Run(async () =>
+        {
+            for (int i = 0; i < 4; i++)
+                await node.RunAsync($"create index on t ((id + {i}))");
+        });
+        List<string>[] states = await Task.WhenAll(Enumerable.Range(0, Sessions).Select(session => Task.Run(async () =>
+        {
+            await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+            Func<object?, object?, Task> insert = Prepare(connection);
+            List<string> own = [];
+            for (int code = 0; code < 100 || !changes.IsCompleted; code++)
+                own.Add(await insert((code * Sessions) + session, code).StateAsync());
+            return own;
+        })));
+        await changes;
+
+        int codes = states.Max(static own => own.Count);
+        Assert.That(states.SelectMany(static own => own).Where(static state => state != "23505"), Has.Exactly(codes).Items.And.All.EqualTo("done"));
+        Assert.That(await node.RunAsync("select count(*), count(distinct code) from t"), Is.EqualTo($"{codes}|{codes}"));
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task A_flush_that_fails_leaves_it_unknown()
+    {
+        FaultyFileSystem files = new();
+        ShardForgeConfig config = new() { DataDirectory = "/data", ShardCount = 2 };
+        NodeEnvironment environment = new() { FileSystem = files, DiskReserveBytes = 0 };
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config, environment, CancellationToken.None);
+        await using ShardForgeConnection connection = await node.OpenAsync($"{Table}; set transaction_timeout = '5s'");
+        Func<object?, object?, Task> insert = await WarmAsync(connection);
+        await connection.RunAsync("set transaction_timeout = '300ms'");
+        using ManualResetEventSlim mayFail = new();
+        files.BeforeOperation = operation => mayFail.Wait(operation.Kind == FileOperationKind.Write ? Timeout.Infinite : 0);
+        Task<string> state = insert(3, 3).StateAsync();
+        files.FailWhen(static operation => operation.Kind == FileOperationKind.Flush && operation.Path.EndsWith(".seg", StringComparison.Ordinal));
+        files.BeforeOperation = null;
+        mayFail.Set();
+
+        Assert.That(await state, Is.EqualTo("40003"));
+    }
+
+    [Test]
+    public async Task It_begins_no_transaction()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync(Table);
+        Func<object?, object?, Task> insert = await WarmAsync(connection);
+
+        // No transaction begins while this is in.
+        const long MoreThanIsLetIn = 1L << 60;
+        using Deadline deadline = node.Node.StartDeadline(CancellationToken.None);
+        CallGate calls = node.Node.Transactions.Gates.Of(0);
+        await calls.EnterAsync(MoreThanIsLetIn, deadline);
+        await insert(3, 3).WaitAsync(SqlCalls.Limit);
+        calls.Leave(MoreThanIsLetIn);
+
+        Assert.That(await node.RunAsync("select id from t order by 1"), Is.EqualTo("1 2 3"));
+    }
+
+    private async Task<Func<object?, object?, Task>> WarmAsync(ShardForgeConnection connection)
+    {
+        Func<object?, object?, Task> insert = Prepare(connection);
+        await insert(1, 1);
+        await insert(2, 2);
+        return insert;
+    }
+
+    private Func<object?, object?, Task> Prepare(ShardForgeConnection connection)
+    {
+        ShardForgeCommand? command = null;
+        return async (id, code) =>
+        {
+            if (command is null || !keepsCommand)
+                command = new ShardForgeCommand("insert into t values (@id, @code)", connection);
+            command.Parameters.Clear();
+            command.Parameters.AddWithValue("id", id).DbType = System.Data.DbType.Int32;
+            command.Parameters.AddWithValue("code", code).DbType = System.Data.DbType.Int32;
+            Assert.That(await command.ExecuteNonQueryAsync(), Is.EqualTo(1));
+        };
+    }
+}
