@@ -89,15 +89,25 @@ internal static class SqlBenchmark
             await SqlWorkload.FillAsync(connection, "groups", SqlWorkload.GroupCount, static id => $"({id},{id % 20})");
             await SqlWorkload.FillAsync(connection, "accounts", SqlWorkload.AccountCount, static id => $"({id},1000)");
         });
-        Print("rows loaded, 1,000 in one text", 1, await InTurnsAsync(rows / 2, connection =>
+
+        // A smaller table of the same kind warms up.
+        foreach ((string table, int count) in ((string, int)[])[("warm_items", rows / 4), ("items", rows)])
         {
-            Random random = new(1);
-            return SqlWorkload.FillAsync(connection, "items", rows / 2,
-                id => $"({id},{rows - 1 - id},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
-        }));
-        Print("rows loaded, prepared", 1,
-            await InTurnsAsync(rows - (rows / 2), connection => SqlWorkload.FillPreparedAsync(connection, rows / 2, rows, new Random(2))));
-        Print("rows indexed", 1, await InTurnsAsync(rows, static connection => RunAsync(connection, "create index by_code on items (code)")));
+            await InTurnsAsync(0, connection => RunAsync(connection, SqlWorkload.ItemsTable(table)));
+            List<double> asText = await InTurnsAsync(count / 2, connection =>
+            {
+                Random random = new(1);
+                return SqlWorkload.FillAsync(connection, table, count / 2,
+                    id => $"({id},{count - 1 - id},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
+            });
+            string state = count < rows ? ", cold" : "";
+            Print($"rows loaded, 1,000 in one text{state}", 1, asText);
+            Print($"rows loaded, prepared{state}", 1, await InTurnsAsync(count - (count / 2),
+                connection => SqlWorkload.FillPreparedAsync(connection, table, count / 2, count, new Random(2))));
+            Print($"rows indexed{state}", 1,
+                await InTurnsAsync(count, connection => RunAsync(connection, $"create index {table}_by_code on {table} (code)")));
+        }
+
         await InTurnsAsync(0, static connection => RunAsync(connection, connection is NpgsqlConnection ? "vacuum analyze" : "analyze"));
     }
 
