@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using ShardForge.Storage;
 
@@ -149,6 +150,7 @@ internal static class MvccReader
         }
     }
 
+    [SkipLocalsInit]
     private static VersionRead Read(
         IStorageEngine engine, ReadOnlySpan<byte> userKey, Timestamp readAt, bool withValue, IStorageSnapshot? snapshot)
     {

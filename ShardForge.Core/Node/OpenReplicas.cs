@@ -13,15 +13,15 @@ namespace ShardForge.Node;
 internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSettings settings, SplitChildren children)
     : ILocalReplicas, ILocalReads
 {
-    private readonly ConcurrentDictionary<ShardId, ShardReplica> _shards = new();
+    private readonly ReplicaTable _shards = new();
     private readonly ConcurrentDictionary<ShardId, IRaftGroup> _groups = new();     // the metadata group too
 
-    public ICollection<ShardReplica> Shards => _shards.Values;
+    public ICollection<ShardReplica> Shards => _shards.All;
 
     /// <summary>The Raft groups in which this node takes part, the metadata group among them.</summary>
     public IEnumerable<KeyValuePair<ShardId, IRaftGroup>> Groups => _groups;
 
-    public ShardReplica? FindShard(ShardId shard) => _shards.TryGetValue(shard, out ShardReplica? replica) ? replica : null;
+    public ShardReplica? FindShard(ShardId shard) => _shards.Find(shard);
 
     public IRaftGroup? FindGroup(ShardId shard) => _groups.GetValueOrDefault(shard);
 
@@ -31,7 +31,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
     public bool TryGetNow(ReadOnlySpan<byte> key, out byte[]? value)
     {
         value = null;
-        return maps.Current is { } map && map.Find(key) is var route && _shards.TryGetValue(route.Shard, out ShardReplica? replica)
+        return maps.Current is { } map && map.Find(key) is var route && _shards.Find(route.Shard) is { } replica
             && replica.TryGetNow(key, route.Epoch, out value) && !core.Stopping.IsCancellationRequested;
     }
 
@@ -66,7 +66,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         ShardReplica replica = child?.Engine is { } engine
             ? await ShardReplica.OpenAsync(options, engine).ConfigureAwait(false)
             : await ShardReplica.OpenAsync(options, cancellationToken).ConfigureAwait(false);
-        _shards[descriptor.Shard] = replica;
+        _shards.Put(replica);
         ReplicaId preferred = child?.FirstLeader ?? record.FindShard(descriptor.Shard)?.PreferredLeader ?? default;
         StateMachineGate gate = new(replica);
         IRaftGroup shardGroup;
@@ -78,7 +78,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         catch
         {
             // It may be tried again: the engine must be closed by then.
-            _shards.TryRemove(new KeyValuePair<ShardId, ShardReplica>(descriptor.Shard, replica));
+            _shards.Remove(replica);
             await replica.DisposeAsync().ConfigureAwait(false);
             throw;
         }
@@ -124,9 +124,9 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
 
         if (shard == ShardId.Metadata && core.Metadata.Replica?.Replica == replica)
             await core.EndStepAsync("metadata", core.Metadata.CloseReplicaAsync).ConfigureAwait(false);
-        if (_shards.TryGetValue(shard, out ShardReplica? hosted) && hosted.Replica == replica)
+        if (_shards.Find(shard) is { } hosted && hosted.Replica == replica)
         {
-            _shards.TryRemove(new KeyValuePair<ShardId, ShardReplica>(shard, hosted));
+            _shards.Remove(hosted);
             await core.EndStepAsync($"shard {shard}", hosted.DisposeAsync).ConfigureAwait(false);
         }
     }

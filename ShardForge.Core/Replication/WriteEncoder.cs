@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -148,6 +149,7 @@ internal static class WriteEncoder
         Invariant.Check(OperationRecord.Read(bytes) == record);
     }
 
+    [SkipLocalsInit]
     private static void PutVersion(
         StorageBatch batch, ReadOnlySpan<byte> key, Timestamp commit, OperationId id, ReadOnlySpan<byte> value, bool isDelete,
         Timestamp expiry)

@@ -234,6 +234,49 @@ public sealed class ShortWayTests
         Assert.That(await SqlAnswers.AnswerAsync(connection, "select id from t where code >= 288 order by 1"), Is.EqualTo("id integer\n288\n289"));
     }
 
+    [Test]
+    public async Task A_query_by_key_shows_nothing_of_the_row_before()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await RunAsync(connection, "create table t (id int primary key, a text, b int, c int); insert into t values (1, 'x', 5, 0), (2, null, null, 0)");
+        await RunAsync(connection, "insert into t values (3, 'z', 7, 1)");
+        foreach ((int id, string row) in new[] { (1, "\nx|5"), (1, "\nx|5"), (2, "\n-|-1"), (3, ""), (4, ""), (1, "\nx|5") })
+        {
+            Assert.That(await SqlAnswers.AnswerAsync(connection, "select coalesce(a, '-') a, coalesce(b, -1) b from t where id = $1 and c = 0", id),
+                Is.EqualTo("a text|b integer" + row));
+        }
+    }
+
+    [Test]
+    public async Task A_query_by_key_that_begins_a_transaction_settles_its_level()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await RunAsync(connection, "create table t (id int primary key); insert into t values (1)");
+        for (int i = 0; i < 3; i++)
+        {
+            await RunAsync(connection, "begin");
+            await RunAsync(connection, "select * from t where id = 1");
+            Assert.That(await SqlAnswers.AnswerAsync(connection, "set transaction isolation level serializable"), Is.EqualTo("ERROR 25001"));
+            await RunAsync(connection, "rollback");
+        }
+    }
+
+    [TestCase("1_000, 'abc', 1_0.5", "1000|abc|10.5")]
+    [TestCase("1 + 1, 'a' || 'b', 2", "2|ab|2.0")]
+    [TestCase("1, 'abc  ', 0.25", "1|abc|0.3")]
+    [TestCase("1, '😀😀😀', '7'", "1|😀😀😀|7.0")]
+    [TestCase("1, 'abcd', 0", "ERROR 22001")]
+    [TestCase("3000000000, 'a', 0", "ERROR 22003")]
+    public async Task Literals_in_a_list_of_rows_are_fitted_to_their_columns(string values, string answer)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await RunAsync(connection, "create table t (id int primary key, a varchar(3), b numeric(4, 1))");
+        Assert.That(await SqlAnswers.AnswerAsync(connection, $"insert into t values (0, '', 0), ({values}) returning *"), Does.EndWith(answer));
+    }
+
     private static async Task RunAsync(ShardForgeConnection connection, string text)
     {
         await using ShardForgeCommand command = new(text, connection);

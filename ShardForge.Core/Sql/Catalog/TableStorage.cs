@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Types;
 
@@ -94,7 +95,8 @@ internal sealed class TableStorage
 
     public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction)
     {
-        SqlValue[] stored = new SqlValue[_storedOrdinals.Length];
+        InlineArray16<SqlValue> few = default;
+        Span<SqlValue> stored = _storedOrdinals.Length <= 16 ? few[.._storedOrdinals.Length] : new SqlValue[_storedOrdinals.Length];
         for (int i = 0; i < stored.Length; i++)
             stored[i] = row[_storedOrdinals[i]];
         return RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored);

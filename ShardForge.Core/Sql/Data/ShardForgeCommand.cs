@@ -152,8 +152,20 @@ public sealed class ShardForgeCommand : DbCommand
         Synchronous.Run(() => ExecuteAsync(behavior, CancellationToken.None).AsTask());
 
     /// <inheritdoc/>
-    protected override async Task<DbDataReader> ExecuteDbDataReaderAsync(CommandBehavior behavior, CancellationToken cancellationToken) =>
-        await ExecuteAsync(behavior, cancellationToken).ConfigureAwait(false);
+    protected override Task<DbDataReader> ExecuteDbDataReaderAsync(CommandBehavior behavior, CancellationToken cancellationToken)
+    {
+        try
+        {
+            ValueTask<ShardForgeDataReader> reader = ExecuteAsync(behavior, cancellationToken);
+            return reader.IsCompletedSuccessfully ? Task.FromResult<DbDataReader>(reader.Result) : WaitAsync(reader);
+        }
+        catch (Exception error)
+        {
+            return WaitAsync(ValueTask.FromException<ShardForgeDataReader>(error));
+        }
+
+        static async Task<DbDataReader> WaitAsync(ValueTask<ShardForgeDataReader> reader) => await reader.ConfigureAwait(false);
+    }
 
     private ValueTask<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
     {

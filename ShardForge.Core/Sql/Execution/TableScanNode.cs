@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
@@ -29,7 +28,6 @@ internal sealed class TableScanNode : PlanNode
     private readonly IndexRange _range;
     private readonly BoundExpression[] _filter;
     private int[]? _places;
-    private StrongBox<IndexPrefixes?>? _prefixes;
     private bool? _isCovered, _isFilterPure, _isPureLookup;
 
     /// <param name="table">Which one.</param>
@@ -58,6 +56,14 @@ internal sealed class TableScanNode : PlanNode
             ValueSlot = ValueSlot,
             Wanted = (limit, offset),
         };
+
+    /// <summary>The same scan for a reader that computes nothing but these pure expressions: other columns are not decoded.</summary>
+    public TableScanNode Showing(BoundExpression[] shown) => new(_table, _names, _range, _filter)
+    {
+        IsReverse = IsReverse,
+        Wanted = Wanted,
+        _places = Array.ConvertAll(Places, place => shown.Concat(_filter).Any(expression => Reads(expression, place)) ? place : -1),
+    };
 
     private int? CountWanted(StatementRun run, SqlValue[] seed)
     {
@@ -129,8 +135,7 @@ internal sealed class TableScanNode : PlanNode
         if (_range.RangeOf(_table.Storage, prefix, seed, run) is not { } keys)
             return null;
         int count = _range.Conditions.Count;
-        _prefixes ??= new(Layout.IsPlacedWithin(count) ? null : IndexPrefixes.TryCreate(Layout.Prefix, Layout.Columns[..count]));
-        return new PlacedRange(keys, Layout.SlotsOf(prefix, count)) { Prefixes = _prefixes.Value };
+        return new PlacedRange(keys, Layout.SlotsOf(prefix, count)) { Prefixes = Layout.PrefixesOf(count) };
     }
 
     /// <summary>It reads one range, and computes nothing but <see cref="PureExpressions"/>.</summary>

@@ -22,6 +22,7 @@ internal sealed class Lexer
     private readonly List<Token> _tokens = Interlocked.Exchange(ref s_spare, null) ?? [];
     private readonly StringLexer _strings;
     private readonly bool _hasSurrogates;
+    private bool _hasUnderscoreInNumber;
     private int _at;
     private int _positionAt;          // _position belongs to this index
     private int _position = 1;
@@ -88,7 +89,9 @@ internal sealed class Lexer
 
     private void ReadToken(char first)
     {
-        if (Identifiers.IsStart(first))
+        if (first is ',' or '(' or ')')
+            Add(TokenKind.Symbol, first switch { ',' => ",", '(' => "(", _ => ")" }, _at, _at + 1);
+        else if (Identifiers.IsStart(first))
             ReadWord(first);
         else if (char.IsAsciiDigit(first) || (first == '.' && char.IsAsciiDigit(At(_at + 1))))
             ReadNumber();
@@ -179,7 +182,8 @@ internal sealed class Lexer
         }
 
         RefuseJunk("trailing junk after numeric literal", end);
-        Add(isInteger ? TokenKind.Integer : TokenKind.Decimal, _text[_at..end].Replace("_", "", StringComparison.Ordinal), _at, end);
+        string number = _hasUnderscoreInNumber ? _text[_at..end].Replace("_", "", StringComparison.Ordinal) : _text[_at..end];
+        Add(isInteger ? TokenKind.Integer : TokenKind.Decimal, number, _at, end);
     }
 
     private void ReadInteger(int radix)
@@ -216,9 +220,14 @@ internal sealed class Lexer
 
     private int SkipDigits(int at)
     {
-        while (char.IsAsciiDigit(At(at)) || (At(at) == '_' && char.IsAsciiDigit(At(at + 1)) && at > 0 && char.IsAsciiDigit(_text[at - 1])))
-            at++;
-        return at;
+        for (; ; at++)
+        {
+            if (char.IsAsciiDigit(At(at)))
+                continue;
+            if (At(at) != '_' || !char.IsAsciiDigit(At(at + 1)) || at == 0 || !char.IsAsciiDigit(_text[at - 1]))
+                return at;
+            _hasUnderscoreInNumber = true;
+        }
     }
 
     private void RefuseJunk(string message, int end)
@@ -305,9 +314,9 @@ internal sealed class Lexer
     {
         char second = At(_at + 1);
         int length = (first, second) is (':', ':') or (':', '=') or ('.', '.') ? 2 : 1;
-        if (length == 1 && !",()[].;:".Contains(first, StringComparison.Ordinal))
+        if (length == 1 && !"[].;:".Contains(first, StringComparison.Ordinal))
             throw Near("syntax error", _at, _at + 1);
-        Add(TokenKind.Symbol, _text[_at] switch { ',' => ",", '(' => "(", ')' => ")", _ => _text.Substring(_at, length) }, _at, _at + length);
+        Add(TokenKind.Symbol, _text.Substring(_at, length), _at, _at + length);
     }
 
     /// <summary>White space and comments; those in /* */ nest.</summary>

@@ -135,6 +135,12 @@ internal sealed class InsertPlanner(PlanContext plan)
             return new ConstantValue(column.Type, SqlValue.From(whole));
         }
 
+        if (value is StringLiteral text && (column.DeclaredType == SqlTypes.Text || column.DeclaredType == SqlTypes.VarChar)
+            && (column.Modifier < 0 || text.Value.Length <= column.Modifier - TypeModifier.Header))
+        {
+            return new ConstantValue(column.Type, SqlValue.From(text.Value), column.Modifier);
+        }
+
         if (value is not DefaultValue)
             return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position);
         if (!isGiven)

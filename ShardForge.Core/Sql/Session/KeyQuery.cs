@@ -36,9 +36,9 @@ internal sealed class KeyQuery
 
     private KeyQuery(StatementPlan plan, TableScanNode scan, SqlType[] givenTypes, string settings)
     {
-        (_plan, _scan, _givenTypes, _settings) = (plan, scan, givenTypes, settings);
-        _plannedTypes = [.. plan.ParameterTypes];
         _shown = [.. plan.Rows.Columns.Select(static column => column.Value)];
+        (_plan, _scan, _givenTypes, _settings) = (plan, scan.Showing(_shown), givenTypes, settings);
+        _plannedTypes = [.. plan.ParameterTypes];
         _isOneRow = scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
         // Its expressions do not ask for the time, but the text of a parameter may be 'now'.
@@ -138,14 +138,13 @@ internal sealed class KeyQuery
         if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
             return default;
         EvaluationContext evaluation = _mayReadClock ? session.CreateContext(_plan.Catalog) : session.GetTimelessContext(_plan.Catalog);
-        StatementRun run = new()
+        if (session.LastKeyQuery is not (var query, { } run, var row) || query != this || run.Context != evaluation)
         {
-            Parameters = StatementParameter.ConvertAll(parameters, _plannedTypes, evaluation),
-            Context = evaluation,
-            Store = null!,
-            Width = _plan.Width,
-        };
-        SqlValue[] row = new SqlValue[_plan.Width];
+            run = new() { Parameters = new SqlValue[_plannedTypes.Length], Context = evaluation, Store = null!, Width = _plan.Width };
+            session.LastKeyQuery = (this, run, row = new SqlValue[_plan.Width]);
+        }
+
+        StatementParameter.ConvertAll(parameters, _plannedTypes, evaluation, run.Parameters);
         return (run, row, _isOneRow ? _scan.SingleKeyOf(run, row) : null);
     }
 

@@ -28,7 +28,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public TransactionStore? Store { get; private set; }
 
     /// <summary>Something was read or written in it, so its level stays.</summary>
-    public bool IsUsed { get; private set; }
+    public bool IsUsed { get; set; }
 
     /// <summary>Nobody said BEGIN: it ends with the text that it is around.</summary>
     public bool IsImplicit { get; private set; }

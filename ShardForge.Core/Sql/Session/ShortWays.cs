@@ -23,9 +23,11 @@ internal static class ShortWays
 
         if (FindStore(session) is not { } store)
             return null;
-        return text.KeyQuery is { } query && store.HasCommittedCatalog(session.Engine.Catalogs)
-            ? query.TryRunNow(session, parameters, store.Transaction.Writes)
-            : store.Repeated is { } insert && insert.IsOf(text) ? insert.TryRunNow(session, parameters) : null;
+        if (text.KeyQuery is not { } query || !store.HasCommittedCatalog(session.Engine.Catalogs))
+            return store.Repeated is { } insert && insert.IsOf(text) ? insert.TryRunNow(session, parameters) : null;
+        StatementResult? result = query.TryRunNow(session, parameters, store.Transaction.Writes);
+        session.Transaction.IsUsed |= result is not null;
+        return result;
     }
 
     /// <summary>The same in the open transaction, where other nodes may have to be asked.</summary>
@@ -57,7 +59,7 @@ internal static class ShortWays
     }
 
     private static CommittedStore? FindStore(SqlSession session) =>
-        session.Transaction is { Status: TransactionStatus.Open, IsUsed: true, IsReadOnly: false, Store: CommittedStore store }
+        session.Transaction is { Status: TransactionStatus.Open, IsReadOnly: false, Store: CommittedStore store }
         && !session.Locks.HoldsAny && store.Transaction.IsInTime ? store : null;
 
     private static bool IsOfAnySession(SqlSession session, ScriptRun script, IRowStore store) =>

@@ -91,6 +91,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>Advisory ones.</summary>
     public SessionLocks Locks => _locks ??= new SessionLocks(this);
 
+    /// <summary>What the last query by key has worked in, for its next call. No result refers to it.</summary>
+    public (KeyQuery? Query, StatementRun? Run, SqlValue[] Row) LastKeyQuery { get; set; }
+
     /// <summary>Of the last statement, for its values as text.</summary>
     public EvaluationContext Context { get; private set; } = EvaluationContext.Default;
 

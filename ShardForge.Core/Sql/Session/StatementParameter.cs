@@ -20,13 +20,17 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
     /// <summary>The values in the types that a plan has found for them.</summary>
     public static SqlValue[] ConvertAll(IReadOnlyList<StatementParameter> given, IReadOnlyList<SqlType> types, EvaluationContext context)
     {
-        int count = types.Count;
-        if (count > given.Count)
+        SqlValue[] values = types.Count == 0 ? [] : new SqlValue[types.Count];
+        ConvertAll(given, types, context, values);
+        return values;
+    }
+
+    public static void ConvertAll(IReadOnlyList<StatementParameter> given, IReadOnlyList<SqlType> types, EvaluationContext context, SqlValue[] values)
+    {
+        if (values.Length > given.Count)
             throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${given.Count + 1}");
-        SqlValue[] values = count == 0 ? [] : new SqlValue[count];
         for (int i = 0; i < values.Length; i++)
             values[i] = given[i].ConvertTo(types[i], context);
-        return values;
     }
 
     public SqlValue ConvertTo(SqlType type, EvaluationContext context) =>

@@ -17,7 +17,7 @@ internal static class TypeModifier
 {
     public const int None = -1;
 
-    private const int Header = 4;
+    public const int Header = 4;
     private const int LengthMax = 10_485_760;
     private const int PrecisionMax = 1000;
     private const int AllFields = 0x7FFF;

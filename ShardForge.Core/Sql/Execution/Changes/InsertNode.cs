@@ -44,8 +44,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
     {
         SqlValue[] shown = ((ValuesNode)Source).RowOf(0, run, seed), row = await BuildAsync(shown, run).ConfigureAwait(false);
         TableWriter writer = new(Table, run) { IsOfOneRow = true };
-        await writer.PrepareAsync([row], failsOnConflict: OnConflict is null).ConfigureAwait(false);
-        return await WriteAsync(writer, row, shown, touched: null, run).ConfigureAwait(false) ? shown : null;
+        byte[] key = Table.Storage.KeyOf(row);
+        await writer.PrepareAsync([row], failsOnConflict: OnConflict is null, [key]).ConfigureAwait(false);
+        return await WriteAsync(writer, key, row, shown, touched: null, run).ConfigureAwait(false) ? shown : null;
     }
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
@@ -99,11 +100,12 @@ internal sealed class InsertNode : PlanNode, IRowChange
             List<SqlValue[]> rows = new(shown.Count);
             foreach (SqlValue[] row in shown)
                 rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
-            await writer.PrepareAsync(rows, failsOnConflict: OnConflict is null).ConfigureAwait(false);
+            byte[][] keys = [.. rows.Select(row => Table.Storage.KeyOf(row))];
+            await writer.PrepareAsync(rows, failsOnConflict: OnConflict is null, keys).ConfigureAwait(false);
             List<SqlValue[]> written = new(rows.Count);
             for (int i = 0; i < rows.Count; i++)
             {
-                if (await WriteAsync(writer, rows[i], shown[i], touched, run).ConfigureAwait(false))
+                if (await WriteAsync(writer, keys[i], rows[i], shown[i], touched, run).ConfigureAwait(false))
                     written.Add(shown[i]);
             }
 
@@ -112,38 +114,56 @@ internal sealed class InsertNode : PlanNode, IRowChange
         }
     }
 
-    private async ValueTask<SqlValue[]> BuildAsync(SqlValue[] source, StatementRun run)
+    private ValueTask<SqlValue[]> BuildAsync(SqlValue[] source, StatementRun run)
     {
         run.InsertedRow = source;
-        SqlValue[] row = new SqlValue[Values.Length];
-        for (int i = 0; i < row.Length; i++)
+        return BuildAsync(new SqlValue[Values.Length], first: 0, source, run);
+    }
+
+    // Most rows wait for nothing, here and in their writes, and are spared the state machines.
+    private ValueTask<SqlValue[]> BuildAsync(SqlValue[] row, int first, SqlValue[] source, StatementRun run)
+    {
+        for (int i = first; i < row.Length; i++)
         {
             if (Values[i] is { } value)
                 row[i] = value.Evaluate(source, run);
             else if (Table.Columns[i].IsHidden)
                 row[i] = SqlValue.From(run.Store.NextRowId());
             else
-            {
-                row[i] = Casts.ToInteger(await run.Sequences!.NextAsync(Sequences[i]!, run.Cancellation).ConfigureAwait(false),
-                    Table.Columns[i].Type);
-            }
+                return NumberAsync(row, i, source, run);
         }
 
         Rules.Generate(row, source, run);
-        return row;
+        return new(row);
     }
 
-    private async ValueTask<bool> WriteAsync(TableWriter writer, SqlValue[] row, SqlValue[] shown, HashSet<byte[]>? touched,
+    private async ValueTask<SqlValue[]> NumberAsync(SqlValue[] row, int at, SqlValue[] source, StatementRun run)
+    {
+        row[at] = Casts.ToInteger(await run.Sequences!.NextAsync(Sequences[at]!, run.Cancellation).ConfigureAwait(false), Table.Columns[at].Type);
+        return await BuildAsync(row, at + 1, source, run).ConfigureAwait(false);
+    }
+
+    private ValueTask<bool> WriteAsync(TableWriter writer, byte[] key, SqlValue[] row, SqlValue[] shown, HashSet<byte[]>? touched,
         StatementRun run)
     {
         run.InsertedRow = shown;
         Rules.Show(row, shown);
         Rules.Check(row, shown, run);
+        if (Checks is not null || OnConflict is not null)
+            return WriteOrResolveAsync(writer, key, row, shown, touched, run);
+        if (writer.FindConflict(key, row, ownKey: null) is { } conflict)
+            throw writer.Duplicate(conflict.Index, row);
+        writer.Insert(key, row);
+        return new(result: true);
+    }
+
+    private async ValueTask<bool> WriteOrResolveAsync(
+        TableWriter writer, byte[] key, SqlValue[] row, SqlValue[] shown, HashSet<byte[]>? touched, StatementRun run)
+    {
         if (Checks is not null)
             await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
 
         // A conflict that the clause names comes before any other.
-        byte[] key = Table.Storage.KeyOf(row);
         RowConflict? named = OnConflict?.Indexes is { } indexes ? writer.FindConflict(key, row, ownKey: null, indexes) : null;
         if ((named ?? writer.FindConflict(key, row, ownKey: null)) is not { } conflict)
         {

@@ -26,14 +26,15 @@ internal sealed class TableWriter(Table table, StatementRun run)
     private bool HasOnlyHiddenKey => _unique.Length == 0 && table.Columns[Storage.LayoutOf(table.PrimaryKey).Ordinals[0]].IsHidden;
 
     /// <summary>Reads, and locks where that is wanted, every key that the rows will need.</summary>
-    /// <remarks><paramref name="failsOnConflict"/>: the statement fails where one of the keys is taken.</remarks>
-    public ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows, bool failsOnConflict = false)
+    /// <remarks><paramref name="failsOnConflict"/>: the statement fails where one of the keys is taken. <paramref name="keys"/>: of
+    /// the rows, where the caller has them.</remarks>
+    public ValueTask PrepareAsync(IReadOnlyList<SqlValue[]> rows, bool failsOnConflict = false, byte[][]? keys = null)
     {
         List<ReadOnlyMemory<byte>> asked = new(rows.Count);
         Known.EnsureCapacity(rows.Count);
         for (int i = 0; i < rows.Count; i++)
         {
-            Ask(asked, Storage.KeyOf(rows[i]));
+            Ask(asked, keys?[i] ?? Storage.KeyOf(rows[i]));
             foreach (TableIndex index in _unique)
                 Ask(asked, Storage.EntryOf(index, rows[i])?.Key);
         }

@@ -34,6 +34,11 @@ internal sealed class ExpressionParser(Grammar grammar)
 
     public Expression Parse() => Parse(Precedence.Or, isRestricted: false);
 
+    /// <summary>The same for an item of VALUES. Long lists have little but literals, which need no look for operators.</summary>
+    public Expression ParseValue() =>
+        _tokens.Current.Kind is TokenKind.Integer or TokenKind.Decimal or TokenKind.String
+        && _tokens.Peek() is { Kind: TokenKind.Symbol, Text: [',' or ')'] } ? ParsePrimary() : Parse();
+
     public Expression ParseRestricted() => Parse(Precedence.Or, isRestricted: true);
 
     private Expression Parse(Precedence loosest, bool isRestricted)

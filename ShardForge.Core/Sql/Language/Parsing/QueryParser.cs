@@ -124,7 +124,7 @@ internal sealed class QueryParser(Grammar grammar)
 
     private ValuesBody ParseValues(int position)
     {
-        Func<Expression> value = _grammar.Expressions.Parse;
+        Func<Expression> value = _grammar.Expressions.ParseValue;
         List<Expression> row = [];
         return new ValuesBody(position, _tokens.List<IReadOnlyList<Expression>>(() => row = _tokens.ListInBrackets(value, row.Count)));
     }

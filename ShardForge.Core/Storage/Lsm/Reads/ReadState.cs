@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Runtime.CompilerServices;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Memtables;
 using ShardForge.Storage.Lsm.Table;
@@ -131,6 +132,7 @@ internal sealed class ReadState : IRetired
     /// The first entry at or after a key that is of its group, at a sequence number. Stops at the first place that has one (R26). Inside an
     /// epoch.
     /// </summary>
+    [SkipLocalsInit]
     public VersionRead TryGetVersion(ReadOnlySpan<byte> key, ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
     {
         if (HasTombstones)
