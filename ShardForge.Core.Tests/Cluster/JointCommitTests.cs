@@ -124,11 +124,11 @@ public sealed class JointCommitTests
             mayWrite.Wait();
             files.BeforeOperation = null;
             if (!isWritten)
-                throw new OutOfMemoryException("planned");
+                throw new InsufficientMemoryException("planned");
         };
         ValueTask commit = transaction.CommitAsync();
         if (isWritten)
-            node.Node.Replicas.First().Joint.Stop(new OutOfMemoryException("planned"));
+            node.Node.Replicas.First().Joint.Stop(new InsufficientMemoryException("planned"));
         mayWrite.Set();
         await commit;
 
