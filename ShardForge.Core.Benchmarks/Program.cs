@@ -1,4 +1,5 @@
 using BenchmarkDotNet.Running;
+using ShardForge.Benchmarks;
 using ShardForge.Benchmarks.Backup;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
@@ -26,7 +27,7 @@ if (args is ["versions", .. string[] versionArgs])
 if (args is ["backup", .. string[] backupArgs])
     return await BackupBenchmark.RunAsync(backupArgs);
 if (args is ["sql", .. string[] sqlArgs])
-    return await SqlBenchmark.RunAsync(sqlArgs);
+    return await (OwnProgram.IsProfileChosen ? SqlBenchmark.RunAsync(sqlArgs) : OwnProgram.RunWithProfileAsync(args));
 if (args is ["pgbench", .. string[] pgbenchArgs])
     return await PgbenchBenchmark.RunAsync(pgbenchArgs);
 if (args is [FirstWriteProcess.Argument, string directory])

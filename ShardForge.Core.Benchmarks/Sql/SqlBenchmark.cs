@@ -1,6 +1,7 @@
 using System.Data.Common;
 using System.Diagnostics;
 using System.Globalization;
+using System.Runtime;
 using Npgsql;
 
 namespace ShardForge.Benchmarks.Sql;
@@ -33,7 +34,7 @@ internal static class SqlBenchmark
                     databases.Add(postgres);
             }
 
-            Console.WriteLine($"{"a second",-38} callers {string.Concat(databases.Select(static database => $"{database.Name,14}"))}");
+            Console.WriteLine($"{"a second",-41} callers {string.Concat(databases.Select(static database => $"{database.Name,14}"))}");
             await LoadAsync(databases, rows);
             foreach (SqlWorkload workload in SqlWorkload.All(rows))
             {
@@ -90,9 +91,11 @@ internal static class SqlBenchmark
             await SqlWorkload.FillAsync(connection, "accounts", SqlWorkload.AccountCount, static id => $"({id},1000)");
         });
 
-        // A smaller table of the same kind warms up.
-        foreach ((string table, int count) in ((string, int)[])[("warm_items", rows / 4), ("items", rows)])
+        // Two smaller tables of the same kind warm up: code is profiled in one round, and runs optimised from the next.
+        foreach ((string table, int count, string state) in
+            ((string, int, string)[])[("cold_items", rows / 8, ", cold"), ("warm_items", rows / 8, ", warming"), ("items", rows, "")])
         {
+            await WaitForCompilerAsync();
             await InTurnsAsync(0, connection => RunAsync(connection, SqlWorkload.ItemsTable(table)));
             List<double> asText = await InTurnsAsync(count / 2, connection =>
             {
@@ -100,7 +103,6 @@ internal static class SqlBenchmark
                 return SqlWorkload.FillAsync(connection, table, count / 2,
                     id => $"({id},{count - 1 - id},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
             });
-            string state = count < rows ? ", cold" : "";
             Print($"rows loaded, 1,000 in one text{state}", 1, asText);
             Print($"rows loaded, prepared{state}", 1, await InTurnsAsync(count - (count / 2),
                 connection => SqlWorkload.FillPreparedAsync(connection, table, count / 2, count, new Random(2))));
@@ -109,6 +111,18 @@ internal static class SqlBenchmark
         }
 
         await InTurnsAsync(0, static connection => RunAsync(connection, connection is NpgsqlConnection ? "vacuum analyze" : "analyze"));
+    }
+
+    // It works behind the callers, and falls far behind where they take every processor.
+    private static async Task WaitForCompilerAsync()
+    {
+        for (int i = 0; i < 30; i++)
+        {
+            long before = JitInfo.GetCompiledMethodCount();
+            await Task.Delay(300);
+            if (JitInfo.GetCompiledMethodCount() - before < 5)
+                return;
+        }
     }
 
     private static async Task RunAsync(DbConnection connection, string text)
@@ -149,6 +163,6 @@ internal static class SqlBenchmark
     {
         string figures = string.Concat(speeds.Select(static speed => string.Create(CultureInfo.InvariantCulture, $"{speed,14:#,0.0}")));
         string ratios = string.Concat(speeds.Skip(1).Select(speed => string.Create(CultureInfo.InvariantCulture, $"{speeds[0] / speed,8:0.00}")));
-        Console.WriteLine($"{name,-38} {callers,7} {figures}{ratios}");
+        Console.WriteLine($"{name,-41} {callers,7} {figures}{ratios}");
     }
 }

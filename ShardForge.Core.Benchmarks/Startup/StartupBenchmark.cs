@@ -74,13 +74,8 @@ internal static class StartupBenchmark
 
     private static async Task<FirstWrite> StartChildAsync(string directory)
     {
-        string program = typeof(StartupBenchmark).Assembly.Location;
-        ProcessStartInfo start = new(Environment.ProcessPath ?? "dotnet") { RedirectStandardOutput = true, UseShellExecute = false };
-        // Run through `dotnet run` this process is the program itself; run as `dotnet x.dll` it is the host, which needs to be told.
-        if (Path.GetFileNameWithoutExtension(start.FileName).Equals("dotnet", StringComparison.OrdinalIgnoreCase))
-            start.ArgumentList.Add(program);
-        start.ArgumentList.Add(FirstWriteProcess.Argument);
-        start.ArgumentList.Add(directory);
+        ProcessStartInfo start = OwnProgram.With([FirstWriteProcess.Argument, directory]);
+        start.RedirectStandardOutput = true;
 
         using CancellationTokenSource limit = new(s_childLimit);
         long begun = Stopwatch.GetTimestamp();
