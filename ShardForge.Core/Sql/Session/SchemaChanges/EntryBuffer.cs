@@ -79,7 +79,7 @@ internal sealed class EntryBuffer
                 return first.ToArray();
             for (int i = 0; i < places.Length; i++)
                 heads[i] = KeyWord.Of(KeyOf(places[i]).Span[depth..]);
-            heads.Sort(places);
+            RadixSort.Sort(heads, places);
             for (int end = heads.Length, start = end - 1; end > 0; end = start--)
             {
                 while (start > 0 && heads[start - 1] == heads[start])
