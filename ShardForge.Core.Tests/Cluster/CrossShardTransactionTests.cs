@@ -80,6 +80,9 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
                 for (int i = 1; i < Keys; i++)
                     Assert.That(Text(await transaction.GetAsync(Bytes($"k{i:00}"))), Is.EqualTo(first));
                 await transaction.CommitAsync();
+
+                // Reads that are answered at once would keep a thread of the pool for good, and it may have only two.
+                await Task.Yield();
             }
         });
         await Task.WhenAll(writers);

@@ -235,7 +235,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         // On another thread: a replica of this node answers on that of the caller.
         private async Task<ShardResponse> AskAheadAsync()
         {
-            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            await PoolTurn.Wait();
             using Deadline own = reader.Settings.StartDeadline(reader.Ending);
             return await AskAsync(own).ConfigureAwait(false);
         }

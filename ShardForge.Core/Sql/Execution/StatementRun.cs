@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types;
@@ -9,11 +10,12 @@ internal sealed class StatementRun : IAsyncDisposable
 {
     private const int RowsBetweenLooks = 64;
 
-    private static readonly TimeSpan s_turn = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan s_turn = TimeSpan.FromMilliseconds(10), s_sharedTurn = TimeSpan.FromMilliseconds(1);
 
     private Dictionary<object, object>? _results;
     private int _rowsSinceLook;
     private long? _turnBegun;
+    private bool _isLong;
 
     /// <summary>For what depends on nothing.</summary>
     public static StatementRun ForConstants { get; } =
@@ -109,21 +111,23 @@ internal sealed class StatementRun : IAsyncDisposable
 
     public void KeepResult(object owner, object result) => (_results ??= new(ReferenceEqualityComparer.Instance))[owner] = result;
 
-    /// <summary>Gives the thread up every few milliseconds of work, so that a statement that never waits does not hold its
-    /// caller.</summary>
+    /// <summary>Gives the thread up every few milliseconds of work, so that a statement that never waits holds neither its
+    /// caller nor the node.</summary>
     /// <remarks><paramref name="rows"/>: the work since the last call; by default that of starting an operator.</remarks>
-    public System.Runtime.CompilerServices.ConfiguredTaskAwaitable YieldIfDue(int rows = 16)
+    public PoolTurn YieldIfDue(int rows = 16)
     {
         Cancellation.ThrowIfCancellationRequested();
-        bool isDue = false;
-        if ((_rowsSinceLook += rows) >= RowsBetweenLooks)
-        {
-            long now = TimeProvider.System.GetTimestamp();
-            isDue = TimeProvider.System.GetElapsedTime(_turnBegun ??= now, now) >= s_turn;
-            (_rowsSinceLook, _turnBegun) = (0, isDue ? null : _turnBegun);
-        }
+        if ((_rowsSinceLook += rows) < RowsBetweenLooks)
+            return default;
+        _rowsSinceLook = 0;
+        long now = TimeProvider.System.GetTimestamp();
+        TimeSpan passed = TimeProvider.System.GetElapsedTime(_turnBegun ??= now, now);
 
-        return Task.CompletedTask.ConfigureAwait(isDue ? ConfigureAwaitOptions.ForceYielding : ConfigureAwaitOptions.None);
+        // Each step of another caller's commit waits for a turn of every long statement.
+        if (passed < s_turn && !(_isLong && passed >= s_sharedTurn && ThreadPool.PendingWorkItemCount > 0))
+            return default;
+        (_isLong, _turnBegun) = (true, null);
+        return PoolTurn.Wait();
     }
 
     /// <summary>Ends what was begun and not read to its end.</summary>

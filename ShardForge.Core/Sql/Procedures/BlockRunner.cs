@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using ShardForge.Common;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
@@ -149,7 +150,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         {
             cancellationToken.ThrowIfCancellationRequested();
             if (++_rounds % RoundsPerYield == 0)
-                await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+                await PoolTurn.Wait();
             jump = await RunAsync(loop.Steps).ConfigureAwait(false);
             if (jump?.Kind == JumpKind.Continue && (jump.Target ?? loop.Label) == loop.Label)
                 jump = null;
