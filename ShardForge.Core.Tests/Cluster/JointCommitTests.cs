@@ -172,6 +172,55 @@ public sealed class JointCommitTests
     }
 
     [Test]
+    public async Task R57_No_entry_under_the_range_of_a_split_comes_before_the_split()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        JointPart first = Hold(node);
+        Assert.That(first.Shard.TryFixAt(first, node.Node.Timestamps.NextAtOnce()), Is.True);
+        Assert.That(first.Shard.TryBeginAppend(first, out JointEntry entry), Is.True);
+        Task<int> split = node.Node.SplitShardAsync(1, firstSlot: ushort.MaxValue, CancellationToken.None);
+        await UntilAsync(() => first.Write!.Leader.ToPropose.Count > 0 || split.IsCompleted, "the split is queued");
+        JointPart second = Hold(node, "l");
+        Assert.That(second.Shard.TryFixAt(second, node.Node.Timestamps.NextAtOnce()), Is.True);
+
+        bool isAppending = second.Shard.TryBeginAppend(second, out _);
+        second.Shard.EndAppend(second, index: null);
+        Append(first, entry);
+        await split;
+        Assert.That(isAppending, Is.False);
+    }
+
+    [Test]
+    public async Task R57_Its_timestamp_is_above_the_versions_of_its_keys()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.PutAsync("ready", "now");
+        Timestamp early = node.Node.Timestamps.NextAtOnce();
+        await node.PutAsync("k", "newer");
+        JointPart part = Hold(node);
+
+        bool isFixed = part.Shard.TryFixAt(part, early);
+        part.Shard.EndAppend(part, index: null);
+        Assert.That(isFixed, Is.False);
+    }
+
+    [Test]
+    public async Task R57_What_it_has_read_is_not_written_below_it_and_counts_only_while_the_replica_leads()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        JointPart reader = Hold(node, "k", read: "l"), writer = Hold(node, "l");
+        Timestamp early = node.Node.Timestamps.NextAtOnce();
+        Assert.That(reader.Shard.TryFixAt(reader, node.Node.Timestamps.NextAtOnce()), Is.True);
+
+        bool isFixed = writer.Shard.TryFixAt(writer, early), hadRight = reader.Shard.HasReadRight(reader);
+        reader.Shard.Stop(new InsufficientMemoryException("planned"));
+        bool hasRight = reader.Shard.HasReadRight(reader);
+        foreach (JointPart part in (JointPart[])[reader, writer])
+            part.Shard.EndAppend(part, index: null);
+        Assert.That((isFixed, hadRight, hasRight), Is.EqualTo((false, true, false)));
+    }
+
+    [Test]
     public async Task R57_A_batch_shares_no_key_with_a_put_in_flight()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
@@ -182,18 +231,20 @@ public sealed class JointCommitTests
         Assert.That(node.Node.Replicas.Single().WritesUnderWay, Is.Zero);
     }
 
-    private static JointPart PartOf(ShardForgeCluster node, string key)
+    private static JointPart PartOf(ShardForgeCluster node, string key, string? read = null)
     {
         TransactionContext context = node.Node.Transactions;
         Timestamp now = context.Timestamps.NextAtOnce();
         CommitSpec spec = new() { Id = context.NextId(), Age = now, Known = now, Writes = [new KeyWrite(Bytes(key), Bytes("v"))] };
+        if (read is not null)
+            spec = spec with { Start = now, ReadKeys = [Bytes(read)] };
         ShardMap map = context.Router.Maps.Current!;
         return JointPlan.TryCreate(spec, map, context.FindLoneReplica!)!.Single();
     }
 
-    private static JointPart Hold(ShardForgeCluster node, string key = "k")
+    private static JointPart Hold(ShardForgeCluster node, string key = "k", string? read = null)
     {
-        JointPart part = PartOf(node, key);
+        JointPart part = PartOf(node, key, read);
         Assert.That(part.Shard.TryHold(part), Is.True);
         return part;
     }

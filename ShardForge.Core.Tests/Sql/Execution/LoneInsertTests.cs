@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Sql;
+using ShardForge.Sql.Session;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 
@@ -73,6 +74,25 @@ public sealed class LoneInsertTests(bool keepsCommand)
         await other.RunAsync("commit");
 
         Assert.That(await waiting, Is.EqualTo("23505"));
+    }
+
+    [Test]
+    public async Task An_index_that_is_committed_while_it_builds_its_row_gets_that_row()
+    {
+        InterruptingTime time = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
+        await using ShardForgeConnection connection = await node.OpenAsync(Table);
+        Func<object?, object?, Task> insert = await WarmAsync(connection);
+        await using ShardForgeConnection other = await node.Sql.OpenConnectionAsync();
+        Task? change = null;
+        await Task.Factory.StartNew(() =>
+        {
+            InterruptingTime.Next = () => (change = Task.Run(() => other.RunAsync("create unique index on t ((id / 10)) where id > 9"))).Wait();
+            return insert(10, 10);
+        }, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default).Unwrap();
+
+        Assert.That(change, Is.Not.Null);
+        Assert.That(await insert(11, 11).StateAsync(), Is.EqualTo("23505"));
     }
 
     [Test]
@@ -162,5 +182,23 @@ public sealed class LoneInsertTests(bool keepsCommand)
             command.Parameters.AddWithValue("code", code).DbType = System.Data.DbType.Int32;
             Assert.That(await command.ExecuteNonQueryAsync(), Is.EqualTo(1));
         };
+    }
+
+    /// <summary>Does something in the middle of a statement, which asks for the time after it has looked at the catalog.</summary>
+    private sealed class InterruptingTime : TimeProvider
+    {
+        [field: ThreadStatic]
+        public static Action? Next { get; set; }
+
+        public override DateTimeOffset GetUtcNow()
+        {
+            if (Next is { } action && Environment.StackTrace.Contains(nameof(SqlSession.CreateContext), StringComparison.Ordinal))
+            {
+                Next = null;
+                action();
+            }
+
+            return base.GetUtcNow();
+        }
     }
 }

@@ -256,10 +256,9 @@ public sealed class ShortWayTests
         await RunAsync(connection, "create table t (id int primary key); insert into t values (1)");
         for (int i = 0; i < 3; i++)
         {
-            await RunAsync(connection, "begin");
+            await using ShardForgeDbTransaction transaction = await connection.BeginTransactionAsync();
             await RunAsync(connection, "select * from t where id = 1");
             Assert.That(await SqlAnswers.AnswerAsync(connection, "set transaction isolation level serializable"), Is.EqualTo("ERROR 25001"));
-            await RunAsync(connection, "rollback");
         }
     }
 
