@@ -7,11 +7,11 @@ public sealed class LongStatementTests
 {
     [TestCase("select count(*) from generate_series(1, 1000000000000)")]
     [TestCase("do $$ begin loop null; end loop; end $$")]
-    public async Task More_of_them_than_the_pool_has_threads_all_get_their_turn_and_so_does_a_write(string endless)
+    public async Task Other_work_waits_for_one_turn_of_each_and_no_longer(string endless)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         using CancellationTokenSource stop = new();
-        using CountdownEvent begun = new(ThreadPool.ThreadCount + 48);
+        using CountdownEvent begun = new(ThreadPool.ThreadCount + 16);
         Task[] statements = [.. Enumerable.Range(0, begun.InitialCount).Select(_ => Task.Run(async () =>
         {
             begun.Signal();
@@ -25,8 +25,10 @@ public sealed class LongStatementTests
         {
             try
             {
-                Assert.That(begun.Wait(TimeSpan.FromSeconds(20)), Is.True, "all have begun");
+                Assert.That(begun.Wait(TimeSpan.FromSeconds(30)), Is.True, "all have begun");
                 node.PutAsync("key", "value").AsTask().GetAwaiter().GetResult();
+                long[] turns = [.. Enumerable.Range(0, 11).Select(static _ => CountTurnsBeforeOwn()).Order()];
+                Assert.That(turns[turns.Length / 2], Is.LessThan(4 * statements.Length));
                 Assert.That(statements.Count(static statement => statement.IsCompleted), Is.Zero);
             }
             finally
@@ -36,5 +38,11 @@ public sealed class LongStatementTests
         }, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
         await Task.WhenAll([watch, .. statements]).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await watch;
+    }
+
+    private static long CountTurnsBeforeOwn()
+    {
+        long before = ThreadPool.CompletedWorkItemCount;
+        return Task.Run(static () => ThreadPool.CompletedWorkItemCount).GetAwaiter().GetResult() - before;
     }
 }

@@ -254,10 +254,11 @@ public sealed class ShortWayTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (id int primary key); insert into t values (1)");
+        await using ShardForgeCommand query = new("select * from t where id = 1", connection);
         for (int i = 0; i < 3; i++)
         {
             await using ShardForgeDbTransaction transaction = await connection.BeginTransactionAsync();
-            await RunAsync(connection, "select * from t where id = 1");
+            Assert.That(await query.ExecuteScalarAsync(), Is.EqualTo(1));
             Assert.That(await SqlAnswers.AnswerAsync(connection, "set transaction isolation level serializable"), Is.EqualTo("ERROR 25001"));
         }
     }
