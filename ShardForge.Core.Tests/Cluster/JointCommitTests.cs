@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Consensus;
 using ShardForge.Node;
 using ShardForge.Replication;
@@ -109,6 +110,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
+    [SuppressMessage("Usage", "MA0012", Justification = "It plays the runtime.")]
     public async Task R57_A_commit_that_a_fault_leaves_in_doubt_is_found_or_made_again([Values] bool isWritten)
     {
         FaultyFileSystem files = new();
