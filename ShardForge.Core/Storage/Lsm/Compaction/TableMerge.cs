@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Table;
 
@@ -170,6 +171,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter
     private bool IsOldestStripe(ulong sequence) => task.Snapshots.Length == 0 || sequence <= task.Snapshots[0];
 
     /// <summary>Whether a deeper level may have something of the key's group. Keys come in order, so each level is walked once.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private bool HasDeeper(ReadOnlySpan<byte> key)
     {
         for (int level = 0; level < task.Deeper.Length; level++)

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using K4os.Compression.LZ4;
 using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
@@ -78,8 +77,7 @@ internal readonly ref struct StoredBlock(string path, long offset, ReadOnlySpan<
             return;
         }
 
-        int decoded = LZ4Codec.Decode(_content, target);
-        if (decoded != contentBytes)
-            throw new CorruptionException(path, offset, $"a compressed block gave {decoded:N0} bytes instead of {contentBytes:N0}.");
+        if (!Lz4Decoder.TryDecode(_content, target))
+            throw new CorruptionException(path, offset, $"a compressed block does not give its {contentBytes:N0} bytes.");
     }
 }

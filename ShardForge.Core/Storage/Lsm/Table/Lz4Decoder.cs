@@ -1,0 +1,91 @@
+using System.Runtime.CompilerServices;
+using System.Runtime.Intrinsics;
+
+namespace ShardForge.Storage.Lsm.Table;
+
+/// <summary>Reads the LZ4 block format, which <see cref="Lz4Encoder"/> describes. It is own code for the same reason: blocks are read from
+/// the disk most when a process is young.</summary>
+/// <remarks>Copies go by whole vectors where both sides have room for one more, and what is too much is overwritten by the next sequence.
+/// Whatever the bytes are, nothing outside of the two spans is touched.</remarks>
+internal static unsafe class Lz4Decoder
+{
+    private const int MatchMin = 4, NibbleMax = 15, Step = 16;
+
+    /// <returns>False: the bytes are no block, or one of another length than the target.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public static bool TryDecode(ReadOnlySpan<byte> encoded, Span<byte> target)
+    {
+        fixed (byte* source = encoded, start = target)
+        {
+            byte* from = source, fromEnd = source + encoded.Length, to = start, toEnd = start + target.Length;
+            while (from < fromEnd)
+            {
+                int token = *from++;
+                long count = token >> 4;
+                if (count == NibbleMax)
+                    count += ReadMore(ref from, fromEnd);
+                long room = Math.Min(fromEnd - from, toEnd - to);
+                if (count > room)
+                    return false;
+                if (count + Step <= room)
+                    CopyVectors(from, to, count);
+                else
+                    Buffer.MemoryCopy(from, to, count, count);
+                from += count;
+                to += count;
+                if (fromEnd - from < sizeof(ushort))
+                    return from == fromEnd && to == toEnd;
+
+                int distance = from[0] | (from[1] << 8);
+                from += sizeof(ushort);
+                count = MatchMin + (token & NibbleMax);
+                if (count == MatchMin + NibbleMax)
+                    count += ReadMore(ref from, fromEnd);
+                if (distance == 0 || distance > to - start || count > toEnd - to)
+                    return false;
+                if (distance >= Step && count + Step <= toEnd - to)
+                    CopyVectors(to - distance, to, count);
+                else
+                    Repeat(to - distance, to, count);
+                to += count;
+            }
+
+            return false;
+        }
+    }
+
+    // Bytes that end inside the number give one that is too large for any target.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static long ReadMore(ref byte* from, byte* end)
+    {
+        for (long more = 0; from < end;)
+        {
+            more += *from;
+            if (*from++ != byte.MaxValue)
+                return more;
+        }
+
+        return uint.MaxValue;
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static void CopyVectors(byte* from, byte* to, long count)
+    {
+        long at = 0;
+        do
+            Vector128.Load(from + at).Store(to + at);
+        while ((at += Step) < count);
+    }
+
+    // A match may reach into what it writes itself, as "ab" becomes "ababab" by distance 2 and length 4. What is written is the pattern
+    // again, so each piece can be twice as long as the one before.
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private static void Repeat(byte* from, byte* to, long count)
+    {
+        for (long at = 0, piece; at < count; at += piece)
+        {
+            piece = Math.Min(count - at, to + at - from);
+            Buffer.MemoryCopy(from, to + at, piece, piece);
+        }
+    }
+}
