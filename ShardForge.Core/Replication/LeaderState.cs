@@ -182,8 +182,7 @@ internal sealed class LeaderState(
     public void NoteResolvedLocked(RegisteredWrite write, Timestamp commit)
     {
         Invariant.Check(!write.IsRemoved && write.BlockedKeyCount == 0);
-        foreach (ulong hash in write.KeyHashes)
-            Recent.Note(hash, commit);
+        Recent.Note(write, commit);
     }
 
     /// <summary>Fixes M; that of a joint write may rise once more. From now on reads at or above it wait.</summary>
@@ -191,8 +190,7 @@ internal sealed class LeaderState(
     {
         Invariant.Check(write.CommitTimestamp < commit && !write.IsRemoved && write.BlockedKeyCount == 0);
         write.CommitTimestamp = commit;
-        foreach (ulong hash in write.KeyHashes)
-            Recent.Note(hash, commit);
+        Recent.Note(write, commit);
         _latches.NoteFixed(write);
     }
 

@@ -1,3 +1,5 @@
+using System.Numerics;
+
 namespace ShardForge.Replication;
 
 /// <summary>
@@ -5,7 +7,8 @@ namespace ShardForge.Replication;
 /// replica's gate, read by any.
 /// </summary>
 /// <remarks>
-/// One timestamp per bucket of keys. Invariant: every version of a key, applied or fixed, is at or below its bucket. It holds at the start,
+/// One timestamp per bucket of keys, and one per bucket of indexes.
+/// Invariant: every version of a key, applied or fixed, is at or below its bucket. It holds at the start,
 /// because a new leader's fresh timestamp is above every M fixed before (R06: M passes the oracle's last by at most one; R10), and every M
 /// fixed since is noted here.
 /// </remarks>
@@ -15,14 +18,26 @@ internal sealed class RecentVersions
     private const int BucketCount = 1024;
 
     private readonly ulong[] _buckets = new ulong[BucketCount];
+    private readonly ulong[] _indexes = new ulong[IndexBuckets.Count];
 
-    public void Start(Timestamp above) => Array.Fill(_buckets, above.Value);
+    public void Start(Timestamp above)
+    {
+        Array.Fill(_buckets, above.Value);
+        Array.Fill(_indexes, above.Value);
+    }
 
     public Timestamp Bound(ulong keyHash) => new(Volatile.Read(ref _buckets[keyHash % BucketCount]));
 
-    public void Note(ulong keyHash, Timestamp version)
+    /// <summary>Of all keys in a range; <see cref="Timestamp.Max"/> unless it lies within one index of a table.</summary>
+    public Timestamp Bound(KeyRange range) => IndexBuckets.Of(range) is { } bucket ? new(Volatile.Read(ref _indexes[bucket])) : Timestamp.Max;
+
+    public void Note(RegisteredWrite write, Timestamp version)
     {
-        ref ulong bucket = ref _buckets[keyHash % BucketCount];
-        Volatile.Write(ref bucket, Math.Max(bucket, version.Value));
+        foreach (ulong hash in write.KeyHashes)
+            Raise(ref _buckets[hash % BucketCount], version);
+        for (ulong bits = write.Indexes; bits != 0; bits &= bits - 1)
+            Raise(ref _indexes[BitOperations.TrailingZeroCount(bits)], version);
     }
+
+    private static void Raise(ref ulong bucket, Timestamp version) => Volatile.Write(ref bucket, Math.Max(bucket, version.Value));
 }

@@ -134,6 +134,9 @@ internal sealed class RegisteredWrite(WriteRequest request, TaskCreationOptions 
     /// <summary>Hashes of its keys, in the order of the request.</summary>
     public ulong[] KeyHashes { get; } = HashesOf(request);
 
+    /// <summary>A bit for each of the <see cref="IndexBuckets"/> that it writes to.</summary>
+    public ulong Indexes { get; } = IndexBuckets.Of(request.Writes);
+
     /// <summary>Keys on which it waits for others.</summary>
     public int BlockedKeyCount { get; set; }
 

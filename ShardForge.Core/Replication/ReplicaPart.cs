@@ -46,6 +46,11 @@ internal abstract class ReplicaPart(ReplicaCore core)
         return (leader, null);
     }
 
+    /// <summary>Whether no version above a timestamp is applied in a range. False also where that is not known.</summary>
+    /// <remarks>Asked after the look at the locks: one that was gone by then has left its version in the bounds.</remarks>
+    protected bool IsKnownUnchanged(KeyRange range, Timestamp after) =>
+        Core.Leader is { IsServing: true } leader && leader.Recent.Bound(range) <= after;
+
     /// <summary>What every read at a timestamp R begins with (R07).</summary>
     protected async ValueTask<(LeaderState? Leader, ShardResponse? Refusal)> EnterAtAsync(
         Timestamp readAt, CancellationToken cancellationToken)

@@ -131,7 +131,7 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
         bool isCut = false;
         if (resolved <= request.After)
             resolved = request.After;
-        else if (changes.TryCollect(request.After, resolved, filter, page, out isCut))
+        else if (changes.TryCollect(request.After, resolved, filter, page, out isCut) || IsKnownUnchanged(request.Range, request.After))
             _catchUps.End(request.Watch);
         else if (CatchUp(shape, request, filter, ref resolved, page, ref isCut, out isQueued) is { } refusal)
             return refusal;

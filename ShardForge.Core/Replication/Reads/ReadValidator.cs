@@ -108,8 +108,8 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
 
             // A table may be far larger than what was written of late. Its rows do not expire, so only a write changes them.
             // A lock that ended meanwhile may be gone from the engine before its version is in the buffer.
-            if (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables && !mayBeLocked.HasAny(range)
-                && changes.IsKnownUnchanged(range, reads.Start, reads.Commit))
+            if (IsKnownUnchanged(range, reads.Start) || (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables
+                && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, reads.Start, reads.Commit)))
                 continue;
             Func<ReadOnlySpan<byte>, bool>? isHidden = shape.MayHoldForeign ? shape.HidesEngineKey : null;
             if (MvccReader.HasVersionBetween(engine, range, reads.Start, reads.Commit, snapshot, isHidden, vacant.Ranges))
