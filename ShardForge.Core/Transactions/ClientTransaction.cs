@@ -427,6 +427,10 @@ internal sealed class ClientTransaction
             calls?.Leave(bytes);
             Afterwards = commit?.Afterwards ?? Task.CompletedTask;
             _locks.Release(committed);
+
+            // A large array counts as old from its birth: even dead, it would keep all keys and values through the young collections.
+            if (commit is { HasLetGoOfWrites: true })
+                Array.Clear(committed);
         }
     }
 

@@ -48,6 +48,9 @@ internal readonly struct JointCommit(TransactionContext context, CommitSpec spec
                 // The transaction ends here, and so do its pessimistic locks.
                 foreach (JointPart part in parts)
                     part.Write!.Leader.PessimisticLocks.Release(spec.Id);
+
+                // The caller goes on above this frame, maybe with all of its next transaction.
+                Array.Clear(parts);
                 return commit;
             }
         }

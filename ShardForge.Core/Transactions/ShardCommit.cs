@@ -52,6 +52,10 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     /// </summary>
     public Task Afterwards { get; private set; } = Task.CompletedTask;
 
+    /// <summary>Once it has committed: whether nothing holds <see cref="CommitSpec.Writes"/> any more. Parts have arrays of their own.
+    /// </summary>
+    public bool HasLetGoOfWrites { get; private set; } = true;
+
     /// <summary>Commits.</summary>
     /// <returns>The timestamp of the commit.</returns>
     /// <exception cref="OutcomeUnknownException">It may or may not be committed.</exception>
@@ -113,6 +117,9 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     private async ValueTask<Timestamp> CommitInOneShardAsync(Deadline deadline)
     {
         using Activity? span = StartSpan("commit_shard", spec.Writes);
+
+        // An attempt that was given up may still be on its way when a later one is answered.
+        HasLetGoOfWrites = false;
         WriteRequest request = new()
         {
             Id = spec.Id,

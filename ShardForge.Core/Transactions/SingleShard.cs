@@ -20,13 +20,13 @@ internal static class SingleShard
         ShardRoute shard = map.Find(writes[0].Key.Span);
         for (int i = 1; i < writes.Length; i++)
         {
-            if (map.Find(writes[i].Key.Span) != shard)
+            if (!shard.Slots.Contains(map.PartitionRule.SlotOf(writes[i].Key.Span)))
                 return null;
         }
 
         for (int i = 0; i < readKeys.Count; i++)
         {
-            if (map.Find(readKeys[i].Span) != shard)
+            if (!shard.Slots.Contains(map.PartitionRule.SlotOf(readKeys[i].Span)))
                 return null;
         }
 

@@ -23,7 +23,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     private readonly long _created = context.TimeProvider.GetTimestamp();
     private readonly Lock _gate = new();
     private readonly Dictionary<byte[], HeldKey> _held = new(KeyComparer.Instance);
-    private Dictionary<ReadOnlyMemory<byte>, Timestamp>? _checkedFrom;       // held keys, and those read in the place of a lock
+    private KeyMoments? _checkedFrom;       // held keys, and those read in the place of a lock
     private bool _isOpen;
 
     /// <summary>A key that is locked: what it held, and when.</summary>
@@ -37,11 +37,10 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     public bool TryGet(byte[] key, out HeldKey held) => _held.TryGetValue(key, out held);
 
-    public bool IsChecked(byte[] key) => _checkedFrom?.ContainsKey(key) == true;
+    public bool IsChecked(byte[] key) => _checkedFrom?.Contains(key) == true;
 
     /// <summary>Notes from when on a key is checked at the commit. The first moment counts.</summary>
-    public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) =>
-        (_checkedFrom ??= new(MemoryKeyComparer.Instance)).TryAdd(key, readAt);
+    public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) => (_checkedFrom ??= new()).Add(key, readAt);
 
     /// <summary>Once, at the commit: <see cref="CommitSpec.LockedAt"/> of the writes.</summary>
     /// <param name="writes">All of the transaction.</param>
@@ -49,14 +48,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     public Timestamp[] MomentsOf(KeyWrite[] writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten)
     {
         unwritten = null;
-        if (_checkedFrom is null)
-            return [];
-        Timestamp[] moments = new Timestamp[writes.Length];
-        for (int i = 0; i < moments.Length; i++)
-            _checkedFrom.Remove(writes[i].Key, out moments[i]);
-        if (_checkedFrom.Count > 0)
-            unwritten = _checkedFrom.ToLookup(static key => key.Value, static key => key.Key);
-        return moments;
+        return _checkedFrom?.Take(writes, out unwritten) ?? [];
     }
 
     /// <summary>Takes a lock that this node keeps and that nobody has.</summary>

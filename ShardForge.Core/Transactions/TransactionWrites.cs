@@ -80,16 +80,31 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>All writes, in key order, as the shards take them.</summary>
     public KeyWrite[] ToArray()
     {
-        SortedMapEntry[] entries = Current.ToArray();
-        KeyWrite[] writes = new KeyWrite[entries.Length];
-        for (int i = 0; i < writes.Length; i++)
+        KeyWrite[] writes = new KeyWrite[Count];
+        if (Current.Root is { } root)
+            CopyTo(root, writes);
+        return writes;
+    }
+
+    // Returns what is left of the target.
+    private Span<KeyWrite> CopyTo(SortedMapNode node, Span<KeyWrite> target)
+    {
+        if (node is SortedMapInner inner)
         {
-            writes[i] = entries[i].Value is { } value
+            foreach (SortedMapNode child in inner.Children.AsSpan(0, node.Count))
+                target = CopyTo(child, target);
+            return target;
+        }
+
+        SortedMapEntry[] entries = ((SortedMapLeaf)node).Entries;
+        for (int i = 0; i < node.Count; i++)
+        {
+            target[i] = entries[i].Value is { } value
                 ? new KeyWrite(entries[i].Key, value) { LifeMilliseconds = _lives?.GetValueOrDefault(value) ?? 0 }
                 : new KeyWrite(entries[i].Key, Value: null);
         }
 
-        return writes;
+        return target[node.Count..];
     }
 
     /// <summary>Remembers what is written now.</summary>
