@@ -18,4 +18,14 @@ public sealed class RadixSortTests
         Assert.That(places.Select(place => given[place]), Is.EqualTo(numbers));
         Assert.That(places.Distinct().Count(), Is.EqualTo(count));
     }
+
+    [Test]
+    public void Numbers_that_rise_or_fall_but_for_one_are_sorted([Values(1, -1)] int step, [Values(-1, 0, 2_500, 4_999)] int odd)
+    {
+        ulong[] given = [.. Enumerable.Range(0, 5_000).Select(i => (ulong)(i == odd ? 10_007 : 10_000 + (step * i)))], numbers = [.. given];
+        long[] places = [.. Enumerable.Range(0, given.Length).Select(static place => (long)place)];
+        RadixSort.Sort(numbers, places);
+        Assert.That(numbers, Is.EqualTo(given.Order()));
+        Assert.That(places.Select(place => given[place]), Is.EqualTo(numbers));
+    }
 }

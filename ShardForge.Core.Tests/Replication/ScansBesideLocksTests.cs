@@ -80,6 +80,76 @@ internal sealed class ScansBesideLocksTests
         Assert.That((await Execute(shard, validate)).Status, Is.EqualTo(ShardStatus.Locked));
     }
 
+    [Test]
+    public async Task R07_Of_keys_that_are_read_together_those_under_a_lock_or_a_write_stay_unknown()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        await Execute(shard, Batch([("a", "1"), ("b", "1"), ("c", "1")]));
+        await PrewriteAsync(shard, "b");
+        shard.Group.HoldsCommits = true;
+        Task<ShardResponse> write = Execute(shard, Put("c", "2"));
+        Assert.That(ReadNow(shard[1]), Is.EqualTo("1 ? ? -"));
+        Assert.That(ReadNow(shard[2]), Is.EqualTo("? ? ? ?"));
+        shard.Group.Commit();
+        await write;
+        Assert.That(ReadNow(shard[1]), Is.EqualTo("1 ? 2 -"));
+        Assert.That(ReadNow(shard[1], shard.Oracle.Take()), Is.EqualTo("? ? ? ?"), "a timestamp that the leader has not heard of");
+
+        static string ReadNow(ShardReplica replica, Timestamp? at = null)
+        {
+            using ReadBatch batch = ReadBatch.Rent();
+            foreach (byte key in "abcd"u8)
+                batch.AddBlank(1)[0] = key;
+            replica.ReadNow(batch, [0, 1, 2, 3], default, at ?? replica.Options.Timestamps.LastKnown);
+            return string.Join(' ', Enumerable.Range(0, 4).Select(
+                place => batch.TryGetValue(place, out ReadOnlySpan<byte> value) ? Text(value.ToArray()) : batch.IsKnown(place) ? "-" : "?"));
+        }
+    }
+
+    public enum Meanwhile
+    {
+        AnotherIndexIsWritten,
+        ARowIsWritten,
+        ALockFromBeforeIsCommitted,
+        AnotherLeaderWritesARow,
+    }
+
+    [Test]
+    public async Task R16_The_rows_of_a_table_are_walked_through_only_where_one_may_have_changed([Values] Meanwhile meanwhile)
+    {
+        ConcurrentBag<KeyRange> walks = [];
+        HookedEngineFactory engines = new(StorageEngines.InMemory()) { OnScan = walks.Add };
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync(configure: options => options with { StorageEngine = engines });
+        byte[] row = NamespaceKey.Create(KeyNamespace.Tables, [0x81, 0x6C, 0x81, 1, 0x80], default);
+        byte[] entry = NamespaceKey.Create(KeyNamespace.Tables, [0x81, 0x6C, 0x81, 2, 0x80], default);
+        KeyRange rows = NamespaceKey.Prefix(KeyNamespace.Tables, [0x81, 0x6C, 0x81, 1]);
+        await Execute(shard, Batch([]) with { Writes = [new(row, Bytes("1"))] });
+        WriteRequest? open = meanwhile == Meanwhile.ALockFromBeforeIsCommitted ? await PrewriteAsync(shard, [row]) : null;
+        shard.Oracle.Take();
+        Timestamp start = shard.Oracle.Take();
+        if (meanwhile == Meanwhile.AnotherLeaderWritesARow)
+            shard.Group.Elect(shard[2].Options.Replica);
+        bool isChanged = meanwhile != Meanwhile.AnotherIndexIsWritten;
+        await Execute(shard, open is not null ? open with { Step = WriteStep.Decide, Prewrite = null, CommitAt = shard.Oracle.Take() }
+            : Batch([]) with { Writes = isChanged ? [new(entry, null), new(row, null)] : [new(entry, null)] });
+        if (meanwhile == Meanwhile.AnotherLeaderWritesARow)
+            shard.Group.Elect(shard[1].Options.Replica);
+        Timestamp now = shard.Oracle.Take();
+        walks.Clear();
+
+        ValidateRequest validate = new() { Transaction = NewId(), Start = start, Age = start, Commit = now, ReadKeys = [], ReadRanges = [rows] };
+        Assert.That((await Execute(shard, validate)).Status, Is.EqualTo(isChanged ? ShardStatus.Conflict : ShardStatus.Ok));
+        ChangesRequest feed = new() { Watch = NewId(), Range = rows, Slots = SlotRange.All, After = start, UpTo = now, BytesMax = 1_000 };
+        ShardResponse changes = await Execute(shard, feed);
+        Assert.That(changes.Timestamp, Is.GreaterThanOrEqualTo(now));
+        Assert.That(changes.Value.AsSpan().IndexOf(row) >= 0, Is.EqualTo(isChanged));
+        Assert.That(walks, Has.Count.EqualTo(isChanged ? 2 : 0));
+
+        // A range over both indexes has no bound.
+        validate = validate with { ReadRanges = [KeyRange.Between(rows.Start, NamespaceKey.Prefix(KeyNamespace.Tables, [0x81, 0x6C]).End)] };
+        Assert.That((await Execute(shard, validate)).Status, Is.EqualTo(ShardStatus.Conflict));
+    }
+
     private static Task<WriteRequest> PrewriteAsync(ScriptedShard shard, params string[] keys) =>
         PrewriteAsync(shard, Array.ConvertAll(keys, Bytes));
 

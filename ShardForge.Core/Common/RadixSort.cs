@@ -18,9 +18,24 @@ internal static class RadixSort
             return;
         }
 
+        // Columns often rise or fall with the key of their rows.
         ulong differing = 0;
-        foreach (ulong number in numbers)
-            differing |= number ^ numbers[0];
+        bool rises = false, falls = false;
+        for (int i = 1; i < numbers.Length; i++)
+        {
+            differing |= numbers[i] ^ numbers[0];
+            rises |= numbers[i] >= numbers[i - 1];
+            falls |= numbers[i] < numbers[i - 1];
+        }
+
+        if (!rises)
+        {
+            numbers.Reverse();
+            items.Reverse();
+        }
+
+        if (!rises || !falls)
+            return;
         Span<ulong> from = numbers, to = GC.AllocateUninitializedArray<ulong>(numbers.Length);
         Span<long> fromItems = items, toItems = GC.AllocateUninitializedArray<long>(numbers.Length);
         while (differing != 0)

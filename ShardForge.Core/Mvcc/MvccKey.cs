@@ -234,8 +234,9 @@ internal static class MvccKey
 
     private static byte[] Bound(ReadOnlySpan<byte> userKey)
     {
-        byte[] bound = new byte[BytesMax(userKey.Length)];
-        return bound[..WritePrefix(bound, KeySpace.Version, userKey)];
+        const int StackBytes = 128;
+        Span<byte> bound = BytesMax(userKey.Length) <= StackBytes ? stackalloc byte[StackBytes] : new byte[BytesMax(userKey.Length)];
+        return bound[..WritePrefix(bound, KeySpace.Version, userKey)].ToArray();
     }
 
     private static int WriteEscaped(Span<byte> target, ReadOnlySpan<byte> userKey)

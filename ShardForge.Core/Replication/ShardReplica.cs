@@ -221,6 +221,10 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value) =>
         _pointReads.TryGetNow(known, epoch, readAt, out value);
 
+    /// <summary>See <see cref="PointReads.ReadNow"/>.</summary>
+    public void ReadNow(ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt) =>
+        _pointReads.ReadNow(batch, places, epoch, readAt);
+
     /// <summary>See <see cref="PointReads.Peek"/>.</summary>
     public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) => _pointReads.Peek(key, epoch, readAt);
 

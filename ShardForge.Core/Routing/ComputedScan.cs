@@ -25,7 +25,14 @@ internal sealed class ComputedScan(Router router, ScanSettings settings, Timesta
 
     private sealed record Part(ShardRoute Shard, KeyRange Rest);
 
-    private sealed record Page(IScanResult? Result, IReadOnlyList<Part> Next);
+    private sealed record Page(IScanResult? Result, IReadOnlyList<Part> Next)
+    {
+        public static Page Completed(IScanResult result, IReadOnlyList<Part> next)
+        {
+            result.Complete();
+            return new Page(result, next);
+        }
+    }
 
     public async IAsyncEnumerable<IScanResult> RunAsync(
         KeyRange range, [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken)
@@ -95,16 +102,16 @@ internal sealed class ComputedScan(Router router, ScanSettings settings, Timesta
         }
 
         if ((response.Entries is [{ Key: [] } only] ? program.Decode(only.Value) : response.Computed) is { } computed)
-            return new Page(computed, response.HasMore ? [part with { Rest = From(part.Rest, response.Value!) }] : []);
+            return Page.Completed(computed, response.HasMore ? [part with { Rest = From(part.Rest, response.Value!) }] : []);
         IScanResult result = program.Begin();
         for (int i = 0; i < response.Entries.Count; i++)
         {
             if (i > 0 && result.IsFull)
-                return new Page(result, [part with { Rest = From(part.Rest, response.Entries[i].Key) }]);
+                return Page.Completed(result, [part with { Rest = From(part.Rest, response.Entries[i].Key) }]);
             result.Add(response.Entries[i].Key, response.Entries[i].Value);
         }
 
-        return new Page(result, response.HasMore ? [part with { Rest = From(part.Rest, [.. response.Entries[^1].Key, 0]) }] : []);
+        return Page.Completed(result, response.HasMore ? [part with { Rest = From(part.Rest, [.. response.Entries[^1].Key, 0]) }] : []);
     }
 
     private static KeyRange From(KeyRange range, byte[] start) =>

@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Replication.Reads;
 
@@ -8,6 +10,9 @@ namespace ShardForge.Routing;
 /// concurrent use.</remarks>
 internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplica?> findReplica)
 {
+    // Keys of a batch that are sorted out by shard at a time.
+    private const int WindowKeys = 256, Taken = -1;
+
     /// <summary>Reads a key as of a timestamp; <see cref="Timestamp.Max"/>: its newest value.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
     {
@@ -24,6 +29,29 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             && replica.TryGetNow(known, route.Epoch, readAt, out value);
     }
 
+    /// <summary>Reads the keys of a batch, those of each shard together. What is not known here and now stays unknown.</summary>
+    [SkipLocalsInit]
+    public void Read(ReadBatch batch, Timestamp readAt)
+    {
+        if (maps.Current is not { } map)
+            return;
+        Span<int> shardOfKey = stackalloc int[WindowKeys], places = stackalloc int[WindowKeys];
+        for (int first = 0; first < batch.Count; first += WindowKeys)
+        {
+            Span<int> shards = shardOfKey[..Math.Min(WindowKeys, batch.Count - first)];
+            for (int i = 0; i < shards.Length; i++)
+                shards[i] = map.IndexOf(batch.KeyAt(first + i));
+            for (int i = 0; i < shards.Length; i++)
+            {
+                if (shards[i] == Taken)
+                    continue;
+                ShardRoute route = map.Shards[shards[i]];
+                int count = TakeAllOfFirst(shards[i..], first + i, places);
+                findReplica(route.Shard)?.ReadNow(batch, places[..count], route.Epoch, readAt);
+            }
+        }
+    }
+
     /// <summary>See <see cref="PointReads.Peek"/>; null: absent, or not known here and now.</summary>
     public byte[]? Peek(ReadOnlySpan<byte> key, Timestamp readAt) =>
         maps.Current?.Find(key) is { } route ? findReplica(route.Shard)?.Peek(key, route.Epoch, readAt) : null;
@@ -33,13 +61,12 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         maps.Current?.Find(request.Key.Span) is { } route ? findReplica(route.Shard)?.TryLockNow(request, route.Epoch) : null;
 
     /// <summary>The first entries of a range, merged over its shards, of which none reads more than is needed.</summary>
-    /// <returns>Null: not here, or not now.</returns>
-    public List<KeyValuePair<byte[], byte[]>>? TryScan(
-        PlacedRange range, Timestamp readAt, bool reverse, int entriesMax, int bytesMax, out bool hasMore)
+    /// <returns>False: not here, or not now; what the page has got does not count.</returns>
+    public bool TryScan(PlacedRange range, Timestamp readAt, bool reverse, IScanResult page, int bytesMax, out bool hasMore)
     {
         hasMore = false;
         if (maps.Current is not { } map)
-            return null;
+            return false;
         List<RangeReader> readers = [];
         try
         {
@@ -55,18 +82,19 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
                 if (findReplica(route.Shard) is not { } replica
                     || !replica.TryOpenRange(range, prefixHash, route.Epoch, readAt, reverse, out RangeReader? reader))
                 {
-                    return null;
+                    return false;
                 }
 
                 if (reader is not null)
                     readers.Add(reader);
             }
 
-            return Merge(new ReaderOrder(readers, range.Keys, reverse), range, entriesMax, bytesMax, out hasMore);
+            hasMore = Merge(new ReaderOrder(readers, range.Keys, reverse), range, page, bytesMax);
+            return true;
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {
-            return null;        // a request meets it again, and tells
+            return false;        // a request meets it again, and tells
         }
         finally
         {
@@ -75,23 +103,34 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         }
     }
 
-    private static List<KeyValuePair<byte[], byte[]>> Merge(
-        ReaderOrder order, PlacedRange range, int entriesMax, long bytesLeft, out bool hasMore)
+    // No branch depends on a key's shard, which nobody could foresee.
+    private static int TakeAllOfFirst(Span<int> shards, int firstPlace, Span<int> places)
     {
-        List<KeyValuePair<byte[], byte[]>> entries = [];
-        for (; order.First is { } first; order.MoveNext())
+        int shard = shards[0], count = 0;
+        for (int i = 0; i < shards.Length; i++)
         {
-            if (range.IsWanted(first.Key))
-            {
-                KeyValuePair<byte[], byte[]> entry = new(first.Key.ToArray(), first.Value.ToArray());
-                entries.Add(entry);
-                bytesLeft -= entry.Key.Length + entry.Value.Length;
-                if (entries.Count >= entriesMax || bytesLeft <= 0)
-                    break;
-            }
+            int isOfIt = shards[i] == shard ? 1 : 0;
+            places[count] = firstPlace + i;
+            count += isOfIt;
+            shards[i] |= Taken * isOfIt;
         }
 
-        hasMore = order.First is not null;
-        return entries;
+        return count;
+    }
+
+    /// <returns>Whether there may be more.</returns>
+    private static bool Merge(ReaderOrder order, PlacedRange range, IScanResult page, long bytesLeft)
+    {
+        for (; order.First is { } first; order.MoveNext())
+        {
+            ReadOnlySpan<byte> key = first.Key, value = first.Value;
+            if (!range.IsWanted(key))
+                continue;
+            page.Add(key, value);
+            if (page.IsFull || (bytesLeft -= key.Length + value.Length) <= 0)
+                return true;
+        }
+
+        return false;
     }
 }

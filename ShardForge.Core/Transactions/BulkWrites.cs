@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Routing;
@@ -29,7 +30,8 @@ internal sealed class BulkWrites(TransactionContext context)
     public long Written => Interlocked.Read(ref _written);
 
     /// <summary>Adds a write; waits while too many parts are under way.</summary>
-    public ValueTask AddAsync(KeyWrite write, CancellationToken cancellationToken)
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public ValueTask AddAsync(in KeyWrite write, CancellationToken cancellationToken)
     {
         ShardId shard = context.Router.Maps.Current!.Find(write.Key.Span).Shard;
         if (!_filling.TryGetValue(shard, out Part? part))
@@ -99,7 +101,8 @@ internal sealed class BulkWrites(TransactionContext context)
 
         public long Bytes { get; private set; }
 
-        public void Add(KeyWrite write)
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        public void Add(in KeyWrite write)
         {
             if (Count == _writes.Length)
                 Array.Resize(ref _writes, 2 * Count);

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
+using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
@@ -14,6 +15,9 @@ internal sealed class SnapshotReads(TransactionContext context)
     // A reader that names no limit may still want few entries; one that goes on gets larger pages.
     private const int FirstPageEntries = 32, PageEntriesMax = 1_024;
 
+    // Some dozen for each shard.
+    private const int BatchKeysMax = 256;
+
     private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax);
 
     /// <summary>False: not known here and now. <paramref name="readAt"/>: <see cref="Timestamp.Max"/> for the newest value.</summary>
@@ -23,11 +27,18 @@ internal sealed class SnapshotReads(TransactionContext context)
         return context.Local is { } local && local.TryGet(key, readAt, out value) && !context.Stopping.IsCancellationRequested;
     }
 
-    /// <summary>The first entries of a range, a page at most; null: not known here and now.</summary>
-    public List<KeyValuePair<byte[], byte[]>>? TryScan(PlacedRange range, Timestamp readAt, bool reverse, int entriesMax, out bool hasMore)
+    /// <summary>Reads those keys of a batch that are known here and now. False: nothing of it counts.</summary>
+    public bool TryRead(ReadBatch batch, Timestamp readAt)
+    {
+        context.Local?.Read(batch, readAt);
+        return !context.Stopping.IsCancellationRequested;
+    }
+
+    /// <summary>The first entries of a range, until the page is full or has its bytes. False: not known here and now.</summary>
+    public bool TryScan(PlacedRange range, Timestamp readAt, bool reverse, IScanResult page, out bool hasMore)
     {
         hasMore = false;
-        return context.Local?.TryScan(range, readAt, reverse, entriesMax, _settings.PageBytesMax, out hasMore);
+        return context.Local?.TryScan(range, readAt, reverse, page, _settings.PageBytesMax, out hasMore) == true;
     }
 
     /// <summary>Asks the key's leader for a value and the timestamp of its version. <paramref name="readAt"/>: null for the newest.</summary>
@@ -42,8 +53,32 @@ internal sealed class SnapshotReads(TransactionContext context)
         return (response.Value, response.Timestamp);
     }
 
-    /// <summary>Asks the leaders for the keys at some places, and puts their values to the same places.</summary>
-    public async ValueTask<byte[]?[]> FillAsync(
+    /// <summary>Reads the keys at some places, and puts their values to the same places. <paramref name="places"/>: changed.</summary>
+    public ValueTask<byte[]?[]> FillAsync(
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        int openCount = 0;
+        for (int first = 0; first < places.Count; first += BatchKeysMax)
+        {
+            using ReadBatch batch = ReadBatch.Rent();
+            for (int i = first; i < Math.Min(places.Count, first + BatchKeysMax); i++)
+                keys[places[i]].Span.CopyTo(batch.AddBlank(keys[places[i]].Length));
+            bool counts = TryRead(batch, readAt);
+            for (int i = 0; i < batch.Count; i++)
+            {
+                int place = places[first + i];
+                if (counts && batch.IsKnown(i))
+                    values[place] = batch.TryGetValue(i, out ReadOnlySpan<byte> value) ? value.ToArray() : null;
+                else if (!TryGet(batch.KeyAt(i), readAt, out values[place]))      // large values fill a batch
+                    places[openCount++] = place;
+            }
+        }
+
+        places.RemoveRange(openCount, places.Count - openCount);
+        return openCount == 0 ? new(values) : AskAsync(keys, places, values, readAt, cancellationToken);
+    }
+
+    private async ValueTask<byte[]?[]> AskAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
     {
         if (places is [int only])
@@ -85,7 +120,8 @@ internal sealed class SnapshotReads(TransactionContext context)
             if (left == 0 || range.Keys.IsEmpty)
                 yield break;
             wanted = (int)Math.Min(left, Math.Min(wanted, PageEntriesMax));
-            if (TryScan(range, readAt, reverse, wanted, out bool hasMore) is not { } page)
+            EntryPage page = new(wanted);
+            if (!TryScan(range, readAt, reverse, page, out bool hasMore))
                 break;
             foreach (KeyValuePair<byte[], byte[]> entry in page)
                 yield return entry;
@@ -107,4 +143,11 @@ internal sealed class SnapshotReads(TransactionContext context)
         PlacedRange range, Timestamp readAt, bool reverse, long wanted, CancellationToken cancellationToken) =>
         new MergedScan(context.Router, _settings)
             .RunAsync(range, _ => new(readAt), reverse, (int)Math.Min(wanted, PageEntriesMax), cancellationToken);
+
+    private sealed class EntryPage(int entriesMax) : List<KeyValuePair<byte[], byte[]>>, IScanResult
+    {
+        public bool IsFull => Count >= entriesMax;
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Add(KeyValuePair.Create(key.ToArray(), value.ToArray()));
+    }
 }

@@ -92,6 +92,10 @@ public sealed class KeyEncodingTests
                     ReadOnlySpan<byte> rest = [.. first, 0xAB];
                     if (type.Format.Compare(KeyEncoding.Read(ref rest, column), left) != 0 || rest.Length != 1)
                         Assert.Fail($"{column}: {Show(type, left)} does not come back from {Convert.ToHexString(first)}");
+                    rest = (byte[])[.. i % 100 == 0 ? Bytes(column, SqlValue.Null) : first, 0x01];
+                    KeyEncoding.Skip(ref rest, column);
+                    if (rest.Length != 1)
+                        Assert.Fail($"{column}: {Show(type, left)} is not stepped over as a whole");
                 }
             }
         }

@@ -235,6 +235,25 @@ public sealed class ShortWayTests
     }
 
     [Test]
+    public async Task Of_two_loads_with_one_key_in_common_one_fails_also_after_many_others()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
+        await RunAsync(first, "create table t (id int primary key); create table other (id int primary key); insert into other values (0)");
+        for (int start = 0; start < 20_000; start += 5_000)
+        {
+            await RunAsync(first, $"begin; insert into t select generate_series({start}, {start + 2_500})");
+            await RunAsync(second, $"insert into t values ({start + (start % 10_000 == 0 ? 4_000 : 300)})");
+
+            // Its snapshot moves past the other's commit.
+            await RunAsync(first, "update other set id = id");
+            Assert.That(await SqlAnswers.AnswerAsync(first, "commit"), Is.EqualTo(start % 10_000 == 0 ? "done" : "ERROR 40001"));
+        }
+
+        Assert.That(await SqlAnswers.AnswerAsync(first, "select count(*) from t"), Is.EqualTo("count bigint\n5006"));
+    }
+
+    [Test]
     public async Task A_query_by_key_shows_nothing_of_the_row_before()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

@@ -1,6 +1,9 @@
 using ShardForge.Common;
+using ShardForge.Sql;
 using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Storage;
 using ShardForge.Testing;
+using ShardForge.Tests.Replication;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
@@ -40,6 +43,75 @@ public sealed class IndexUseTests
         Assert.That(slots, Has.Count.EqualTo(6).And.All.EqualTo(0x0D5B));
         Assert.That(await node.RunAsync("select n from notes where other = 42; select tenant from notes where n = 7"), Is.EqualTo("7 42"));
         Assert.That(await node.RunAsync("create index on notes (n) with (placed_by = other)").StateAsync(), Is.EqualTo("22023"));
+    }
+
+    [Test]
+    public async Task Indexes_of_many_pages_are_built_without_a_second_walk_through_a_table_that_nobody_writes()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await node.RunAsync("""
+            create table t (name text, id int, a int, b numeric, primary key (name, id));
+            insert into t select chr(1 + i % 3), i, nullif(i * 7919 % 5000, 0), i / 4.0 from generate_series(1, 17000) i;
+            create index on t (a desc) include (b) where id > 3; create unique index on t (b, a)
+            """);
+        await node.RunAsync("create index on t (a) with (placed_by = a)");
+        Assert.That(node.Node.Replicas.Sum(static replica => replica.CatchUpsBegun), Is.Zero);
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task An_error_in_a_late_page_of_an_index_leaves_nothing()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        node.Hurry();
+        await node.RunAsync("create table t (id int primary key); insert into t select generate_series(1, 9000)");
+        Assert.That(await node.RunAsync("create index on t ((1 / (9000 - id)))").StateAsync(), Is.EqualTo("22012"));
+        await node.UntilSweptAsync();
+    }
+
+    [Test]
+    public async Task The_rows_that_an_index_names_come_in_its_order_whatever_their_size(
+        [Values(10, 30_000)] int bytes, [Values("index on t (a)", "unique index on t (a)")] string index)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection session = await node.OpenAsync($"""
+            create table t (id int primary key, a int, b text); create {index};
+            insert into t select i, -i, i || repeat('x', {bytes}) from generate_series(1, 300) i
+            """);
+        string expected = string.Join(' ', Enumerable.Range(1, 100).Select(static i => $"{251 - i}"));
+
+        // The second time it takes the short way.
+        for (int run = 0; run < 3; run++)
+            Assert.That(await session.RunAsync("select rtrim(b, 'x') from t where a >= -250 order by a limit 100"), Is.EqualTo(expected));
+    }
+
+    [Test]
+    public async Task Searches_go_on_whatever_becomes_of_the_filter_that_is_filled_behind_them([Values] bool fails)
+    {
+        int searchCount = 0, fillCount = 0;
+        HookedEngineFactory engines = new(StorageEngines.InMemory());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, StorageEngine = engines });
+        await using ShardForgeConnection session =
+            await node.OpenAsync("create table t (id int primary key, a int); create index on t (a); insert into t values (1, 300)");
+
+        // A search begins at its value, and the filling at the beginning of the index.
+        engines.OnScan = range =>
+        {
+            if (range.Start.Span is [.., 0x82, 0x03, 0x09, 0, 1])
+                Interlocked.Increment(ref searchCount);
+            else if (range.Start.Span is [0x80, 1, 0x40, ..] and not [.., 0, 1] && Interlocked.Increment(ref fillCount) > 0 && fails)
+                throw new NotSupportedException("An engine may throw anything.");
+        };
+        await SqlCalls.UntilAsync(
+            async () =>
+            {
+                for (int i = 0; i < 40; i++, searchCount = 0)
+                    await session.RunAsync("select id from t where a = 777");
+                await session.RunAsync("select id from t where a = 777");
+                return Volatile.Read(ref fillCount) == 2 && searchCount == (fails ? 2 : 0);
+            },
+            "the filters");
+        Assert.That(await session.RunAsync("select id from t where a = 300"), Is.EqualTo("1"));
     }
 
     [Test]

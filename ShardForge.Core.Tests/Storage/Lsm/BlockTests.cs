@@ -92,6 +92,17 @@ internal sealed unsafe class BlockTests
         }, iter: 1000, threads: 1);
     }
 
+    [TestCase(40, 4_000, 0)]
+    [TestCase(48, 4_000, 0)]
+    [TestCase(49, 4_000, 64)]
+    [TestCase(144, 4_000, 144)]
+    [TestCase(400, 4_000, 0)]
+    public void A_block_with_unusually_many_entries_gets_room_for_their_tags_unless_they_are_tiny(int entries, int bytes, int room)
+    {
+        CachedBlock block = new() { TagRoom = 48, EntryCount = entries, ContentBytes = bytes };
+        Assert.That(BlockTags.LargerRoomFor(&block), Is.EqualTo(room));
+    }
+
     private static void Check(in BlockView block, (byte[] Key, ulong Trailer)[] sorted, byte[] key, ulong trailer)
     {
         int expected = Array.FindIndex(sorted, entry => EntryTrailer.Compare(entry.Key, entry.Trailer, key, trailer) >= 0);

@@ -11,6 +11,9 @@ internal interface IScanProgram
     /// <summary>False: its results may be given empty keys.</summary>
     bool ReadsKeys => true;
 
+    /// <summary>True: the range is read once, and shall not push out of the engine's cache what is read often.</summary>
+    bool PassesCacheBy => false;
+
     /// <summary>Begins a page. One whose scan fails is left, and begun again.</summary>
     IScanResult Begin();
 
@@ -26,6 +29,11 @@ internal interface IScanResult
 
     /// <summary>The next entry, in key order. Its bytes are there for the time of the call.</summary>
     void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
+
+    /// <summary>It has all its entries, and is on the client's node: for work that is better done beside that on other pages.</summary>
+    void Complete()
+    {
+    }
 
     /// <summary>For the node that sent the program; null: the program has failed, and that node is to meet the error itself.</summary>
     byte[]? TryEncode() => null;

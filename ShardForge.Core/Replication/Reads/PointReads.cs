@@ -102,6 +102,38 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         return true;
     }
 
+    /// <summary>The same of the keys at some places of a batch: those that cannot be read now stay unknown.</summary>
+    /// <remarks><paramref name="places"/>: changed.</remarks>
+    public void ReadNow(ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt)
+    {
+        ShardShape shape = Core.Shape;
+        if (FindLeader(readAt) is not { } leader || !TryEnterEngine(out EngineHandle? engine))
+            return;
+        bool isRight = false;
+        try
+        {
+            int count = 0;
+            foreach (int place in places)
+            {
+                if (IsSettled(leader, shape, batch.KeyAt(place), epoch, readAt))
+                    places[count++] = place;
+            }
+
+            batch.Read(engine.Engine, places[..count], readAt);
+            isRight = IsStillRight(leader, shape, readAt);
+        }
+        catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
+        {
+            // A request meets it again, and tells.
+        }
+        finally
+        {
+            engine.Exit();
+            if (!isRight)
+                batch.Forget(places);
+        }
+    }
+
     /// <summary>A value that the key had at or before a timestamp, and that no delete is known to follow. It may be outdated.</summary>
     /// <remarks>For who locks the key next and reads it then: it waits for no write or lock, and a follower answers too.</remarks>
     public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
@@ -111,13 +143,17 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     private bool MayRead(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch) =>
         Core.Fault is null && key.Length <= Options.Limits.KeyBytesMax && epoch <= shape.Epoch && shape.Contains(key);
 
-    // Null: a write or a lock may be in the way. Before the engine is read: see ReplicaLocks.
     private LeaderState? FindLeaderOfSettled(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
+        FindLeader(readAt) is { } leader && IsSettled(leader, shape, key, epoch, readAt) ? leader : null;
+
+    private LeaderState? FindLeader(Timestamp readAt) =>
         (readAt == Timestamp.Max || readAt <= Timestamps.LastKnown)
-        && Core.Leader is { IsServing: true } leader && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term)
-        && MayRead(shape, key, epoch)
-        && (leader.IsIdle || !IsRegistered(leader, key)) && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
-            ? leader : null;
+        && Core.Leader is { IsServing: true } leader && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term) ? leader : null;
+
+    // False: a write or a lock may be in the way. Before the engine is read: see ReplicaLocks.
+    private bool IsSettled(LeaderState leader, ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
+        MayRead(shape, key, epoch)
+        && (leader.IsIdle || !IsRegistered(leader, key)) && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt);
 
     private bool IsStillRight(LeaderState leader, ShardShape shape, Timestamp readAt) =>
         !leader.IsLost && Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;

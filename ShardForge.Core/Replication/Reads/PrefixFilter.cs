@@ -10,12 +10,12 @@ namespace ShardForge.Replication.Reads;
 /// <remarks><code>
 /// Counting ── many scans found nothing ─► Filling ── the range is read to its end ─► Ready      too large ─► GivenUp
 /// </code>
-/// From Filling on it hears of every batch after the engine has it, so a key is either met by the filling or heard of. Scans that found
-/// nothing fill it, a step each: it has no thread, and an index that is seldom searched costs nothing.
+/// From Filling on it hears of every batch after the engine has it, so a key is either met by the filling or heard of. An index that is
+/// seldom searched costs nothing, and no search waits for the filling (<see cref="PrefixFilling"/>).
 /// <para>Threads: read without a lock; one filler at a time; bits are set under the lock.</para></remarks>
 internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
 {
-    private const int MissesBeforeFilling = 64, StepKeys = 1_024, FirstWords = 1_024, Growth = 2, StackKeyBytes = 256;
+    private const int MissesBeforeFilling = 64, StepKeys = 4_096, FirstWords = 1_024, Growth = 2, StackKeyBytes = 256;
 
     // With four bits for each in one word, one absent prefix in 200 passes a full segment.
     private const int PrefixesPerWord = 4;
@@ -25,7 +25,7 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
     private volatile ulong[][]? _segments = [];     // null: given up
     private volatile State _state;
     private byte[]? _fillFrom;
-    private int _missCount, _room, _isBeingFilled, _firstWords = FirstWords;
+    private int _missCount, _room, _firstWords = FirstWords;
 
     private enum State
     {
@@ -53,20 +53,24 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
     }
 
     /// <summary>A scan has read the engine and found nothing.</summary>
-    public void NoteMiss(IStorageEngine engine)
+    /// <returns>True, once: the caller sees to the filling.</returns>
+    public bool NoteMiss() => _state == State.Counting && ++_missCount >= MissesBeforeFilling && TryChange(State.Counting, State.Filling);
+
+    /// <summary>A step of the filling, of some milliseconds.</summary>
+    /// <returns>False: it was the last one.</returns>
+    public bool Fill(IStorageEngine engine)
     {
-        if (_state >= State.Ready || ++_missCount < MissesBeforeFilling || Interlocked.Exchange(ref _isBeingFilled, 1) == 1)
-            return;
-        try
-        {
-            Change(State.Counting, State.Filling);
-            if (_state == State.Filling && !FillSome(engine) && !TryBeginInOneSegment())
-                Change(State.Filling, State.Ready);
-        }
-        finally
-        {
-            Volatile.Write(ref _isBeingFilled, 0);
-        }
+        if (_state == State.Filling && (FillSome(engine) || TryBeginInOneSegment()))
+            return true;
+        TryChange(State.Filling, State.Ready);
+        return false;
+    }
+
+    /// <summary>It excludes nothing from now on, and its memory is free for others.</summary>
+    public void GiveUp()
+    {
+        lock (_gate)
+            (_state, _segments) = (State.GivenUp, null);
     }
 
     /// <summary>The engine has got a batch.</summary>
@@ -82,10 +86,15 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
         }
     }
 
-    private void Change(State from, State to)
+    private bool TryChange(State from, State to)
     {
         lock (_gate)
-            _state = _state == from ? to : _state;
+        {
+            if (_state != from)
+                return false;
+            _state = to;
+            return true;
+        }
     }
 
     // Each segment costs a search a miss of the processor's cache. The first filling has shown how large a single one has to be.
@@ -125,7 +134,11 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
     {
         Span<byte> key = engineKey.Length <= StackKeyBytes ? stackalloc byte[engineKey.Length] : new byte[engineKey.Length];
         if (!MvccKey.TryReadVersion(engineKey, key, out int keyBytes, out _))
-            (_segments, _state) = (null, State.GivenUp);        // scans are to meet the damage
+        {
+            GiveUp();       // scans are to meet the damage
+            return;
+        }
+
         ulong hash = KeyComparer.Hash(prefixes.PrefixOf(key[..keyBytes]));
         if (MayContain(hash) || (_room == 0 && !TryGrowLocked()))
             return;
@@ -139,7 +152,7 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
         int words = _segments is [var newest, ..] ? Growth * newest.Length : _firstWords;
         if (!owner.HasRoomFor((long)words * sizeof(ulong)))
         {
-            (_segments, _state) = (null, State.GivenUp);
+            GiveUp();
             return false;
         }
 

@@ -70,8 +70,8 @@ internal sealed class ScanReads(
                 return false;
             if (opened.MoveNext())
                 reader = opened;
-            else
-                filter?.NoteMiss(engine.Engine);
+            else if (filter?.NoteMiss() == true)
+                new PrefixFilling(Core, leader, filter).Queue();
             return true;
         }
         finally
@@ -124,7 +124,7 @@ internal sealed class ScanReads(
             ScanPage page = new(request);
             using MvccCursor cursor = new(
                 engine.Engine, request.Range, request.ReadAt, request.Reverse, snapshot, request.After is null ? vacant.Ranges : null,
-                passesCacheBy: request.Content == ScanContent.Versions)
+                passesCacheBy: request.Content == ScanContent.Versions || request.Program?.PassesCacheBy == true)
             {
                 After = request.After,
             };

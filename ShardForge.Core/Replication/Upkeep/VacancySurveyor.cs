@@ -73,9 +73,9 @@ internal sealed class VacancySurveyor(ReplicaCore core, VacantRanges vacant) : R
             {
                 keyCount += SurveyFrom(engine.Engine, place, out waiting);
             }
-            catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException or ObjectDisposedException)
+            catch (Exception)
             {
-                // Whoever reads there meets it again, and tells.
+                // Whoever reads there meets it again, and tells. An engine may throw anything, which here would end the process.
                 keyCount++;
             }
             finally

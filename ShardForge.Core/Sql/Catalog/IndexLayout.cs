@@ -1,5 +1,7 @@
 using System.Buffers;
+using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
+using ShardForge.Mvcc;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Types;
 
@@ -21,6 +23,7 @@ internal sealed class IndexLayout
 
     private readonly Table _table;
     private readonly IndexLayout _primary;
+    private readonly byte[] _head;      // all that a key has before its columns
 
     // Positions of the columns that give the slot; empty: the index is local, and its columns do not tell the slot of the row.
     private readonly int[] _placing;
@@ -41,6 +44,7 @@ internal sealed class IndexLayout
         Columns = [.. index.Columns.Select((column, i) =>
             new KeyColumn(Expressions[i]?.Value.Type ?? table.Columns[Ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
         Prefix = PrefixOf(table, index);
+        _head = NamespaceKey.Prefix(KeyNamespace.Tables, Prefix).Start.ToArray();
         _prefixes = new StrongBox<IndexPrefixes?>?[Columns.Length + 1];
 
         _placing = index.PlacedBy.Count > 0 ? [.. index.PlacedBy]
@@ -83,6 +87,7 @@ internal sealed class IndexLayout
 
     // ---- from a row
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public SqlValue ValueOf(int position, SqlValue[] row) =>
         Ordinals[position] is >= 0 and int ordinal ? row[ordinal] : Expressions[position]!.Evaluate(row);
 
@@ -91,31 +96,44 @@ internal sealed class IndexLayout
     {
         ArrayBufferWriter<byte> key = BeginKey();
         AppendPlainColumns(key, row);
-        return NamespaceKey.Create(KeyNamespace.Tables, key.WrittenSpan, SlotOf(key.WrittenSpan[Prefix.Length..]));
+        TableKey.AppendSlot(key, SlotOf(key.WrittenSpan[_head.Length..]));
+        return key.WrittenSpan.ToArray();
     }
 
     /// <returns>Null: the index is partial, and leaves the row out.</returns>
-    public StoredEntry? EntryOf(SqlValue[] row)
+    public StoredEntry? EntryOf(SqlValue[] row) => TryMakeEntry(row, rowKey: [], out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
+        ? new StoredEntry(key.ToArray(), value.ToArray()) : null;
+
+    /// <summary>The same in bytes that live until the thread's next call of any layout.</summary>
+    /// <remarks><paramref name="rowKey"/>: where it is not empty, the row needs no columns but those of the index.</remarks>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public bool TryMakeEntry(SqlValue[] row, ReadOnlySpan<byte> rowKey, out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
     {
+        key = value = default;
         if (Condition?.Evaluate(row) is { } holds && (holds.IsNull || !holds.Boolean))
-            return null;
-        ArrayBufferWriter<byte> key = BeginKey();
+            return false;
+        ArrayBufferWriter<byte> entry = BeginKey();
         bool hasNull = false;
         for (int i = 0; i < Columns.Length; i++)
         {
-            SqlValue value = ValueOf(i, row);
-            hasNull |= value.IsNull;
-            KeyEncoding.Append(key, Columns[i], value);
+            SqlValue column = ValueOf(i, row);
+            hasNull |= column.IsNull;
+            KeyEncoding.Append(entry, Columns[i], column);
         }
 
-        int end = key.WrittenCount;
-        _primary.AppendPlainColumns(key, row);
-        ReadOnlySpan<byte> bytes = key.WrittenSpan;
-        Slot slot = _placing.Length > 0 ? SlotOf(bytes[Prefix.Length..end]) : _primary.SlotOf(bytes[end..]);
-        bool carriesKey = !Index.IsUnique || (hasNull && !Index.IsNullsNotDistinct);
-        byte[] entryKey = NamespaceKey.Create(KeyNamespace.Tables, carriesKey ? bytes : bytes[..end], slot);
-        byte[] primaryKey = Index.IsUnique ? bytes[end..].ToArray() : [];
-        return new StoredEntry(entryKey, _storedOrdinals.Length == 0 ? primaryKey : [.. primaryKey, .. EncodeStored(row)]);
+        int end = entry.WrittenCount;
+        if (!Index.IsUnique || (hasNull && !Index.IsNullsNotDistinct))
+            _primary.AppendColumns(entry, row, rowKey);
+        TableKey.AppendSlot(entry, _placing.Length > 0 ? SlotOf(entry.WrittenSpan[_head.Length..end])
+            : rowKey.IsEmpty ? _primary.SlotOf(entry.WrittenSpan[end..]) : NamespaceKey.SlotOf(rowKey));
+        int keyBytes = entry.WrittenCount;
+        if (Index.IsUnique)
+            _primary.AppendColumns(entry, row, rowKey);
+        if (_storedOrdinals.Length > 0)
+            Append(entry, EncodeStored(row));
+        key = entry.WrittenSpan[..keyBytes];
+        value = entry.WrittenSpan[keyBytes..];
+        return true;
     }
 
     /// <summary>The encoded key columns of a row, for an index without expressions.</summary>
@@ -123,7 +141,7 @@ internal sealed class IndexLayout
     {
         ArrayBufferWriter<byte> key = BeginKey();
         AppendPlainColumns(key, row);
-        return key.WrittenSpan[Prefix.Length..].ToArray();
+        return key.WrittenSpan[_head.Length..].ToArray();
     }
 
     private byte[] EncodeStored(SqlValue[] row) =>
@@ -135,12 +153,30 @@ internal sealed class IndexLayout
             KeyEncoding.Append(key, Columns[i], row[Ordinals[i]]);
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private ArrayBufferWriter<byte> BeginKey()
     {
         ArrayBufferWriter<byte> key = s_key ??= new ArrayBufferWriter<byte>();
         key.ResetWrittenCount();
-        key.Write(Prefix);
+        Append(key, _head);
         return key;
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private void AppendColumns(ArrayBufferWriter<byte> key, SqlValue[] row, ReadOnlySpan<byte> rowKey)
+    {
+        if (rowKey.IsEmpty)
+            AppendPlainColumns(key, row);
+        else
+            Append(key, ColumnsIn(rowKey));
+    }
+
+    // The library's Write goes by an interface.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static void Append(ArrayBufferWriter<byte> key, ReadOnlySpan<byte> bytes)
+    {
+        bytes.CopyTo(key.GetSpan(bytes.Length));
+        key.Advance(bytes.Length);
     }
 
     // ---- from encoded columns
@@ -148,10 +184,22 @@ internal sealed class IndexLayout
     /// <summary>The one key that a unique index has for a value. <paramref name="columns"/>: all of them, encoded.</summary>
     public byte[] KeyOf(ReadOnlySpan<byte> columns)
     {
-        ArrayBufferWriter<byte> key = BeginKey();
-        key.Write(columns);
-        return NamespaceKey.Create(KeyNamespace.Tables, key.WrittenSpan, SlotOf(columns));
+        byte[] key = new byte[KeyBytesOf(columns)];
+        WriteKey(key, columns, SlotOf(columns));
+        return key;
     }
+
+    private int KeyBytesOf(ReadOnlySpan<byte> columns) => _head.Length + columns.Length + NamespaceKey.SlotBytes;
+
+    private void WriteKey(Span<byte> key, ReadOnlySpan<byte> columns, Slot slot)
+    {
+        _head.AsSpan().CopyTo(key);
+        columns.CopyTo(key[_head.Length..]);
+        BinaryPrimitives.WriteUInt16BigEndian(key[^NamespaceKey.SlotBytes..], slot.Value);
+    }
+
+    /// <summary>The keys that begin with some encoded columns.</summary>
+    public KeyRange RangeOf(ReadOnlySpan<byte> columns) => KeyRange.Prefix((byte[])[.. _head, .. columns]);
 
     /// <summary>Whether the first columns of a key tell its slot.</summary>
     public bool IsPlacedWithin(int columnCount) => _placing.Length > 0 && !_placing.ContainsAnyInRange(columnCount, int.MaxValue);
@@ -195,16 +243,29 @@ internal sealed class IndexLayout
     private ReadOnlySpan<byte> Skip(ReadOnlySpan<byte> columns, int count)
     {
         for (int i = 0; i < count; i++)
-            KeyEncoding.Read(ref columns, Columns[i]);
+            KeyEncoding.Skip(ref columns, Columns[i]);
         return columns;
     }
 
     // ---- from an entry
 
     /// <summary>The key of the row that an entry names. A unique index needs the value alone.</summary>
-    public byte[] RowKeyOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => _primary.KeyOf(
-        !Index.IsUnique ? Skip(NamespaceKey.BytesOf(key)[Prefix.Length..], Columns.Length)
-        : _storedOrdinals.Length == 0 ? value : value[..^_primary.Skip(value, _primary.Columns.Length).Length]);
+    public byte[] RowKeyOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => _primary.KeyOf(PrimaryKeyIn(key, value));
+
+    /// <summary>Adds the same to a batch.</summary>
+    public void AddRowKey(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, ReadBatch batch)
+    {
+        ReadOnlySpan<byte> columns = PrimaryKeyIn(key, value);
+        Slot slot = _placing.Length > 0 ? _primary.SlotOf(columns) : NamespaceKey.SlotOf(key);
+        _primary.WriteKey(batch.AddBlank(_primary.KeyBytesOf(columns)), columns, slot);
+    }
+
+    private ReadOnlySpan<byte> PrimaryKeyIn(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+        !Index.IsUnique ? Skip(ColumnsIn(key), Columns.Length)
+        : _storedOrdinals.Length == 0 ? value : value[..^_primary.Skip(value, _primary.Columns.Length).Length];
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private ReadOnlySpan<byte> ColumnsIn(ReadOnlySpan<byte> key) => key[_head.Length..^NamespaceKey.SlotBytes];
 
     /// <summary>Whether an entry holds every column that is asked for, so that the row need not be read.</summary>
     /// <remarks><paramref name="places"/>: for each column of the table, where its value goes; -1: nobody asks.</remarks>
@@ -223,7 +284,7 @@ internal sealed class IndexLayout
     /// <summary>Reads columns from an entry that <see cref="Covers"/> them.</summary>
     public void Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, ReadOnlySpan<int> places, Span<SqlValue> target)
     {
-        ReadOnlySpan<byte> rest = ReadColumns(NamespaceKey.BytesOf(key)[Prefix.Length..], places, target);
+        ReadOnlySpan<byte> rest = ReadColumns(ColumnsIn(key), places, target);
         rest = _primary.ReadColumns(Index.IsUnique ? value : rest, places, target);
         if (_storedOrdinals.Length == 0)
             return;

@@ -209,6 +209,21 @@ internal static class KeyEncoding
         return value;
     }
 
+    /// <summary>The same where nobody wants the value. Integers and most texts are not decoded.</summary>
+    public static void Skip(ref ReadOnlySpan<byte> key, KeyColumn column)
+    {
+        int head = key.IsEmpty ? Null : key[0];
+
+        // A complement has the length of what it is made of: 7E is as far below the middle as 81 is above it.
+        if (column.Type.Format is IntegerFormat && head is >= Zero - 9 and <= Zero + 8)
+            Take(ref key, head >= Zero ? 1 + head - Zero : Zero - head);
+        else if (!column.IsDescending && column.Type.Format is TextFormat && head is not (Null or NullFirst)
+            && key.IndexOfAny(TextEnd, TextEscape) is >= 0 and int end && key[end] == TextEnd)
+            key = key[(end + 1)..];
+        else
+            Read(ref key, column);
+    }
+
     private static SqlValue ReadAscending(ref ReadOnlySpan<byte> key, SqlType type)
     {
         switch (KindOf(type))

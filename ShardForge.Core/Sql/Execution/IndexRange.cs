@@ -98,11 +98,14 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
     }
 
     /// <returns>Null: a bound is NULL, so nothing is within.</returns>
-    public KeyRange? RangeOf(TableStorage storage, byte[] prefix, SqlValue[] seed, StatementRun run)
+    /// <remarks><paramref name="prefix"/>: used before anything is evaluated.</remarks>
+    public KeyRange? RangeOf(TableStorage storage, ReadOnlySpan<byte> prefix, SqlValue[] seed, StatementRun run)
     {
-        byte[] head = [.. storage.PrefixOf(Index), .. prefix];
+        KeyRange whole = storage.LayoutOf(Index).RangeOf(prefix);
         if (Low is null && High is null)
-            return NamespaceKey.Prefix(KeyNamespace.Tables, head);
+            return whole;
+
+        ReadOnlySpan<byte> head = whole.Start.Span;
         KeyColumn column = storage.KeyColumnsOf(Index)[Conditions.Count];
         if (Encode(Low, column, head, seed, run) is not { } low || Encode(High, column, head, seed, run) is not { } high)
             return null;
@@ -110,34 +113,22 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         // In a descending index the greater values come first.
         (KeyBound? first, byte[] firstKey, KeyBound? last, byte[] lastKey) =
             column.IsDescending ? (High, high, Low, low) : (Low, low, High, high);
-        KeyRange whole = NamespaceKey.Prefix(KeyNamespace.Tables, head);
         ReadOnlyMemory<byte> start = first is null ? whole.Start
-            : first.IsInclusive ? NamespaceKey.Prefix(KeyNamespace.Tables, firstKey).Start
-                : NamespaceKey.Prefix(KeyNamespace.Tables, firstKey).End;
-        ReadOnlyMemory<byte> end = last is null ? EndWithoutNulls(column, head, whole)
-            : last.IsInclusive ? NamespaceKey.Prefix(KeyNamespace.Tables, lastKey).End
-                : NamespaceKey.Prefix(KeyNamespace.Tables, lastKey).Start;
+            : first.IsInclusive ? firstKey : KeyRange.Prefix(firstKey).End;
+        ReadOnlyMemory<byte> end = last is null ? EndWithoutNulls(column, whole)
+            : last.IsInclusive ? KeyRange.Prefix(lastKey).End : lastKey;
         return start.Span.SequenceCompareTo(end.Span) < 0 ? KeyRange.Between(start, end) : null;
     }
 
     /// <summary>A comparison is never true for NULL; where they are first, the filter leaves them out.</summary>
-    private static ReadOnlyMemory<byte> EndWithoutNulls(KeyColumn column, byte[] head, KeyRange whole)
-    {
-        if (column.IsNullsFirst)
-            return whole.End;
-        ArrayBufferWriter<byte> key = new(head.Length + 1);
-        key.Write(head);
-        KeyEncoding.Append(key, column, SqlValue.Null);
-        return NamespaceKey.Prefix(KeyNamespace.Tables, key.WrittenSpan).Start;
-    }
+    private static ReadOnlyMemory<byte> EndWithoutNulls(KeyColumn column, KeyRange whole) =>
+        column.IsNullsFirst ? whole.End : Encode(whole.Start.Span, column, SqlValue.Null);
 
-    private static byte[]? Encode(KeyBound? bound, KeyColumn column, byte[] head, SqlValue[] seed, StatementRun run)
+    private static byte[]? Encode(KeyBound? bound, KeyColumn column, ReadOnlySpan<byte> head, SqlValue[] seed, StatementRun run) =>
+        bound is null ? [] : bound.Value.Evaluate(seed, run) is { IsNull: false } value ? Encode(head, column, value) : null;
+
+    private static byte[] Encode(ReadOnlySpan<byte> head, KeyColumn column, SqlValue value)
     {
-        if (bound is null)
-            return head;
-        SqlValue value = bound.Value.Evaluate(seed, run);
-        if (value.IsNull)
-            return null;
         ArrayBufferWriter<byte> key = new(head.Length + 16);
         key.Write(head);
         KeyEncoding.Append(key, column, value);

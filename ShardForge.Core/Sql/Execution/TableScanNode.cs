@@ -1,3 +1,5 @@
+using ShardForge.Mvcc;
+using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
@@ -130,12 +132,12 @@ internal sealed class TableScanNode : PlanNode
             .ToAsyncEnumerable().SelectMany(range => ProgramScans.RunAsync(program, range));
     }
 
-    private PlacedRange? RangeOf(byte[] prefix, StatementRun run, SqlValue[] seed)
+    private PlacedRange? RangeOf(ReadOnlySpan<byte> prefix, StatementRun run, SqlValue[] seed)
     {
-        if (_range.RangeOf(_table.Storage, prefix, seed, run) is not { } keys)
-            return null;
         int count = _range.Conditions.Count;
-        return new PlacedRange(keys, Layout.SlotsOf(prefix, count)) { Prefixes = Layout.PrefixesOf(count) };
+        SlotRange slots = Layout.SlotsOf(prefix, count);
+        return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys
+            ? new PlacedRange(keys, slots) { Prefixes = Layout.PrefixesOf(count) } : null;
     }
 
     /// <summary>It reads one range, and computes nothing but <see cref="PureExpressions"/>.</summary>
@@ -154,32 +156,34 @@ internal sealed class TableScanNode : PlanNode
             return null;
         }
 
-        List<KeyValuePair<byte[], byte[]>>? entries;
+        using ReadBatch batch = ReadBatch.Rent();
+        bool namesRows = !_range.Index.IsPrimary && !IsCovered;
+        EntriesToBatch entries = new(batch, namesRows ? Layout : null, wanted ?? RowsAtOnceMax);
         if (_range.IsExact && _range.Index.IsUnique && Layout.KeyOf(prefix) is var only)
         {
-            entries = !reads.TryGet(only, readAt, out byte[]? entry) ? null : entry is null ? [] : [new(only, entry)];
-        }
-        else
-        {
-            if (RangeOf(prefix.ToArray(), run, seed) is not { } range)
-                return [];
-            entries = reads.TryScan(range, readAt, IsReverse, wanted ?? RowsAtOnceMax, out bool hasMore);
-            if (hasMore && entries?.Count != wanted)
+            if (!reads.TryGet(only, readAt, out byte[]? entry))
                 return null;
+            if (entry is not null)
+                entries.Add(only, entry);
+        }
+        else if (RangeOf(prefix, run, seed) is { } range
+            && (!reads.TryScan(range, readAt, IsReverse, entries, out bool hasMore) || (hasMore && batch.Count != wanted)))
+        {
+            return null;
         }
 
-        if (entries is null)
-            return null;
-        List<SqlValue[]> rows = new(entries.Count);
+        return !namesRows || reads.TryRead(batch, readAt) ? TryShow(batch, run, seed, shown) : null;
+    }
+
+    private List<SqlValue[]>? TryShow(ReadBatch batch, StatementRun run, SqlValue[] seed, BoundExpression[] shown)
+    {
+        List<SqlValue[]> rows = new(batch.Count);
         long bytes = 0;
-        foreach (KeyValuePair<byte[], byte[]> entry in entries)
+        for (int i = 0; i < batch.Count; i++)
         {
-            (byte[] key, byte[]? value) = entry;
-            if (!_range.Index.IsPrimary && !IsCovered && !reads.TryGet(key = Layout.RowKeyOf(key, value), readAt, out value))
+            if (!batch.TryGetValue(i, out ReadOnlySpan<byte> value) || (bytes += value.Length) > BatchBytesMax)
                 return null;
-            if (value is null || (bytes += value.Length) > BatchBytesMax)
-                return null;
-            if (TryRead(key, value, seed, run))
+            if (TryRead(batch.KeyAt(i), value, seed, run))
                 rows.Add(BoundExpression.EvaluateAll(shown, seed, run));
         }
 
@@ -373,4 +377,18 @@ internal sealed class TableScanNode : PlanNode
 
     private static bool Reads(BoundExpression expression, int place) =>
         expression is SlotValue slot ? slot.Slot == place : expression.Operands.Any(operand => Reads(operand, place));
+
+    /// <summary>Puts entries into a batch; with a <paramref name="naming"/> index, the keys of the rows that they name.</summary>
+    private sealed class EntriesToBatch(ReadBatch batch, IndexLayout? naming, int countMax) : IScanResult
+    {
+        public bool IsFull => batch.Count >= countMax;
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            if (naming is null)
+                batch.Add(key, value);
+            else
+                naming.AddRowKey(key, value, batch);
+        }
+    }
 }

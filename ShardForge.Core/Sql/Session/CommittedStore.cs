@@ -162,17 +162,17 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     {
         cancellationToken.ThrowIfCancellationRequested();
         byte[]?[] values = new byte[]?[keys.Count];
-        List<int>? elsewhere = null;
+        List<int>? others = null;
         for (int i = 0; i < values.Length; i++)
         {
             ReadOnlySpan<byte> key = keys[i].Span;
-            if (TryGetOwn(key, out byte[]? value) || _reads.TryGet(key, _readAt, out value))
+            if (TryGetOwn(key, out byte[]? value) || (values.Length == 1 && _reads.TryGet(key, _readAt, out value)))
                 values[i] = value;
             else
-                (elsewhere ??= []).Add(i);
+                (others ??= new(values.Length - i)).Add(i);
         }
 
-        return elsewhere is null ? new(values) : _reads.FillAsync(keys, elsewhere, values, _readAt, cancellationToken);
+        return others is null ? new(values) : _reads.FillAsync(keys, others, values, _readAt, cancellationToken);
     }
 
     private bool TryGetOwn(ReadOnlySpan<byte> key, out byte[]? value) =>

@@ -59,17 +59,19 @@ internal sealed class LsmCounters
 
     public void CountRead() => Count(ref Line(out bool isOwn).Reads, isOwn);
 
+    public void CountReads(int count) => Count(ref Line(out bool isOwn).Reads, isOwn, count);
+
     public void CountHit() => Count(ref Line(out bool isOwn).Hits, isOwn);
 
     public void CountMiss() => Count(ref Line(out bool isOwn).Misses, isOwn);
 
-    private static void Count(ref long counter, bool isOwn)
+    private static void Count(ref long counter, bool isOwn, int count = 1)
     {
         // Only this thread writes its line.
         if (isOwn)
-            Volatile.Write(ref counter, counter + 1);
+            Volatile.Write(ref counter, counter + count);
         else
-            Interlocked.Increment(ref counter);
+            Interlocked.Add(ref counter, count);
     }
 
     private ref ReadLine Line(out bool isOwn)

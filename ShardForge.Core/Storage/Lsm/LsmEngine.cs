@@ -27,7 +27,7 @@ namespace ShardForge.Storage.Lsm;
 /// its caller to hold the gate, or in <see cref="WritePath"/> the write latch.</para>
 /// <para><b>Failure.</b> What passes leaves in memory what cannot be stored, any other error ends the engine's writes:
 /// <see cref="LsmHealth"/>. Reads go on. Opened again, the engine has what its files have.</para></remarks>
-internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine
+internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersions
 {
     public const string EngineName = "lsm", ExpiringEngineName = "lsm with time to live";
     public const uint FormatVersion = 1;
@@ -90,6 +90,9 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine
     public bool TryGetVersion(
         ReadOnlySpan<byte> key, int suffixBytes, Span<byte> suffix, IBufferWriter<byte> value, IStorageSnapshot? snapshot = null) =>
         _reads.TryGetVersion(key, suffixBytes, suffix, value, snapshot);
+
+    public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found) =>
+        _reads.GetVersions(keys, suffixBytes, values, found);
 
     public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default)
     {

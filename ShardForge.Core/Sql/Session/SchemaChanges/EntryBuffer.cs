@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
 
@@ -11,7 +12,10 @@ namespace ShardForge.Sql.Session.SchemaChanges;
 /// </code></remarks>
 internal sealed class EntryBuffer
 {
-    private const int HeadBytes = 8, BlockBytes = 128 * 1024;
+    private const int HeadBytes = 8;
+
+    // The collector frees small blocks soon and cheaply, but copies those that live long; large ones it never moves.
+    private const int SmallBlockBytes = 32 * 1024, SmallBlocksMax = 32, LargeBlockBytes = 128 * 1024;
 
     private readonly List<byte[]> _blocks = [];
     private readonly List<long> _places = [];
@@ -21,12 +25,13 @@ internal sealed class EntryBuffer
 
     public long Bytes { get; private set; }
 
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         int bytes = HeadBytes + key.Length + value.Length;
         if (bytes > _freeBytes)
         {
-            _freeBytes = Math.Max(bytes, BlockBytes);
+            _freeBytes = Math.Max(bytes, _blocks.Count < SmallBlocksMax ? SmallBlockBytes : LargeBlockBytes);
             _blocks.Add(GC.AllocateUninitializedArray<byte>(_freeBytes));
             Bytes += _freeBytes;
         }
@@ -53,6 +58,7 @@ internal sealed class EntryBuffer
 
     public ReadOnlyMemory<byte> KeyAt(int index) => KeyOf(_places[index]);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ReadOnlyMemory<byte> ValueAt(int index)
     {
         (byte[] block, int offset) = (_blocks[(int)(_places[index] >> 32)], unchecked((int)_places[index]));
@@ -63,6 +69,7 @@ internal sealed class EntryBuffer
     /// <summary>Sorts by eight bytes at a time, as numbers, and then each run of equal numbers by the next eight.</summary>
     /// <remarks>No key is the beginning of another, so the zeros behind a short one decide nothing.</remarks>
     /// <returns>The lowest key that is there twice; null: none is.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public byte[]? Sort()
     {
         ulong[] numbers = GC.AllocateUninitializedArray<ulong>(Count);
@@ -92,6 +99,7 @@ internal sealed class EntryBuffer
         return null;
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private ReadOnlyMemory<byte> KeyOf(long place)
     {
         (byte[] block, int offset) = (_blocks[(int)(place >> 32)], unchecked((int)place));

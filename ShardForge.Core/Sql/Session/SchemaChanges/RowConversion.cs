@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
@@ -46,7 +47,7 @@ internal sealed class RowConversion : IScanProgram
         _run = context.CreateRun(plan);
         _all = _old.Storage.CreateDecoder([.. Enumerable.Range(0, _old.Columns.Count)]);
         _indexed = table.Storage.CreateDecoder([.. table.Columns.Select(
-            (column, i) => Indexes.Append(table.PrimaryKey).Any(index => index.DependsOn(column)) ? i : -1)]);
+            (column, i) => Indexes.Any(index => index.DependsOn(column)) ? i : -1)]);
     }
 
     public Table Table { get; }
@@ -56,6 +57,11 @@ internal sealed class RowConversion : IScanProgram
 
     /// <summary>Nothing of the session is needed, so it can run as a program where the rows are, on many threads.</summary>
     public bool OnlyIndexes => _rules is null;
+
+    /// <summary>No two rows can have the same entry.</summary>
+    public bool HasNoUniqueIndex => !Array.Exists(Indexes, static index => index.IsUnique);
+
+    public bool PassesCacheBy => true;
 
     public static bool IsNew(Table old, TableIndex index) => !old.Indexes.Any(other => other.StorageId == index.StorageId);
 
@@ -122,10 +128,19 @@ internal sealed class RowConversion : IScanProgram
 
     public IScanResult Begin() => new Page(this);
 
+    /// <remarks>An index is built once: what is done for each row is compiled well from the start, here and on the way to the shards.
+    /// </remarks>
     internal sealed class Page(RowConversion conversion) : IScanResult
     {
-        private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
+        // So many are sorted within the processor's cache, and leave no large arrays to the collector.
+        private const int EntriesMax = 8_000;
 
+        private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
+        private readonly IndexLayout[] _layouts = Array.ConvertAll(conversion.Indexes, conversion.Table.Storage.LayoutOf);
+
+        public bool IsFull => Entries.Count >= EntriesMax;
+
+        /// <summary>Sorted, where no index is unique.</summary>
         public EntryBuffer Entries { get; } = new();
 
         public int RowCount { get; private set; }
@@ -133,6 +148,7 @@ internal sealed class RowConversion : IScanProgram
         /// <summary>Of an expression. It is for the statement, not for the shard that runs the program.</summary>
         public SqlException? Error { get; private set; }
 
+        [MethodImpl(MethodImplOptions.AggressiveOptimization)]
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
         {
             if (Error is not null)
@@ -141,12 +157,22 @@ internal sealed class RowConversion : IScanProgram
             try
             {
                 conversion._indexed.Read(key, value, _row);
-                conversion.AddEntries(_row, Entries);
+                foreach (IndexLayout layout in _layouts)
+                {
+                    if (layout.TryMakeEntry(_row, key, out ReadOnlySpan<byte> entryKey, out ReadOnlySpan<byte> entryValue))
+                        Entries.Add(entryKey, entryValue);
+                }
             }
             catch (SqlException error)
             {
                 Error = error;
             }
+        }
+
+        public void Complete()
+        {
+            if (conversion.HasNoUniqueIndex)
+                Invariant.Require(Entries.Sort() is null);
         }
     }
 }

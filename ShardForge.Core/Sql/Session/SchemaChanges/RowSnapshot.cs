@@ -20,14 +20,14 @@ internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap 
     {
         cancellationToken.ThrowIfCancellationRequested();
         byte[]?[] values = new byte[]?[keys.Count];
-        List<int> elsewhere = [];
+        List<int> others = new(keys.Count);
         for (int i = 0; i < values.Length; i++)
         {
-            if (!Own.TryGet(keys[i].Span, out values[i]) && !Reads.TryGet(keys[i].Span, At, out values[i]))
-                elsewhere.Add(i);
+            if (!Own.TryGet(keys[i].Span, out values[i]))
+                others.Add(i);
         }
 
-        return elsewhere.Count == 0 ? new(values) : Reads.FillAsync(keys, elsewhere, values, At, cancellationToken);
+        return Reads.FillAsync(keys, others, values, At, cancellationToken);
     }
 
     /// <summary>The keys that have values, with them.</summary>

@@ -30,15 +30,7 @@ internal sealed class TableCopy(
         PlacedRange range = RowSnapshot.RowsOf(old);
         if (isBulk && conversion.OnlyIndexes && references.Count == 0 && !snapshot.Own.HasAny(range.Keys))
         {
-            await foreach (IScanResult result in snapshot.Reads.ComputeAsync(range.Keys, snapshot.At, conversion, _cancellation)
-                .ConfigureAwait(false))
-            {
-                RowConversion.Page page = (RowConversion.Page)result;
-                _entries.Add(page.Error is null ? page.Entries : throw page.Error);
-                progress.RowsDone += page.RowCount;
-                if (IsFull)
-                    await FlushAsync(snapshot).ConfigureAwait(false);
-            }
+            await AddPagesAsync(ComputePagesAsync(snapshot, progress), snapshot).ConfigureAwait(false);
         }
         else
         {
@@ -105,6 +97,35 @@ internal sealed class TableCopy(
             context.Store.Put(entries.KeyAt(i).ToArray(), entries.ValueAt(i).ToArray());
     }
 
+    private async IAsyncEnumerable<EntryBuffer> ComputePagesAsync(RowSnapshot snapshot, RebuildProgress progress)
+    {
+        await foreach (IScanResult result in snapshot.Reads
+            .ComputeAsync(RowSnapshot.RowsOf(old).Keys, snapshot.At, conversion, _cancellation).ConfigureAwait(false))
+        {
+            context.Store.Transaction.CheckInTime();
+            RowConversion.Page page = (RowConversion.Page)result;
+            progress.RowsDone += page.RowCount;
+            yield return page.Error is null ? page.Entries : throw page.Error;
+        }
+    }
+
+    /// <summary>Duplicates are found by sorting many pages together. Where there can be none, each is written as it comes.</summary>
+    private async ValueTask AddPagesAsync(IAsyncEnumerable<EntryBuffer> pages, RowSnapshot snapshot)
+    {
+        if (conversion.HasNoUniqueIndex)
+        {
+            await BulkEntries.WriteAsync(_client.Context, pages, deletes: false, _cancellation).ConfigureAwait(false);
+            return;
+        }
+
+        await foreach (EntryBuffer page in pages.ConfigureAwait(false))
+        {
+            _entries.Add(page);
+            if (IsFull)
+                await FlushAsync(snapshot).ConfigureAwait(false);
+        }
+    }
+
     private async ValueTask AddAsync(IReadOnlyList<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot)
     {
         _cancellation.ThrowIfCancellationRequested();
@@ -124,7 +145,7 @@ internal sealed class TableCopy(
     /// <returns>A unique key that an earlier batch has written; null: there is none.</returns>
     private async ValueTask<byte[]?> FindWrittenAsync(EntryBuffer entries, RowSnapshot snapshot)
     {
-        if (!_mayHaveEntries || entries.Count == 0 || !Array.Exists(conversion.Indexes, static index => index.IsUnique))
+        if (!_mayHaveEntries || entries.Count == 0 || conversion.HasNoUniqueIndex)
             return null;
         Timestamp written = await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false);
         RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.Current);

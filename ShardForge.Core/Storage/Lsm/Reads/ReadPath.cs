@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
@@ -37,6 +38,18 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents)
         }
 
         return TryGetVersionByMerge(key, suffixBytes, snapshot, suffix, value);
+    }
+
+    /// <summary>See <see cref="IManyVersions"/>.</summary>
+    public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found)
+    {
+        using ReadEpoch epoch = ReadEpoch.Enter();
+        ReadState state = contents.PresentState();
+        _counters.CountReads(keys.Count);
+        if (suffixBytes > 0 && suffixBytes == contents.SuffixBytes)
+            state.GetVersions(keys, SequenceOf(snapshot: null), values, found);
+        else
+            found.Fill(IManyVersions.Unknown);
     }
 
     /// <summary>Reads many keys: one read state and one sequence number for all, and blocks met in key order.</summary>

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Runtime.CompilerServices;
+using ShardForge.Common;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Memtables;
 using ShardForge.Storage.Lsm.Table;
@@ -116,7 +117,7 @@ internal sealed class ReadState : IRetired
             TableHit hit = default;
             try
             {
-                if (reader.TrySeek(key, hash, seek, nextBlock: false, ref hit) && hit.Found.IsKey)
+                if (reader.TrySeek(reader.FindBlock(key, seek), key, hash, seek, nextBlock: false, ref hit) && hit.Found.IsKey)
                     return Deliver(hit.Found.Trailer, hit.Found.Value, covered, value);
             }
             finally
@@ -147,16 +148,32 @@ internal sealed class ReadState : IRetired
                 _runs[i][tables[i]].OpenedReader?.PrefetchFilter(hash);
         }
 
+        VersionSeek seek = new(sequence, suffix[.._suffixBytes], value);
         VersionRead read = VersionRead.NotHere;
         for (int i = 0; i < _memtables.Length && read == VersionRead.NotHere; i++)
-            read = ReadVersion(_memtables[i], key, sequence, suffix, value);
+            read = seek.In(_memtables[i], key);
         for (int i = 0; i < _runs.Length && read == VersionRead.NotHere; i++)
         {
-            if (tables[i] < _runs[i].Count)
-                read = ReadVersion(_runs[i][tables[i]].Reader, hash, key, sequence, suffix, value);
+            if (tables[i] < _runs[i].Count && _runs[i][tables[i]].Reader is var table && table.MayContain(hash))
+                read = seek.In(table, table.FindBlock(key, seek.Trailer), key, hash);
         }
 
         return read;
+    }
+
+    /// <summary>See <see cref="IManyVersions"/>. Inside an epoch.</summary>
+    public void GetVersions(ByteList keys, ulong sequence, ByteList values, Span<int> found)
+    {
+        bool needsMerge = HasTombstones;
+        found.Fill(needsMerge ? IManyVersions.Unknown : IManyVersions.Absent);
+        if (needsMerge)
+            return;
+        VersionSeek seek = new(sequence, stackalloc byte[_suffixBytes], values);
+        ManyVersionsSeek many = new(seek, keys, values, found);
+        foreach (Memtable memtable in _memtables)
+            many.Search(memtable);
+        foreach (TableRun run in _runs)
+            many.Search(run);
     }
 
     /// <summary>A cursor over everything; the caller holds the state as long as it uses it.</summary>
@@ -235,63 +252,4 @@ internal sealed class ReadState : IRetired
 
         return _version.HasTombstones ? Math.Max(newest, _version.Tombstones.NewestOver(key, sequence)) : newest;
     }
-
-    private VersionRead ReadVersion(Memtable memtable, ReadOnlySpan<byte> key, ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
-    {
-        ReadOnlySpan<byte> from = key;
-        while (memtable.TrySeek(
-            from, EntryTrailer.Visible(sequence), out ReadOnlySpan<byte> found, out ulong trailer, out ReadOnlySpan<byte> bytes) &&
-            KeyGroup.Same(found, key, _suffixBytes))
-        {
-            if (EntryTrailer.Sequence(trailer) > sequence)
-            {
-                // Another version, written after the snapshot: on to what the snapshot sees of it, or to the next one.
-                from = found;
-                continue;
-            }
-
-            if (EntryTrailer.Kind(trailer) != EntryKind.Put)
-                return VersionRead.NeedsMerge;
-            found[^_suffixBytes..].CopyTo(suffix);
-            value.Write(bytes);
-            return VersionRead.Found;
-        }
-
-        return VersionRead.NotHere;
-    }
-
-    private VersionRead ReadVersion(
-        TableReader table, ulong hash, ReadOnlySpan<byte> key, ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
-    {
-        if (!table.MayContain(hash))
-            return VersionRead.NotHere;
-        TableHit hit = default;
-        try
-        {
-            if (!table.TrySeek(key, hash, EntryTrailer.Visible(sequence), nextBlock: true, ref hit)
-                || !hit.Found.IsInGroup(key, _suffixBytes))
-                return VersionRead.NotHere;
-
-            // A version that the snapshot does not see lies in between, or a delete: rare enough for the merge.
-            if (EntryTrailer.Sequence(hit.Found.Trailer) > sequence || EntryTrailer.Kind(hit.Found.Trailer) != EntryKind.Put)
-                return VersionRead.NeedsMerge;
-            hit.Found.CopySuffix(suffix[.._suffixBytes]);
-            value.Write(hit.Found.Value);
-            return VersionRead.Found;
-        }
-        finally
-        {
-            hit.Release();
-        }
-    }
-}
-
-/// <summary>What the point read of a version found.</summary>
-internal enum VersionRead
-{
-    NotHere,
-    Found,
-
-    /// <summary>A delete, a range tombstone or a snapshot is in the way: only a merge of all places can tell.</summary>
-    NeedsMerge,
 }

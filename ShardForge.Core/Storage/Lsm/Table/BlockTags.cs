@@ -2,6 +2,7 @@ using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Runtime.Intrinsics;
+using System.Runtime.Intrinsics.X86;
 using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
@@ -38,9 +39,17 @@ internal static unsafe class BlockTags
         if (blocks == 0 || entries == 0 || bytes / entries < BytesPerEntryMin)
             return 0;
         long usual = entries / blocks;
-        return (int)Math.Min(
-            EntriesMax, (usual + (usual / 4) + Vector256<ushort>.Count) / Vector256<ushort>.Count * Vector256<ushort>.Count);
+        return RoomAbove(usual + (usual / 4));
     }
+
+    /// <summary>The room of a block that has more entries than is usual in its table, as those of an index have between rows.</summary>
+    /// <returns>0: it needs no other.</returns>
+    public static int LargerRoomFor(CachedBlock* block) =>
+        block->TagRoom > 0 && block->EntryCount > block->TagRoom && block->EntryCount <= EntriesMax
+        && block->ContentBytes / block->EntryCount >= 2 * EntryBytes ? RoomAbove(block->EntryCount - 1) : 0;
+
+    private static int RoomAbove(long entries) =>
+        (int)Math.Min(EntriesMax, (entries + Vector256<ushort>.Count) / Vector256<ushort>.Count * Vector256<ushort>.Count);
 
     public static bool IsBuilt(CachedBlock* block) => Volatile.Read(ref block->TagState) == Built;
 
@@ -75,6 +84,22 @@ internal static unsafe class BlockTags
         }
 
         return false;
+    }
+
+    /// <summary>Has fetched what <see cref="Find"/> reads of its first candidate: the entry, its restart and its trailer.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public static void Prefetch(CachedBlock* block, ulong hash)
+    {
+        int entry = new ReadOnlySpan<ushort>(CachedBlock.Tags(block), block->EntryCount).IndexOf(Tag(hash));
+        if (!Sse.IsSupported || entry < 0)
+            return;
+        byte* content = CachedBlock.Content(block);
+        byte* at = content + Offsets(block)[entry];
+        Sse.Prefetch0(at);
+        Sse.Prefetch0(at + 64);
+        Sse.Prefetch0(at + 128);
+        Sse.Prefetch0(content + Offsets(block)[entry - (entry % block->RestartInterval)]);
+        Sse.Prefetch0(content + block->TrailersAt + (entry * block->TrailerWidth));
     }
 
     /// <summary>The first entry at or after (key, trailer); the count: none. Tags are built.</summary>

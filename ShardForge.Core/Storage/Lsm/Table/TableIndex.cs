@@ -93,17 +93,9 @@ internal sealed unsafe class TableIndex : IDisposable
         return found == end || _words[found] != word ? found : FindAmongEqual(found, end, word, key, trailer);
     }
 
-    public void Dispose()
+    /// <summary>The same where it is known to be from <paramref name="low"/> to <paramref name="high"/>, both included.</summary>
+    public int Find(ReadOnlySpan<byte> key, ulong trailer, int low, int high)
     {
-        if (_freed)
-            return;
-        FreeWords();
-        NativeMemory.Free(_block);
-    }
-
-    private int FindAmongEqual(int low, int end, ulong word, ReadOnlySpan<byte> key, ulong trailer)
-    {
-        int high = word == ulong.MaxValue ? end : KeyWord.LowerBound(_words, low, end, word + 1);
         while (low < high)
         {
             int middle = (low + high) >>> 1;
@@ -115,6 +107,17 @@ internal sealed unsafe class TableIndex : IDisposable
 
         return low;
     }
+
+    public void Dispose()
+    {
+        if (_freed)
+            return;
+        FreeWords();
+        NativeMemory.Free(_block);
+    }
+
+    private int FindAmongEqual(int low, int end, ulong word, ReadOnlySpan<byte> key, ulong trailer) =>
+        Find(key, trailer, low, word == ulong.MaxValue ? end : KeyWord.LowerBound(_words, low, end, word + 1));
 
     private void FreeWords()
     {

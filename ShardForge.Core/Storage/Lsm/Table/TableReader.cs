@@ -90,16 +90,16 @@ internal sealed unsafe class TableReader : IDisposable
     /// To the first entry of the key's group at or after (key, trailer), or some entry that is not of the group. Inside an epoch; the hit
     /// lives as long.
     /// </summary>
+    /// <param name="block">What <see cref="FindBlock"/> says of it.</param>
     /// <param name="key">What is wanted.</param>
     /// <param name="hash">Of its group, as the filter has it.</param>
     /// <param name="trailer">See <see cref="EntryTrailer.Visible"/>.</param>
     /// <param name="nextBlock">Whether a later version will do, which may be in the next block.</param>
     /// <param name="hit">Released by the caller, whatever comes out.</param>
-    public bool TrySeek(ReadOnlySpan<byte> key, ulong hash, ulong trailer, bool nextBlock, ref TableHit hit)
+    public bool TrySeek(int block, ReadOnlySpan<byte> key, ulong hash, ulong trailer, bool nextBlock, ref TableHit hit)
     {
         TableIndex index = _index!;
-        int at = index.Find(key, trailer), end = Math.Min(index.BlockCount, nextBlock ? at + 2 : at + 1);
-        int number = at;
+        int number = block, end = Math.Min(index.BlockCount, nextBlock ? block + 2 : block + 1);
         try
         {
             for (; number < end; number++)
@@ -150,16 +150,32 @@ internal sealed unsafe class TableReader : IDisposable
     /// <summary>Has the lines fetched that a search in a block starts with.</summary>
     public void PrefetchBlock(int number)
     {
-        if (number >= BlockCount)
-            return;
         using ReadEpoch epoch = ReadEpoch.Enter();
-        nint value = Volatile.Read(ref *_index!.Cell(number));
-        if (value != 0 && (value & 1) == 0)
-            Prefetch((CachedBlock*)value);
+        TryPrefetchTags(number);
+    }
+
+    /// <summary>The same inside an epoch. False: the block is not in the cache.</summary>
+    public bool TryPrefetchTags(int number)
+    {
+        CachedBlock* block = Peek(number);
+        if (block != null)
+            Prefetch(block);
+        return block != null;
+    }
+
+    /// <summary>Has the lines fetched at which a point read in a block ends. Inside an epoch.</summary>
+    public void PrefetchEntry(int number, ulong hash)
+    {
+        CachedBlock* block = Peek(number);
+        if (block != null && BlockTags.IsBuilt(block))
+            BlockTags.Prefetch(block, hash);
     }
 
     /// <summary>The first block that can have an entry at or after (key, trailer); <see cref="BlockCount"/>: none.</summary>
     public int FindBlock(ReadOnlySpan<byte> key, ulong trailer) => _index!.Find(key, trailer);
+
+    /// <summary>The same where it is known to be one of a few.</summary>
+    public int FindBlockAmong(ReadOnlySpan<byte> key, ulong trailer, int first, int last) => _index!.Find(key, trailer, first, last);
 
     /// <summary>Reads every block of the file and checks it.</summary>
     public void Verify()
@@ -225,6 +241,10 @@ internal sealed unsafe class TableReader : IDisposable
             : hit.Found.Find(view, key, trailer);
     }
 
+    /// <summary>Null: it is not in the cache. Does not count as a use.</summary>
+    private CachedBlock* Peek(int number) =>
+        number < BlockCount && Volatile.Read(ref *_index!.Cell(number)) is var value && (value & 1) == 0 ? (CachedBlock*)value : null;
+
     /// <summary>Header, tags and offsets of a usual block, all at once.</summary>
     private static void Prefetch(CachedBlock* block)
     {
@@ -250,26 +270,37 @@ internal sealed unsafe class TableReader : IDisposable
         BlockHandle handle = _index!.Handle(number);
         nint* cell = _index.Cell(number);
         StoredBlock stored = buffer.Read(_file, _tableId, handle, _dataEndOffset);
-        CachedBlock* block = _cache.Allocate(stored.ContentBytes, _tagRoom);
+        CachedBlock* block = Decode(stored, handle, _tagRoom);
+
+        // How many entries it has shows only now.
+        if (fillCache && BlockTags.LargerRoomFor(block) is > 0 and int room)
+        {
+            _cache.Free(block);
+            block = Decode(stored, handle, room);
+        }
+
+        isLoose = true;
+        return fillCache ? _cache.Insert(cell, block, out isLoose) : block;
+    }
+
+    private CachedBlock* Decode(StoredBlock stored, BlockHandle handle, int tagRoom)
+    {
+        CachedBlock* block = _cache.Allocate(stored.ContentBytes, tagRoom);
         byte* content = CachedBlock.Content(block);
         bool isWhole = false;
         try
         {
             stored.Decode(new Span<byte>(content, stored.ContentBytes));
-            if (!BlockView.TryOpen(content, stored.ContentBytes, out BlockView view))
-                throw new CorruptionException(_file.Path, handle.Offset, "the checksum is right and the content is not a block.");
-            view.Describe(block);
+            View(content, stored.ContentBytes, handle).Describe(block);
             block->TrailerBase += _sequenceBase;
             isWhole = true;
+            return block;
         }
         finally
         {
             if (!isWhole)
                 _cache.Free(block);
         }
-
-        isLoose = true;
-        return fillCache ? _cache.Insert(cell, block, out isLoose) : block;
     }
 
     private void Load(TableFooter footer)

@@ -1,0 +1,111 @@
+using ShardForge.Common;
+using ShardForge.Mvcc;
+using ShardForge.Storage;
+using ShardForge.Tests.Storage.Lsm;
+
+namespace ShardForge.Tests.Mvcc;
+
+/// <summary>Many keys read together, against a dictionary of histories.</summary>
+internal sealed class ReadBatchTests
+{
+    private const int KeyCount = 400;
+
+    [Test]
+    public async Task Keys_that_are_read_together_have_the_values_of_their_histories(
+        [Values("tiny blocks", "large blocks", "in memory")] string kind, [Values(1, 2)] int seed)
+    {
+        Random random = new(seed);
+        await using IStorageEngine engine = await OpenAsync(kind switch
+        {
+            "tiny blocks" => TinyLsm.Factory,
+            "large blocks" => StorageEngines.Lsm(TinyLsm.Options with { BlockBytes = 2048, TableBytes = 8192, RestartInterval = 8 }),
+            _ => StorageEngines.InMemory(),
+        });
+        List<(ulong At, byte[]? Value)>[] histories = [.. Enumerable.Range(0, KeyCount).Select(static _ => new List<(ulong, byte[]?)>())];
+        for (ulong now = 1; now <= 2_500; now++)
+        {
+            // For a while all writes go to one corner, so that whole places lie beside the keys that are read.
+            int key = now / 500 % 2 == 1 ? ((int)now / 500 * 70) + random.Next(30) : random.Next(KeyCount);
+            StorageBatch write = new();
+            Change(write, key, histories[key], now, random, mayDeleteRange: seed == 2 && now > 2_000);
+            await engine.WriteAsync(write);
+            if (now % 5 != 0)
+                continue;
+
+            int spread = random.Next(2) == 0 ? KeyCount : random.Next(1, 40), lowest = random.Next(KeyCount - spread + 1);
+            int[] keys = [.. Enumerable.Range(0, random.Next(1, 70)).Select(_ => lowest + random.Next(spread))];
+            ulong readAt = random.Next(2) == 0 ? now : (ulong)random.NextInt64(1, (long)now);
+            string[] expected = Array.ConvertAll(keys, each => Show(histories[each].FindLast(version => version.At <= readAt).Value));
+            Assert.That(Read(engine, keys, readAt), Is.EqualTo(expected), $"at {readAt} of {now}");
+        }
+    }
+
+    [Test]
+    public async Task What_expires_or_comes_after_a_mebibyte_stays_unknown([Values] bool isLsm)
+    {
+        await using IStorageEngine engine = await OpenAsync(isLsm ? StorageEngines.Lsm() : StorageEngines.InMemory());
+        StorageBatch write = new();
+        Put(write, 0, 1, new VersionHeader { Expiry = new(5) }, []);
+        for (int key = 1; key <= 40; key++)
+            Put(write, key, 1, default, new byte[IManyVersions.ValueBytesMax / 3]);
+        await engine.WriteAsync(write);
+        string[] read = Read(engine, [.. Enumerable.Range(0, 41)], readAt: 2);
+        Assert.That(read.Select(static value => value == "unknown"), Is.EqualTo(Enumerable.Range(0, 41).Select(static key => key is 0 or > 3)));
+    }
+
+    private static void Change(StorageBatch write, int key, List<(ulong At, byte[]? Value)> history, ulong now, Random random, bool mayDeleteRange)
+    {
+        int choice = random.Next(20);
+        if (choice == 0 && history.Count > 1)
+        {
+            write.Delete(EngineKeyOf(key, history[0].At));
+            history.RemoveAt(0);
+        }
+        else if (choice == 1 && mayDeleteRange)
+        {
+            write.DeleteRange(EngineKeyOf(key, now), EngineKeyOf(key, 0));
+            history.Clear();
+        }
+        else
+        {
+            byte[]? value = choice == 2 ? null : random.GetItems<byte>([0, 1, 7], random.Next(40));
+            Put(write, key, now, new VersionHeader { IsDeleted = value is null, Operation = choice < 5 ? default : new(1, now) }, value);
+            history.Add((now, value));
+        }
+    }
+
+    private static string[] Read(IStorageEngine engine, int[] keys, ulong readAt)
+    {
+        using ReadBatch batch = ReadBatch.Rent();
+        foreach (byte[] key in keys.Select(UserKeyOf))
+            key.CopyTo(batch.AddBlank(key.Length));
+        batch.Read(engine, [.. Enumerable.Range(0, keys.Length)], new(readAt));
+        return [.. Enumerable.Range(0, keys.Length).Select(
+            place => batch.IsKnown(place) ? Show(batch.TryGetValue(place, out ReadOnlySpan<byte> value) ? value.ToArray() : null) : "unknown")];
+    }
+
+    private static ValueTask<IStorageEngine> OpenAsync(IStorageEngineFactory factory) => factory.OpenAsync(new StorageEngineContext
+    {
+        Directory = "/db",
+        FileSystem = new InMemoryFileSystem(),
+        VersionSuffixBytes = MvccKey.SuffixBytes,
+        WriteAheadLog = false,
+    });
+
+    private static void Put(StorageBatch write, int key, ulong at, VersionHeader header, ReadOnlySpan<byte> value)
+    {
+        Span<byte> version = write.PutBlank(EngineKeyOf(key, at), header.Bytes + value.Length);
+        value.CopyTo(version[header.Write(version)..]);
+    }
+
+    // Of several lengths, with zeros, and some the beginning of others.
+    private static byte[] UserKeyOf(int key) => [(byte)(key / 8), .. new byte[key % 8 * 3]];
+
+    private static byte[] EngineKeyOf(int key, ulong at)
+    {
+        byte[] bytes = new byte[MvccKey.BytesMax(UserKeyOf(key).Length)];
+        return bytes[..MvccKey.WriteVersion(bytes, UserKeyOf(key), new(at))];
+    }
+
+    private static string Show(byte[]? value) => value is null ? "absent" : Convert.ToHexString(value);
+}
