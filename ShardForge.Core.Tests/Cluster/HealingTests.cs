@@ -147,9 +147,13 @@ public sealed class HealingTests
         {
             await node.WaitUntilReadyAsync();
             await node.PutAsync(Bytes("before"), Bytes("1"));
-            files.FailWhen(
-                static operation => operation.Kind == FileOperationKind.Flush && operation.Path.EndsWith(".seg", StringComparison.Ordinal));
-            Assert.That(async () => await node.PutAsync(Bytes("during"), Bytes("1")), Throws.InstanceOf<OutcomeUnknownException>());
+
+            // The flush of this put, known by its size. After one of the node's own the put would be refused, and rightly so.
+            bool isWritten = false;
+            files.FailWhen(operation => operation.Path.EndsWith(".seg", StringComparison.Ordinal)
+                && (isWritten |= operation is { Kind: FileOperationKind.Write, Bytes: > 40_000 and < 50_000 })
+                && operation.Kind == FileOperationKind.Flush);
+            Assert.That(async () => await node.PutAsync(Bytes("during"), new byte[40_000]), Throws.InstanceOf<OutcomeUnknownException>());
             await UntilAsync(
                 () => node.GetStatus().Problems.Any(static problem => problem.Contains("has to be started "
                 + "again", StringComparison.Ordinal)), "the status says what to do");
