@@ -6,17 +6,21 @@ namespace ShardForge.Tests.Processes;
 [Category("Processes")]
 internal sealed class BlockedPoolTests
 {
+    // The runtime alone adds some eight threads a second to a pool that is blocked: far too few for these before the calls' time is over.
     [Test]
-    public async Task Writes_succeed_though_their_callers_block_every_thread_of_the_pool()
+    public Task Writes_succeed_though_their_callers_block_every_thread_of_the_pool() => RunAsync("blocking", callerCount: 600);
+
+    // To a pool that is busy it adds one in a second or less.
+    [Test]
+    public Task Writes_succeed_though_readers_keep_every_thread_of_the_pool() => RunAsync("reading", Environment.ProcessorCount + 30);
+
+    private static async Task RunAsync(string session, int callerCount)
     {
-        // The runtime alone adds some eight threads a second to a pool that is blocked: far too few for these before the calls' time is
-        // over.
-        const string CallerCount = "600";
         string directory = Directory.CreateTempSubdirectory("shardforge-blocked-").FullName;
         try
         {
             ProcessStartInfo start = new(NodeProcess.DotnetPath()) { RedirectStandardError = true, UseShellExecute = false };
-            foreach (string argument in new[] { "exec", Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"), "blocking", directory, CallerCount })
+            foreach (string argument in new[] { "exec", Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"), session, directory, $"{callerCount}" })
                 start.ArgumentList.Add(argument);
             using Process process = Process.Start(start) ?? throw new InvalidOperationException("The process was not started.");
             using CancellationTokenSource limit = new(TimeSpan.FromSeconds(120));

@@ -39,7 +39,7 @@ internal sealed class PoolGrowth(int usualThreads)
     public bool IsWorthTelling => _stuckLooks == StuckLooksMin;
 
     /// <summary>Takes in one look at the pool.</summary>
-    /// <param name="isStuck">Work waited for a thread since the last look, none ended, and processors were free.</param>
+    /// <param name="isStuck">Work waited for a thread since the last look, none ended, and processors were free or busy with reads.</param>
     /// <param name="threads">The threads that the pool has now.</param>
     /// <returns>Whether <see cref="MinimumThreads"/> changed.</returns>
     public bool Look(bool isStuck, int threads)

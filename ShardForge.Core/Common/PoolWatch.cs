@@ -3,7 +3,8 @@ using System.Diagnostics;
 namespace ShardForge.Common;
 
 /// <summary>
-/// Keeps the process' thread pool moving while callers block its threads: the answer that they wait for needs a thread as well.
+/// Keeps the process' thread pool moving while callers block its threads, or keep them in loops of reads that never have to wait: writes,
+/// heartbeats and the answers that callers wait for need a thread as well.
 /// </summary>
 /// <remarks>
 /// The runtime adds a few threads a second to a pool whose threads block (<c>Parallel.For</c> with <c>Wait()</c>, synchronous controllers).
@@ -19,6 +20,7 @@ internal sealed class PoolWatch : IDisposable
     private static readonly List<PoolWatch> s_users = [];
     private static readonly AutoResetEvent s_wake = new(initialState: false);
     private static Thread? s_thread;
+    private static volatile bool s_hasRead;     // a thread of the pool, since the last look
 
     private readonly Action<int> _onStarved;
 
@@ -41,6 +43,13 @@ internal sealed class PoolWatch : IDisposable
         }
 
         return watch;
+    }
+
+    /// <summary>A read is answered on its caller's thread. Nearly always this is one look at a flag.</summary>
+    public static void NoteRead()
+    {
+        if (!s_hasRead && Thread.CurrentThread.IsThreadPoolThread)
+            s_hasRead = true;
     }
 
     /// <summary>May be called twice.</summary>
@@ -74,9 +83,10 @@ internal sealed class PoolWatch : IDisposable
             if (probe.IsWaiting)
             {
                 // Where this thread comes late, or the process computes, threads wait for processors: more of them would only wait as well.
+                // But a thread that reads and reads awaits each read, and its program takes that for giving the thread up.
                 TimeSpan passed = Stopwatch.GetElapsedTime(lookedAt);
-                isStuck = ThreadPool.CompletedWorkItemCount == endedCount && passed < s_shortPause * 2
-                    && Environment.CpuUsage.TotalTime - processorTime < passed * Environment.ProcessorCount * 0.5;
+                isStuck = ThreadPool.CompletedWorkItemCount == endedCount && (s_hasRead || (passed < s_shortPause * 2
+                    && Environment.CpuUsage.TotalTime - processorTime < passed * Environment.ProcessorCount * 0.5));
             }
 
             int threads = ThreadPool.ThreadCount;
@@ -89,6 +99,7 @@ internal sealed class PoolWatch : IDisposable
                 processorTime = Environment.CpuUsage.TotalTime;
                 endedCount = ThreadPool.CompletedWorkItemCount;
                 lookedAt = Stopwatch.GetTimestamp();
+                s_hasRead = false;
                 probe.Queue();
             }
         }

@@ -76,8 +76,8 @@ internal static partial class NodeEvents
         this ILogger logger, string node, string setting, string given, string name, string stored);
 
     [LoggerMessage(EventId = 1020, Level = LogLevel.Warning,
-        Message = "Node {Node}: callers block all {Threads} threads of the process' pool; more are started. "
-            + "Await the calls instead of blocking")]
+        Message = "Node {Node}: callers hold all {Threads} threads of the process' pool; more are started. "
+            + "Await the calls instead of blocking, and yield in loops that only read")]
     public static partial void LogPoolStarved(this ILogger logger, string node, int threads);
 
     [LoggerMessage(EventId = 1021, Level = LogLevel.Warning,

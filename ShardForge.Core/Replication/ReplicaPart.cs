@@ -129,7 +129,11 @@ internal abstract class ReplicaPart(ReplicaCore core)
             leader.HighestRead = Timestamp.Later(leader.HighestRead, readAt);
     }
 
-    protected bool TryEnterEngine([NotNullWhen(true)] out EngineHandle? engine) => Core.Engine.TryEnter(out engine);
+    protected bool TryEnterEngine([NotNullWhen(true)] out EngineHandle? engine)
+    {
+        PoolWatch.NoteRead();
+        return Core.Engine.TryEnter(out engine);
+    }
 
     private async ValueTask<bool> ConfirmAsync(LeaderState leader, CancellationToken cancellationToken) =>
         await Core.Group!.ConfirmLeadershipAsync(leader.Term, cancellationToken).ConfigureAwait(false) is not null;

@@ -12,6 +12,8 @@ try
 
     if (args[0] == "blocking")
         return await BlockingSession.RunAsync(args);
+    if (args[0] == "reading")
+        return await ReadingSession.RunAsync(args);
     if (args[0] == "descriptors")
         return await DescriptorSession.RunAsync(args);
 

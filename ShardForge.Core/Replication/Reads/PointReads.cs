@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -89,6 +90,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value)
     {
         value = null;
+        PoolWatch.NoteRead();
         ShardShape shape = Core.Shape;
         Timestamp upTo = Timestamp.Earlier(readAt, Timestamps.LastKnown);
         if (FindLeaderOfSettled(shape, known.Key, epoch, readAt) is not { } leader)
