@@ -342,7 +342,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
                 .ConfigureAwait(false);
         }
 
-        if (Transaction.IsReadOnly && statement is not Query)
+        if (Transaction.IsReadOnly && statement is not (Query or SetConstraints))
             throw new SqlException(RuntimeState.ReadOnlyTransaction, "cannot execute a statement that writes in a read-only transaction");
         if (statement is SetConstraints constraints)
         {

@@ -153,9 +153,10 @@ internal sealed class AlterationParser(Grammar grammar)
     {
         string name = _tokens.Name();
         bool isDeferrable = _tokens.Accept("deferrable");
-        if (!isDeferrable)
-            _tokens.Accept("not", "deferrable");
+        bool isFixed = !isDeferrable && _tokens.Accept("not", "deferrable");
         bool isDeferred = _tokens.Accept("initially", "deferred");
+        if (isDeferred && isFixed)
+            throw ConstraintParser.NotDeferrable(position);
         if (!isDeferred)
             _tokens.Accept("initially", "immediate");
         return new AlterConstraint(position, name, isDeferrable || isDeferred, isDeferred);

@@ -246,7 +246,7 @@ internal sealed class ConstraintParser(Grammar grammar)
             else if (_tokens.Accept("initially", "deferred"))
             {
                 if (isFixed)
-                    throw new SqlException(SqlState.SyntaxError, "constraint declared INITIALLY DEFERRED must be DEFERRABLE", position);
+                    throw NotDeferrable(position);
                 constraint = constraint with { IsDeferrable = true, IsInitiallyDeferred = true };
             }
             else if (ofTable && _tokens.Accept("not", "valid"))
@@ -270,6 +270,9 @@ internal sealed class ConstraintParser(Grammar grammar)
                     position);
         }
     }
+
+    public static SqlException NotDeferrable(int position) =>
+        new(SqlState.SyntaxError, "constraint declared INITIALLY DEFERRED must be DEFERRABLE", position);
 
     private static SqlException Conflict(int position) => new(SqlState.SyntaxError, "conflicting constraint properties", position);
 

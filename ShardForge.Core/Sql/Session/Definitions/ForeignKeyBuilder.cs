@@ -30,6 +30,8 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
 
         for (int i = 0; i < columns.Length; i++)
             RequireCompatible(name, table.Columns[table.IndexOfColumn(columns[i])], target.Columns[target.IndexOfColumn(targetColumns[i])]);
+        if (Array.Exists(columns, id => table.Columns[table.IndexOfColumn(id)].Generated is not null))
+            RequireNoAssignment(constraint);
         ForeignKey key = new()
         {
             Id = table.NextPartId,
@@ -40,7 +42,7 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
             IsMatchFull = constraint.IsMatchFull,
             OnUpdate = constraint.OnUpdate,
             OnDelete = constraint.OnDelete,
-            OnDeleteColumns = [.. constraint.OnDeleteColumns.Select(column => FindChanged(table, names, column, constraint.Position))],
+            OnDeleteColumns = [.. constraint.OnDeleteColumns.Distinct().Select(each => FindChanged(table, names, each, constraint.Position))],
             Timing = constraint.IsInitiallyDeferred ? ConstraintTiming.Deferred
                 : constraint.IsDeferrable ? ConstraintTiming.Deferrable : ConstraintTiming.Immediate,
             IsValidated = !constraint.IsNotValid,
@@ -78,6 +80,17 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
             ? table.Columns[ordinal].Id
             : throw new SqlException(SqlState.UndefinedColumn, $"column \"{column}\" referenced in foreign key constraint does not exist",
                 position);
+    }
+
+    private static void RequireNoAssignment(ForeignKeyConstraint constraint)
+    {
+        string? clause = constraint.OnUpdate is not (ReferentialAction.NoAction or ReferentialAction.Restrict) ? "ON UPDATE"
+            : constraint.OnDelete is ReferentialAction.SetNull or ReferentialAction.SetDefault ? "ON DELETE" : null;
+        if (clause is not null)
+        {
+            throw new SqlException(SqlState.SyntaxError, $"invalid {clause} action for foreign key constraint containing generated column",
+                constraint.Position);
+        }
     }
 
     private static int FindChanged(Table table, IReadOnlyList<string> names, string column, int position)

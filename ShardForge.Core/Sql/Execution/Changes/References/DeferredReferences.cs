@@ -9,20 +9,21 @@ namespace ShardForge.Sql.Execution.Changes.References;
 /// <summary>What foreign keys and unique constraints of a transaction wait with until its commit, and which of them do.</summary>
 internal sealed class DeferredReferences
 {
-    private readonly Dictionary<(long Table, int Key), bool> _chosen = [];
+    private ImmutableDictionary<(long Table, int Key), bool> _chosen = [];
     private ImmutableList<ReferenceEvent> _events = [];
     private ImmutableList<KeyEvent> _keys = [];
     private bool? _allChosen;
 
-    internal readonly record struct Mark(ImmutableList<ReferenceEvent> Events, ImmutableList<KeyEvent> Keys);
+    internal readonly record struct Mark(
+        ImmutableList<ReferenceEvent> Events, ImmutableList<KeyEvent> Keys, ImmutableDictionary<(long, int), bool> Chosen, bool? AllChosen);
 
     public int Count => _events.Count + _keys.Count;
 
     /// <summary>For savepoints. What was checked since one waits again when the transaction goes back to it.</summary>
     public Mark Position
     {
-        get => new(_events, _keys);
-        set => (_events, _keys) = value;
+        get => new(_events, _keys, _chosen, _allChosen);
+        set => (_events, _keys, _chosen, _allChosen) = value;
     }
 
     public void Add(IEnumerable<ReferenceEvent> events) => _events = _events.AddRange(events);
@@ -51,7 +52,7 @@ internal sealed class DeferredReferences
     {
         if (set.Names.Count == 0)
         {
-            _chosen.Clear();
+            _chosen = [];
             _allChosen = set.AreDeferred;
         }
 
@@ -64,7 +65,7 @@ internal sealed class DeferredReferences
             {
                 if (timing == ConstraintTiming.Immediate && set.AreDeferred)
                     throw new SqlException(RuntimeState.WrongObjectType, $"constraint \"{name.Name}\" is not deferrable");
-                _chosen[(table, id)] = set.AreDeferred;
+                _chosen = _chosen.SetItem((table, id), set.AreDeferred);
             }
         }
 
@@ -77,7 +78,8 @@ internal sealed class DeferredReferences
                 .Concat(table.Indexes.Where(index => index.IsConstraint && index.Name == name.Name)
                     .Select(index => (table.Id, index.Id, index.Timing))));
 
-    /// <summary>Looks at what has waited. A row that has changed again since, or is gone, has had a later event.</summary>
+    /// <summary>Looks at what has waited. A row that refers to another one by now has had a later event; one that has only got another
+    /// primary key has not, and is looked for by what it refers to.</summary>
     public async ValueTask CompleteAsync(CatalogImage catalog, StatementRun run, bool isCommit)
     {
         ReferenceEvent[] due = [.. _events.Where(each => isCommit || !IsDeferred(each.Link.Key, each.Link.Table.Id))];
@@ -98,7 +100,7 @@ internal sealed class DeferredReferences
                 continue;
             if (each.IsOfTarget)
                 await ReferenceQueue.RequireNoneAsync(each, ReferentialAction.NoAction, run).ConfigureAwait(false);
-            else if (await IsThereAsync(each, run).ConfigureAwait(false))
+            else if (await IsThereAsync(each, run).ConfigureAwait(false) || await ReferenceQueue.HasPeerAsync(each, run).ConfigureAwait(false))
                 await ReferenceQueue.RequireTargetsAsync(each.Link, [each.Row], run).ConfigureAwait(false);
         }
     }

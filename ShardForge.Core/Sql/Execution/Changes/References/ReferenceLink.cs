@@ -50,6 +50,10 @@ internal sealed class ReferenceLink
     /// <summary>Whose rows are referred to.</summary>
     public Table Target { get; }
 
+    private string TableName => $"{Identifiers.Quote(Table.Schema)}.{Identifiers.Quote(Table.Name)}";
+
+    private string[] ColumnNames => Array.ConvertAll(_ordinals, ordinal => Identifiers.Quote(Table.Columns[ordinal].Name));
+
     private static SqlCast? FindCast(SqlType type, SqlType target) => ColumnCondition.HaveSameKeys(type, target) ? null
         : CastTable.TryFind(type, target, CastContext.Implicit, out SqlCast? cast) ? cast
             : throw new InvalidOperationException($"A foreign key leads from {type} to {target}.");
@@ -153,23 +157,38 @@ internal sealed class ReferenceLink
     /// ones.</summary>
     public StatementPlan PlanAction(ReferentialAction action, bool isDelete, EvaluationContext evaluation)
     {
-        string text = TextOf(action, isDelete);
-        if (_plans.TryGetValue(text, out StatementPlan? known))
-            return known;
         SqlType[] types = Array.ConvertAll(_targetOrdinals, ordinal => Target.Columns[ordinal].Type);
-        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(text)[0].Statement, Catalog, evaluation with { ChecksNothing = true },
-            new ParameterTable([.. types, .. types], names: null));
 
         // A default may be a literal that the settings of the session have a say in.
-        if (plan.IsReusable && action != ReferentialAction.SetDefault)
+        return Plan(TextOf(action, isDelete), [.. types, .. types], evaluation, isKept: action != ReferentialAction.SetDefault);
+    }
+
+    /// <summary>The query for a row that has the same referring values as this one, NULLs too.</summary>
+    /// <returns>Null: such a row needs no other.</returns>
+    public (StatementPlan Plan, SqlValue[] Parameters)? PlanSearch(SqlValue[] row, EvaluationContext evaluation)
+    {
+        SqlValue[] values = Array.ConvertAll(_ordinals, ordinal => row[ordinal]);
+        if (Array.Exists(values, static value => value.IsNull) && !IsMixed(row))
+            return null;
+        IEnumerable<string> tests = ColumnNames.Select((column, i) => values[i].IsNull ? $"{column} IS NULL" : $"{column} = ${i + 1}");
+        string text = $"SELECT FROM ONLY {TableName} WHERE {string.Join(" AND ", tests)} LIMIT 1";
+        return (Plan(text, Array.ConvertAll(_ordinals, ordinal => Table.Columns[ordinal].Type), evaluation, isKept: true), values);
+    }
+
+    private StatementPlan Plan(string text, SqlType[] parameters, EvaluationContext evaluation, bool isKept)
+    {
+        if (_plans.TryGetValue(text, out StatementPlan? known))
+            return known;
+        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(text)[0].Statement, Catalog, evaluation with { ChecksNothing = true },
+            new ParameterTable(parameters, names: null));
+        if (plan.IsReusable && isKept)
             _plans.TryAdd(text, plan);
         return plan;
     }
 
     private string TextOf(ReferentialAction action, bool isDelete)
     {
-        string table = $"{Identifiers.Quote(Table.Schema)}.{Identifiers.Quote(Table.Name)}";
-        string[] columns = Array.ConvertAll(_ordinals, ordinal => Identifiers.Quote(Table.Columns[ordinal].Name));
+        (string table, string[] columns) = (TableName, ColumnNames);
         string where = string.Join(" AND ", columns.Select(static (column, i) => $"{column} = ${i + 1}"));
         IEnumerable<string> changed = isDelete && Key.OnDeleteColumns.Count > 0
             ? Key.OnDeleteColumns.Select(id => Identifiers.Quote(Table.Columns[Table.IndexOfColumn(id)].Name)) : columns;

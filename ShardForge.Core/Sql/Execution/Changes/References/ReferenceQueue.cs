@@ -140,6 +140,10 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
             throw link.Missing(wanted[asked[missing].ToArray()], run.Context);
     }
 
+    /// <summary>Whether any row refers to what that of the event did.</summary>
+    public static async ValueTask<bool> HasPeerAsync(ReferenceEvent each, StatementRun run) =>
+        each.Link.PlanSearch(each.Row, run.Context) is var (plan, values) && await RunAsync(plan, values, run).ConfigureAwait(false) > 0;
+
     // ---- rows that are referred to
 
     private async ValueTask FollowAsync(ReferenceLink link, IReadOnlyList<ReferenceEvent> events, StatementRun run)
