@@ -9,7 +9,8 @@ public sealed class StatementTests
     [Test]
     public async Task Statements_give_what_PostgreSQL_gives(
         [Values("Definitions.txt", "Changes.txt", "Queries.txt", "Joins.txt", "Groups.txt", "Transactions.txt",
-            "Alterations.txt", "Applications.txt", "With.txt", "GroupingSets.txt", "Sessions.txt", "RowLocks.txt", "Edges.txt")] string file)
+            "Alterations.txt", "Applications.txt", "With.txt", "GroupingSets.txt", "Sessions.txt", "RowLocks.txt", "Edges.txt",
+            "Dependencies.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -1,5 +1,6 @@
 using System.Text.RegularExpressions;
 using ShardForge.Sql;
+using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Planning;
@@ -101,6 +102,46 @@ public sealed partial class PlanTests
         Assert.That(cancellation.IsCancellationRequested, Is.False);
         await cancellation.CancelAsync();
         await Assert.ThatAsync(() => running, Throws.TypeOf<ShardForgeSqlException>().With.Property("SqlState").EqualTo("57014"));
+    }
+
+    [TestCase("update a set s = {0}")]
+    [TestCase("create index on a (md5({0}))")]
+    [TestCase("alter table a add check ({0} <> '')")]
+    [TestCase("alter table a alter s type text using {0}")]
+    public async Task Statement_whose_rows_each_take_long_ends_between_them(string statement)
+    {
+        // Minutes for a batch of rows, and a few milliseconds for each call.
+        string slow = string.Join(" || ", Enumerable.Repeat("md5(repeat(s, 1000000))", 20));
+        Assert.That(await AskAsync("set statement_timeout = 50", statement.Replace("{0}", slow, StringComparison.Ordinal)),
+            Is.EqualTo("ERROR 57014"));
+    }
+
+    [TestCase("begin; declare c cursor for select count(*) from generate_series(1, 1e12::bigint)", "fetch c")]
+    [TestCase("begin; declare c cursor for select generate_series(1, 1e12::bigint)", "move all in c")]
+    [TestCase("begin", "declare c cursor with hold for select count(*) from generate_series(1, 1e12::bigint)")]
+    public async Task Query_of_a_cursor_ends_with_the_statement_that_runs_it(string before, string endless) =>
+        Assert.That(await AskAsync(before, "set local statement_timeout = 50", endless), Is.EqualTo("ERROR 57014"));
+
+    [Test]
+    public async Task Cursor_passes_more_rows_than_fit_into_memory_and_gives_no_more_at_once()
+    {
+        const string Wide = "select id, repeat('x', 10000 + id) from a order by id";
+        Assert.That(await AskAsync("begin", $"declare c cursor for {Wide}", "move 2999 in c", "fetch c"), Does.Contain("\n3000|x"));
+        Assert.That(await AskAsync("begin", $"declare c cursor for {Wide}", "fetch all from c"), Is.EqualTo("ERROR 53200"));
+    }
+
+    [Test]
+    public async Task Cursor_with_hold_keeps_its_rows_in_a_file()
+    {
+        using TempFolder folder = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { DataDirectory = folder, ShardCount = 1, Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } });
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, "declare c cursor with hold for select n, repeat('x', 10000 + n) from generate_series(1, 3000) n");
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "fetch last from c"), Does.Contain("\n3000|x"));
+        await SqlAnswers.AnswerAsync(connection, "set temp_file_limit = 8");
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "declare d cursor with hold for select repeat('x', n) from generate_series(1, 5000) n"),
+            Is.EqualTo("ERROR 53400"));
     }
 
     [Test]

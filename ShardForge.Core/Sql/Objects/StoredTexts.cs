@@ -47,6 +47,14 @@ internal sealed class StoredTexts(DefinitionContext context)
         return Collect(view.Text, plan, () => ViewExpander.Plan(plan, view));
     }
 
+    /// <summary>See <see cref="PlanContext.GroupedByKey"/>.</summary>
+    public HashSet<long> FindGroupedByKey(View view)
+    {
+        PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        Collect(view.Text, plan, () => ViewExpander.Plan(plan, view));
+        return plan.GroupedByKey;
+    }
+
     public BoundText Bind(Routine routine)
     {
         try

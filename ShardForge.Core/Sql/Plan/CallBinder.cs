@@ -9,6 +9,7 @@ using ShardForge.Sql.Procedures;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Plan;
 
@@ -59,10 +60,11 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             return plan.Types.Cast(arguments[0], new TypeReference(call.Position, call.Name, [], 0));
         }
 
-        return expressions.Call(
+        BoundExpression value = expressions.Call(
             OverloadResolver.ResolveFunction(FunctionCatalog.BuiltIn, call.Name.Name,
                 Array.ConvertAll(arguments, static argument => argument.Type), call.Position),
             arguments, call.Position);
+        return JsonRecords.Populates(call.Name.Name) ? plan.Types.Domains.Constrain(value, arguments[0].DeclaredType) : value;
     }
 
     private VariadicValue BindVariadic(FunctionCall call, BoundExpression[] arguments)

@@ -88,8 +88,12 @@ internal sealed class ChangePlanner(PlanContext plan)
         BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
         foreach (Assignment assignment in assignments)
         {
-            BoundExpression[]? found = assignment is { IsRow: true, Value: ScalarQuery query }
-                ? plan.Subqueries.BindRow(query.Query, scope) : null;
+            BoundExpression[]? found = assignment switch
+            {
+                { IsRow: true, Value: ScalarQuery query } => plan.Subqueries.BindRow(query.Query, scope),
+                { IsRow: true, Value: RowConstructor row } when RowBinder.HasStar(row.Fields) => new RowBinder(plan).BindFields(row, scope),
+                _ => null,
+            };
             Expression[] given = assignment switch
             {
                 _ when found is not null => [.. found.Select(_ => assignment.Value)],

@@ -54,13 +54,16 @@ internal sealed class ChangeTarget
         && view.Query.Body is SelectBody { From: [NamedTable], IsDistinct: false, DistinctOn: [], GroupBy: [], Having: null } select
             ? select : null;
 
-    public static bool IsUpdatable(View view, EvaluationContext context)
+    /// <summary><paramref name="column"/>: counted from 0; null: any.</summary>
+    public static bool IsUpdatable(View view, EvaluationContext context, int? column = null)
     {
         try
         {
             PlanContext plan = new(context.Server!.Catalog, context with { ChecksNothing = true }, new ParameterTable([], names: null));
-            return FindSimple(view) is not null
-                && new ChangeTarget(plan, new NamedTable(0, new ObjectName(0, view.Schema, view.Name)), Privileges.Update).IsView;
+            if (FindSimple(view) is null)
+                return false;
+            ChangeTarget target = new(plan, new NamedTable(0, new ObjectName(0, view.Schema, view.Name)), Privileges.Update);
+            return column is not { } place || target.Find(target.Names.Columns[place], Privileges.Update) >= 0;
         }
         catch (SqlException)
         {

@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
@@ -14,6 +15,24 @@ internal sealed class DomainBinder(PlanContext plan)
     /// <summary><paramref name="value"/> has the base type already.</summary>
     public BoundExpression Constrain(BoundExpression value, SqlType type) =>
         GetCheck(type) is var check && (check is not null || type.Parent is not null) ? new DomainValue(type, value, check) : value;
+
+    /// <summary>For a function that makes values of these types out of others.</summary>
+    public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)
+    {
+        Action<SqlValue, StatementRun>?[] checks = Array.ConvertAll(columns, GetCheck);
+        return Array.TrueForAll(checks, static check => check is null) ? body : Check;
+
+        IEnumerable<SqlValue[]> Check(SqlValue[] arguments, EvaluationContext context)
+        {
+            StatementRun run = StatementRun.For(context);
+            foreach (SqlValue[] row in body(arguments, context))
+            {
+                for (int i = 0; i < checks.Length; i++)
+                    checks[i]?.Invoke(row[i], run);
+                yield return row;
+            }
+        }
+    }
 
     /// <returns>Null: every value will do.</returns>
     private Action<SqlValue, StatementRun>? GetCheck(SqlType type)

@@ -29,6 +29,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
         bool[] isGiven = new bool[values.Length];
         PlanNode source = insert.Source is { Body: ValuesBody body, OrderBy: [], Limit: null, Offset: null, With: null }
+            && !RowBinder.HasStar(body.Rows[0])
             ? BindValues(table, ordinals, body, insert, around, values, isGiven)
             : BindQuery(table, ordinals, insert, around, values, isGiven);
         Scope defaults = new(outer: null);
@@ -60,8 +61,8 @@ internal sealed class InsertPlanner(PlanContext plan)
     {
         if (insert.Columns.Count == 0)
         {
-            int count = insert.Source?.Body is ValuesBody body ? body.Rows[0].Count : insert.Source is null && CopiedRows is null
-                ? 0 : int.MaxValue;
+            int count = insert.Source?.Body is ValuesBody body && !RowBinder.HasStar(body.Rows[0]) ? body.Rows[0].Count
+                : insert.Source is null && CopiedRows is null ? 0 : int.MaxValue;
             return [.. table.Names.Columns.Where(static column => column.IsShown).Take(count)
                 .Select(column => table.Find(column, Privileges.Insert))];
         }

@@ -76,6 +76,12 @@ internal sealed class PlanContext
     /// <summary>Tables and views that were read, for who keeps the query.</summary>
     public List<UsedRelation> Relations { get; } = [];
 
+    /// <summary>Tables and views whose rows come from a function behind FROM, with the columns that it was given for them.</summary>
+    public List<UsedRowType> RowTypes => field ??= [];
+
+    /// <summary>Tables of which a grouped query shows more than it groups by, since it groups by their primary keys.</summary>
+    public HashSet<long> GroupedByKey => field ??= [];
+
     /// <summary>User-defined types and routines that were named.</summary>
     public List<UsedObject> Objects { get; } = [];
 
@@ -103,7 +109,7 @@ internal sealed class PlanContext
     /// <summary>Binds a text of the catalog. What it names is not named by the statement.</summary>
     public T BindStoredText<T>(Func<T> bind)
     {
-        (int relations, int objects) = (Relations.Count, Objects.Count);
+        (int relations, int objects, int rowTypes) = (Relations.Count, Objects.Count, RowTypes.Count);
         _storedDepth++;
         try
         {
@@ -114,6 +120,7 @@ internal sealed class PlanContext
             _storedDepth--;
             Relations.RemoveRange(relations, Relations.Count - relations);
             Objects.RemoveRange(objects, Objects.Count - objects);
+            RowTypes.RemoveRange(rowTypes, RowTypes.Count - rowTypes);
         }
     }
 

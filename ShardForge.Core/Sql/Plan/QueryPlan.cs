@@ -2,6 +2,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Plan.Sources;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
@@ -28,6 +29,14 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
     public bool HasSideEffects { get; init; }
 
     public Access Access => Source?.Whole ?? new Access(Node, Node.Estimate?.Rows ?? RowsDefault, Node.Estimate?.Cost ?? RowsDefault);
+
+    /// <summary>For a reader who looks at some columns only: inner queries that the others would need do not run.</summary>
+    public QueryPlan KeepOnly(PlanContext plan, Func<int, bool> isRead)
+    {
+        List<OutputColumn> kept = [.. Columns.Select((column, i) =>
+            isRead(i) ? column : column with { Value = new ConstantValue(column.Value.Type, SqlValue.Null) })];
+        return !HasSideEffects && Source?.Showing(kept) is { } source && plan.TryReplan() ? new QueryPlan(source, kept, IsCorrelated) : this;
+    }
 
     /// <summary>Pushes as many conditions of a reader into the query as it accepts, and gives the others back.</summary>
     /// <remarks><paramref name="valueOf"/>: the column of the query that the reader has in a place; null: none.</remarks>

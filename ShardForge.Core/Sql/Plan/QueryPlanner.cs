@@ -48,24 +48,24 @@ internal sealed class QueryPlanner(PlanContext plan)
     private QueryPlan PlanValues(ValuesBody values, Scope around)
     {
         Scope scope = new(around);
-        int columnCount = values.Rows[0].Count;
         BoundExpression[][] rows = new BoundExpression[values.Rows.Count][];
         Subquery[][] inner = new Subquery[rows.Length][];
         for (int i = 0; i < rows.Length; i++)
         {
             IReadOnlyList<Expression> row = values.Rows[i];
-            if (row.Count != columnCount)
+            rows[i] = RowBinder.HasStar(row) ? new RowBinder(plan).BindList(row, scope) : plan.Expressions.BindAll(row, scope);
+            if (rows[i].Length != rows[0].Length)
                 throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", row[0].Position);
-            rows[i] = plan.Expressions.BindAll(row, scope);
             inner[i] = [.. scope.Subqueries];
             scope.Subqueries.Clear();
         }
 
-        OutputColumn[] columns = new OutputColumn[columnCount];
-        int[] slots = new int[columnCount];
-        for (int i = 0; i < columnCount; i++)
+        OutputColumn[] columns = new OutputColumn[rows[0].Length];
+        int[] slots = new int[rows[0].Length];
+        for (int i = 0; i < rows[0].Length; i++)
         {
-            SqlType type = CommonType.Require("VALUES", Array.ConvertAll(rows, row => row[i].Type), values.Rows[0][i].Position);
+            SqlType type = CommonType.Require("VALUES", Array.ConvertAll(rows, row => row[i].Type),
+                (values.Rows[0].ElementAtOrDefault(i) ?? values.Rows[0][0]).Position);
             foreach (BoundExpression[] row in rows)
                 row[i] = plan.Types.CastImplicitly(row[i], type);
             slots[i] = plan.Layout.Allocate();

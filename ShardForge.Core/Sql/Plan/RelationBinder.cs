@@ -12,6 +12,9 @@ namespace ShardForge.Sql.Plan;
 internal sealed record UsedRelation(NamedTable Source, long Id, string Schema, string Name,
     IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
 
+/// <summary>The columns of a table or view that a statement has, by their ids, however it came by its rows.</summary>
+internal sealed record UsedRowType(long Id, IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
+
 /// <summary>Makes the columns of a table or view known to a statement, as far as its user may see them.</summary>
 internal sealed class RelationBinder(PlanContext plan)
 {

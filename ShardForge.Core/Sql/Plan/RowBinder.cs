@@ -20,8 +20,12 @@ internal sealed class RowBinder(PlanContext plan)
     }
 
     /// <summary><c>row(t.*, 1)</c> has a field for each column of the table.</summary>
-    public BoundExpression[] BindFields(RowConstructor row, Scope scope) =>
-        [.. row.Fields.SelectMany(field => field is AllColumns or AllFields
+    public BoundExpression[] BindFields(RowConstructor row, Scope scope) => BindList(row.Fields, scope);
+
+    public static bool HasStar(IReadOnlyList<Expression> list) => list.Any(static each => each is AllColumns or AllFields);
+
+    public BoundExpression[] BindList(IReadOnlyList<Expression> list, Scope scope) =>
+        [.. list.SelectMany(field => field is AllColumns or AllFields
         ? Expand(plan.Expressions.Bind(field, scope), field.Position).Select(static column => column.Value)
         : [plan.Expressions.Bind(field, scope)])];
 

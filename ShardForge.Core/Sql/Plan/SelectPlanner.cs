@@ -39,7 +39,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         if (output.IsGrouped)
         {
             GroupCheck.CheckRecursion(items, select);
-            GroupCheck.Check(output.Values, output.Groups, items, scope);
+            new GroupCheck(plan, output.Groups, items, scope).Check(output.Values);
         }
 
         bool isDistinct = select.IsDistinct || output.DistinctOn.Count > 0;
@@ -49,6 +49,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan, output.IsGrouped || isDistinct);
         Subquery[] shownQueries = [.. scope.Subqueries];
         scope.Subqueries.Clear();
+        DerivedItem.DropUnread(plan, items);
         Unnesting.Apply(plan, scope, items, conditions);
         SelectSource source = new(plan, items, conditions, output, shownQueries)
         {

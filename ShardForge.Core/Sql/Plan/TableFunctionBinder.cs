@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Procedures;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Json;
@@ -18,6 +19,9 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     {
         /// <summary>It gives single values, and not rows of one field.</summary>
         public bool IsScalar { get; init; } = Columns.Count == 1;
+
+        /// <summary>The table or view whose rows it gives, and the ids of the columns there.</summary>
+        public (long Id, int[] Columns)? Relation { get; init; }
 
         /// <summary>Of the types of its columns.</summary>
         public IEnumerable<int> Modifiers { get; init; } = Columns.Select(static _ => TypeModifier.None);
@@ -42,6 +46,12 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 ? alias.Columns[i] : column.Name, column.Type, modifiers[i]))]);
 
         table.IsScalar = shown.Count == 1 && functions[0].IsScalar;
+        for (int i = 0, first = 0; i < functions.Length; first += functions[i++].Columns.Count)
+        {
+            if (functions[i].Relation is var (id, ids))
+                plan.RowTypes.Add(new UsedRowType(id, [.. ids.Zip(table.Columns.Skip(first))]));
+        }
+
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
 
         // Inner queries and routines in the arguments come before the functions.
@@ -99,7 +109,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     }
 
     /// <summary>Behind FROM, a function that gives a row has a column for each field.</summary>
-    private static Bound SpreadFields(Bound function, TableFunction syntax)
+    private Bound SpreadFields(Bound function, TableFunction syntax)
     {
         if (function.Columns is not [{ Type.IsRow: true } row])
             return function;
@@ -110,19 +120,41 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         {
             Body = (arguments, context) =>
                 function.Call.Body(arguments, context).Select(each => each[0].IsNull ? new SqlValue[fields.Count] : each[0].Record.Values),
-            ColumnCount = fields.Count,
         };
-        return new Bound(spread, [.. fields.Select(static field => (field.Name, field.Type))])
+        return (row.Type.Base.Oid & CatalogTypes.RowBit) != 0
+            && plan.Catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Type.Base.Oid), out RelationEntry? relation)
+            ? WithColumnsOf(relation, spread, fields) : WithColumns(spread, fields);
+    }
+
+    private static Bound WithColumns(SetCall call, IReadOnlyList<TypeField> fields) =>
+        new(call with { ColumnCount = fields.Count }, [.. fields.Select(static field => (field.Name, field.Type))])
         {
             IsScalar = false,
             Modifiers = fields.Select(static field => field.Modifier),
         };
+
+    /// <summary>Inside a view, the rows have the columns and the names that they had when the view was created. One that is gone was
+    /// not used, and only keeps its place.</summary>
+    private Bound WithColumnsOf(RelationEntry relation, SetCall call, IReadOnlyList<TypeField> fields)
+    {
+        long id = relation.View?.Id ?? relation.Table!.Id;
+        int[] ids = [.. relation.Columns.Select(static column => column.Id)];
+        if (plan.View?.Reads.Where(each => each.Relation == id).ToArray() is not [_, ..] known)
+            return WithColumns(call, fields) with { Relation = (id, ids) };
+        int[] places = Array.ConvertAll(known, each => Array.IndexOf(ids, each.Column));
+        return WithColumns(call with
+        {
+            Body = (arguments, context) =>
+                call.Body(arguments, context).Select(row => Array.ConvertAll(places, place => place < 0 ? SqlValue.Null : row[place])),
+        }, [.. known.Select((each, i) => places[i] < 0
+            ? new TypeField(each.Name, SqlTypes.Text, TypeModifier.None) : fields[places[i]] with { Name = each.Name })]);
     }
 
     /// <summary><c>json_to_record(…) as x(a int, b text)</c>.</summary>
     private Bound BindRecords(TableFunction function, Scope scope)
     {
-        if (function.Call is not FunctionCall { Name.Name: var name, Arguments: [var argument] } || !JsonRecords.Has(name))
+        if (function.Call is not FunctionCall { Name.Name: var name, Arguments: [.., var argument] given }
+            || !(given.Count == 1 ? JsonRecords.Has(name) : given.Count == 2 && JsonRecords.Populates(name) && IsNullRecord(given[0].Value)))
         {
             throw new SqlException(SqlState.SyntaxError,
                 "a column definition list is only allowed for functions returning \"record\"", function.Position);
@@ -137,15 +169,12 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         TypeField[] columns = [.. function.Columns.Select(BindColumn)];
         SqlType json = name.StartsWith("jsonb", StringComparison.Ordinal) ? SqlTypes.Jsonb : SqlTypes.Json;
         BoundExpression value = plan.Types.CastImplicitly(plan.Expressions.Bind(argument.Value, scope), json, argument.Position);
-        return new Bound(
-            new SetCall(name, (arguments, context) => JsonRecords.Read(name, json, arguments[0], columns, context), [value],
-                columns.Length),
-            [.. columns.Select(static column => (column.Name, column.Type))])
-        {
-            IsScalar = false,
-            Modifiers = columns.Select(static column => column.Modifier),
-        };
+        SetFunctionBody body = (arguments, context) => JsonRecords.Read(name, json, arguments[0], columns, context);
+        return WithColumns(new SetCall(name, plan.Types.Domains.Constrain(body, [.. columns.Select(static column => column.Type)]), [value], 0),
+            columns);
     }
+
+    private static bool IsNullRecord(Expression value) => value is CastExpression { Operand: NullLiteral, Type.Name.Name: "record" };
 
     private Bound BindCall(Expression call, Scope scope)
     {
@@ -160,10 +189,10 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 (argument, i) => plan.Types.CastImplicitly(argument, resolved.Arguments[i], function.Position))];
             IReadOnlyList<(string Name, SqlType Type)> columns =
                 resolved.Function.Columns.Count > 0 ? resolved.Function.Columns : [(name, resolved.Result)];
-            return new Bound(new SetCall(name, resolved.Function.BindRows!(resolved.Arguments), arguments, columns.Count)
-            {
-                IsStrict = resolved.Function.IsStrict,
-            }, columns);
+            SetFunctionBody body = resolved.Function.BindRows!(resolved.Arguments);
+            if (JsonRecords.Populates(name))
+                body = plan.Types.Domains.Constrain(body, [arguments[0].DeclaredType]);
+            return new Bound(new SetCall(name, body, arguments, columns.Count) { IsStrict = resolved.Function.IsStrict }, columns);
         }
 
         // Any other function gives one row.

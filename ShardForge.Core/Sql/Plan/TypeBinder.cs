@@ -17,7 +17,7 @@ internal sealed class TypeBinder(PlanContext plan)
     /// <summary>A literal like 'today' was turned into a value, which is good for this execution only.</summary>
     public bool HasReadClock { get; private set; }
 
-    private DomainBinder Domains => field ??= new DomainBinder(plan);
+    public DomainBinder Domains => field ??= new DomainBinder(plan);
 
     /// <exception cref="SqlException">42704: there is no such type.</exception>
     public SqlType Resolve(TypeReference reference) => Find(reference) ?? throw (MissingFeatures.IsType(reference.Name)

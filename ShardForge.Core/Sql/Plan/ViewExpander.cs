@@ -1,4 +1,6 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Security;
@@ -39,6 +41,13 @@ internal static class ViewExpander
         // No condition from outside is moved below an OFFSET, so none sees a row that the view hides.
         if (view.Has("security_barrier"))
             query = query with { Offset = query.Offset ?? new NumberLiteral(0, "0") };
-        return plan.BindInside(view, () => plan.Queries.Plan(query, outer: null));
+        QueryPlan planned = plan.BindInside(view, () => plan.Queries.Plan(query, outer: null));
+
+        // The fields of a composite type are spread as they are now, and a new one may stand in the place of another column.
+        return planned.Columns.Count <= view.Columns.Count || view.Columns.Zip(planned.Columns).All(pair => HasType(pair.Second, pair.First))
+            ? planned
+            : throw new SqlException(RuntimeState.InvalidTableDefinition, $"view \"{view.Name}\" no longer has the columns that it was made with");
+
+        bool HasType(OutputColumn shown, ViewColumn column) => shown.Value.Type.Oid == plan.Catalog.Types.Get(column.TypeOid).Base.Oid;
     }
 }

@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Cursors;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
@@ -23,7 +24,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
                 session.Prepared.Add(prepare, catalog, evaluation);
                 return SessionStatements.Done("PREPARE");
             case DeclareCursor declare:
-                await DeclareAsync(declare).ConfigureAwait(false);
+                await DeclareAsync(declare, cancellationToken).ConfigureAwait(false);
                 return SessionStatements.Done("DECLARE CURSOR");
             default:
                 await LockAsync((LockTable)statement, cancellationToken).ConfigureAwait(false);
@@ -33,17 +34,31 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
 
     // ---- cursors
 
-    private async ValueTask DeclareAsync(DeclareCursor declare)
+    private async ValueTask DeclareAsync(DeclareCursor declare, CancellationToken cancellationToken)
     {
         session.Cursors.CheckNew(declare);
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
         StatementPlan plan = StatementPlan.Create(declare.Query, catalog, evaluation, parameters);
 
-        // The cursor outlives this call, and so whatever may end it; it goes on seeing the rows as they are now.
+        // The cursor goes on seeing the rows as they are now.
         IRowStore? frozen = declare.IsHeld || !declare.Query.OnlyReads() ? null : store.Freeze();
-        StatementRun run = session.CreateRun(plan, script, store, evaluation, CancellationToken.None);
-        Cursor cursor = new(ResultRows.Describe(plan), ResultRows.ReadAsync(plan, frozen is null ? run : run.With(frozen)),
-            declare.CanScroll, run.Memory.Open())
+        CursorSource source = new(plan, stop =>
+        {
+            StatementRun run = session.CreateRun(plan, script, store, evaluation, stop);
+            return frozen is null ? run : run.With(frozen);
+        });
+        try
+        {
+            if (frozen is null)
+                await source.HoldAsync(cancellationToken).ConfigureAwait(false);
+        }
+        catch
+        {
+            await source.DisposeAsync().ConfigureAwait(false);
+            throw;
+        }
+
+        Cursor cursor = new(ResultRows.Describe(plan), source, declare.CanScroll)
         {
             Name = declare.Name,
             IsHeld = declare.IsHeld,
@@ -51,8 +66,6 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             DeclaredAt = evaluation.StatementStart,
             Transaction = session.Transaction.Store,
         };
-        if (frozen is null)
-            await cursor.ReadAllAsync().ConfigureAwait(false);
         await session.Cursors.AddAsync(cursor).ConfigureAwait(false);
     }
 
@@ -66,18 +79,18 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         if (session.Transaction.Status == TransactionStatus.Idle)
             throw new SqlException(RuntimeState.NoActiveTransaction, "LOCK TABLE can only be used in transaction blocks");
         PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null));
-        Table[] tables = [.. statement.Tables.Select(table => plan.GetTable(table.Name))];
+        (long Id, string Schema)[] named = [.. statement.Tables.Select(each => Find(plan, each.Name))];
         Privileges enough = Privileges.Update | Privileges.Delete | Privileges.Truncate
             | statement.Mode switch { "access share" => Privileges.Select, "row exclusive" => Privileges.Insert, _ => Privileges.None };
-        foreach (Table table in tables)
+        foreach ((long id, string schema) in named)
         {
-            Authorization.CheckSchema(evaluation, table.Schema, Privileges.Usage);
-            Authorization.Check(evaluation, table.Id, enough);
+            Authorization.CheckSchema(evaluation, schema, Privileges.Usage);
+            Authorization.Check(evaluation, id, enough);
         }
 
         if (statement.Mode is "access share" or "row share" or "row exclusive")
             return;
-        foreach (Table table in tables)
+        foreach (Table table in FindTables([.. named.Select(static each => each.Id)]))
         {
             byte[] key = CatalogRows.Of(table).First().Key;
             if (!statement.IsNoWait)
@@ -89,6 +102,27 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             {
                 throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on relation \"{table.Name}\"");
             }
+        }
+    }
+
+    private static (long Id, string Schema) Find(PlanContext plan, ObjectName name)
+    {
+        if (plan.FindView(name) is { } view)
+            return (view.Id, view.Schema);
+        Table table = plan.GetTable(name);
+        return (table.Id, table.Schema);
+    }
+
+    /// <summary>A view stands for the tables that it reads.</summary>
+    private IEnumerable<Table> FindTables(List<long> relations)
+    {
+        for (int i = 0; i < relations.Count; i++)
+        {
+            RelationEntry relation = catalog.Objects.GetRelation(relations[i]);
+            if (relation.Table is { } table)
+                yield return table;
+            else
+                relations.AddRange([.. relation.View!.Sources.Except(relations)]);
         }
     }
 }

@@ -89,7 +89,7 @@ internal static class SessionStatements
                 session.Prepared.Remove(deallocate.Name);
                 return Done(deallocate.Name is null ? "DEALLOCATE ALL" : "DEALLOCATE");
             case Fetch fetch:
-                return await session.Cursors.FetchAsync(fetch).ConfigureAwait(false);
+                return await session.Cursors.FetchAsync(fetch, cancellationToken).ConfigureAwait(false);
             case CloseCursor close:
                 await session.Cursors.CloseAsync(close.Cursor).ConfigureAwait(false);
                 return Done(close.Cursor is null ? "CLOSE CURSOR ALL" : "CLOSE CURSOR");

@@ -74,7 +74,7 @@ internal sealed class FrameReader(WindowCall call, PeerGroups peers, StatementRu
         if (_values![index].IsNull)
             return isStart ? peers.FirstOf(index) : peers.EndOf(index);
         SortKey key = call.OrderBy[0];
-        SqlValue bound = range.Add(_values[index], distance, isPreceding != key.IsDescending, run.Context);
+        SqlValue bound = range.Reach(_values[index], distance, isPreceding != key.IsDescending, isStart != key.IsDescending, run.Context);
         int first = _values[0].IsNull ? peers.EndOf(0) : 0;
         int end = _values[^1].IsNull ? peers.FirstOf(_values.Length - 1) : _values.Length;
         while (first < end)

@@ -62,6 +62,16 @@ internal sealed record RangeOffset(SqlType OffsetType, SqlType ResultType, Func<
         });
     }
 
+    /// <summary>Where a frame ends on its lower or its upper side. Infinity less infinity leaves no number out.</summary>
+    public SqlValue Reach(SqlValue value, SqlValue offset, bool isMinus, bool isLower, EvaluationContext context)
+    {
+        SqlValue bound = Add(value, offset, isMinus, context);
+        if (OffsetType == SqlTypes.Float8 && double.IsNaN(bound.Float) && !double.IsNaN(value.Float))
+            return SqlValue.From(isLower ? double.NegativeInfinity : double.PositiveInfinity);
+        return OffsetType == SqlTypes.Numeric && bound.Numeric.IsNaN && !value.Numeric.IsNaN
+            ? SqlValue.From(isLower ? SqlNumeric.NegativeInfinity : SqlNumeric.Infinity) : bound;
+    }
+
     /// <summary>An offset must lead away from the row, not past it.</summary>
     public bool IsNegative(SqlValue offset) => OffsetType == SqlTypes.Interval
         ? IntervalMath.Compare(offset.Interval, SqlInterval.Zero) < 0

@@ -64,7 +64,12 @@ internal sealed class FunctionValue : BoundExpression
 
     public FunctionValue With(BoundExpression[] arguments) => new(_resolved, arguments);
 
-    private SqlValue Call(ReadOnlySpan<SqlValue> arguments, StatementRun run) => _body(arguments, run.Context);
+    /// <remarks>Steps look for a cancellation between batches of rows, and a batch can take any time if its functions do.</remarks>
+    private SqlValue Call(ReadOnlySpan<SqlValue> arguments, StatementRun run)
+    {
+        run.Cancellation.ThrowIfCancellationRequested();
+        return _body(arguments, run.Context);
+    }
 
     protected override bool HasSameData(BoundExpression other) =>
         ((FunctionValue)other).Function is var theirs && Function.Schema is null

@@ -14,9 +14,9 @@ internal sealed class VariadicValue(ResolvedFunction resolved, BoundExpression[]
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
         SqlValue last = arguments[^1].Evaluate(row, run);
-        if (last.IsNull)
+        if (last.IsNull && _function.Name != "format")
             return SqlValue.Null;
-        SqlValue[] elements = last.Array.Elements;
+        SqlValue[] elements = last.IsNull ? [] : last.Array.Elements;
         int first = arguments.Length - 1;
         SqlValue[] values = new SqlValue[first + elements.Length];
         SqlType[] types = new SqlType[values.Length];

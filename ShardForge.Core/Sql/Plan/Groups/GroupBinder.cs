@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
@@ -19,7 +20,8 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
         if (select.GroupBy.Count == 0)
             return null;
         AggregateList aggregates = scope.Aggregates!;
-        scope.Aggregates = null;
+        WindowList windows = scope.Windows!;
+        (scope.Aggregates, scope.Windows) = (null, null);
         if (select.GroupBy.All(static item => item is GroupingExpression))
         {
             foreach (GroupingItem item in select.GroupBy)
@@ -33,7 +35,9 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
             _groups.Divide(sets, plan.Layout);
         }
 
-        scope.Aggregates = aggregates;
+        (scope.Aggregates, scope.Windows) = (aggregates, windows);
+        if (SlotFinder.All(_groups.Values).Any(slot => windows.Calls.Exists(call => call.Slot == slot)))
+            throw new SqlException(RuntimeState.WindowingError, "window functions are not allowed in GROUP BY", select.GroupBy[0].Position);
         if (_groups.Values.Any(group => aggregates.Calls.Any(call => SlotFinder.Any(group, slot => slot == call.Slot))))
         {
             throw new SqlException(SqlState.GroupingError, "aggregate functions are not allowed in GROUP BY",

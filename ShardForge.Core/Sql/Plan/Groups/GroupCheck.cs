@@ -7,13 +7,12 @@ using ShardForge.Sql.Plan.Joins;
 namespace ShardForge.Sql.Plan.Groups;
 
 /// <summary>Whether everything that a grouped query shows is the same for all rows of a group.</summary>
-internal static class GroupCheck
+internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinItem> items, Scope scope)
 {
-    public static void Check(IEnumerable<BoundExpression> values, GroupList? groups, List<JoinItem> items, Scope scope)
+    public void Check(IEnumerable<BoundExpression> values)
     {
-        List<BoundExpression> common = groups?.Common ?? [];
         foreach (BoundExpression value in values)
-            Check(value, groups?.Values ?? [], common, items, scope);
+            Check(value);
 
         // An inner query that is itself a value of GROUP BY may look at any column.
         foreach (Subquery query in scope.Subqueries)
@@ -21,35 +20,36 @@ internal static class GroupCheck
             if (groups is not null && groups.Values.Any(group => SlotFinder.Any(group, slot => slot == query.Slot)))
                 continue;
             foreach (SlotValue column in query.References)
-                Check(column, groups?.Values ?? [], common, items, scope);
+                Check(column);
         }
     }
 
-    private static void Check(
-        BoundExpression value, IReadOnlyList<BoundExpression> groups, List<BoundExpression> common, List<JoinItem> items, Scope scope)
+    private void Check(BoundExpression value)
     {
-        if (groups.Any(group => group.Matches(value)))
+        if (groups is not null && groups.Values.Any(group => group.Matches(value)))
             return;
-        if (value is SlotValue { ColumnName: { } name } slot && scope.Tables.Exists(table => Owns(table, slot.Slot))
-            && !IsDetermined(slot, common, items))
+        if (value is SlotValue { ColumnName: { } name } slot && scope.Tables.Exists(table => Owns(table, slot.Slot)) && !IsDetermined(slot))
         {
             throw new SqlException(SqlState.GroupingError,
                 $"column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function", slot.Position);
         }
 
         foreach (BoundExpression operand in value.Operands)
-            Check(operand, groups, common, items, scope);
+            Check(operand);
     }
 
     private static bool Owns(ScopeTable table, int slot) => table.Columns.Any(column => column.UsedSlot == slot);
 
     /// <summary>The whole primary key of its table is among the groups.</summary>
-    private static bool IsDetermined(SlotValue slot, List<BoundExpression> groups, List<JoinItem> items)
+    private bool IsDetermined(SlotValue slot)
     {
         TableItem? owner = Flatten(items).FirstOrDefault(item => Owns(item.Names, slot.Slot));
-        return owner is not null && !owner.Table.Columns.Any(static column => column.IsHidden)
-            && owner.Table.PrimaryKey.Columns.All(key => groups.OfType<SlotValue>()
+        bool isDetermined = groups is not null && owner is not null && !owner.Table.Columns.Any(static column => column.IsHidden)
+            && owner.Table.PrimaryKey.Columns.All(key => groups.Common.OfType<SlotValue>()
                 .Any(group => group.Slot == owner.Names.Columns[owner.Table.IndexOfColumn(key.ColumnId)].UsedSlot));
+        if (isDetermined)
+            plan.GroupedByKey.Add(owner!.Table.Id);
+        return isDetermined;
     }
 
     public static void CheckRecursion(List<JoinItem> items, SelectBody select)

@@ -8,11 +8,11 @@ namespace ShardForge.Sql.Plan.Joins;
 /// <summary>An inner query, a view or a name of WITH. Conditions on its columns are pushed into the query where it allows that.</summary>
 internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 {
-    private readonly BoundExpression[] _values = [.. query.Columns.Select(static column => column.Value)];
     private readonly List<(IReadOnlyList<BoundExpression> Conditions, Access Access)> _planned = [];
+    private QueryPlan _query = query;
 
     /// <summary>The rows of a recursive query, used by itself.</summary>
-    public bool IsRecursion => query.Node is WorkingRowsNode;
+    public bool IsRecursion => _query.Node is WorkingRowsNode;
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
 
@@ -20,17 +20,29 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 
     public override IEnumerable<int> References => LateralSlots;
 
-    public override bool IsCorrelated => query.IsCorrelated;
+    public override bool IsCorrelated => _query.IsCorrelated;
 
-    public override bool HasSideEffects => query.HasSideEffects;
+    public override bool HasSideEffects => _query.HasSideEffects;
+
+    /// <summary>Comes when the query that has the items knows all the columns that it reads.</summary>
+    public static void DropUnread(PlanContext plan, IEnumerable<JoinItem> items)
+    {
+        foreach (JoinItem item in items)
+        {
+            if (item is DerivedItem derived)
+                derived._query = derived._query.KeepOnly(plan, i => derived.Tables[0].Columns[i].UsedSlot >= 0);
+            DropUnread(plan, item.Parts);
+        }
+    }
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (goal.IsAll && _planned.Find(each => AreSame(each.Conditions, conditions)).Access is { } known)
             return known;
         (Access inner, List<BoundExpression> rest) =
-            query.Narrow(plan, conditions, goal, slot => _values.ElementAtOrDefault(names.FindSlot(slot)));
-        Access access = inner.Then(new DerivedNode(inner.Node, _values, names), inner.Rows * CostModel.OutputRow)
+            _query.Narrow(plan, conditions, goal, slot => _query.Columns.ElementAtOrDefault(names.FindSlot(slot))?.Value);
+        BoundExpression[] values = [.. _query.Columns.Select(static column => column.Value)];
+        Access access = inner.Then(new DerivedNode(inner.Node, values, names), inner.Rows * CostModel.OutputRow)
             .Filter(rest, new Selectivity(plan, [this]).Of(rest));
         if (goal.IsAll)
             _planned.Add((conditions, access));
@@ -42,8 +54,8 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 
     public override ColumnEstimate? Describe(PlanContext plan, int slot)
     {
-        double rows = query.Access.Rows;
-        return query.Source?.Describe(_values[names.FindSlot(slot)]) ?? new ColumnEstimate(Math.Min(rows, ColumnEstimate.DistinctDefault),
+        double rows = _query.Access.Rows;
+        return _query.Source?.Describe(_query.Columns[names.FindSlot(slot)].Value) ?? new ColumnEstimate(Math.Min(rows, ColumnEstimate.DistinctDefault),
             rows);
     }
 }

@@ -20,5 +20,9 @@ internal abstract class QuerySource
     /// <returns>Null: the reader does better to filter <see cref="Whole"/>.</returns>
     public abstract Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal);
 
+    /// <summary>The same rows with these values in the place of its columns.</summary>
+    /// <returns>Null: that would spare no inner query.</returns>
+    public virtual QuerySource? Showing(List<OutputColumn> columns) => null;
+
     public virtual ColumnEstimate? Describe(BoundExpression column) => null;
 }

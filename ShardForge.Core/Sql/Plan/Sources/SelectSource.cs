@@ -36,6 +36,27 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     private IEnumerable<BoundExpression> Shown => output.Columns.Select(static column => column.Value);
 
+    /// <summary>DISTINCT ON chooses among sorted rows before set functions multiply them, unless it needs their values.</summary>
+    private bool GivesRowsLast => output is { DistinctOn: [_, ..], Order: [_, ..] }
+        && !SlotFinder.All(output.Order.Select(static key => key.Value).Concat(output.DistinctOn)).Any(slot => output.Functions.Owns(slot)
+            || queries.Any(query => query.Slot == slot) || _pinned.Exists(each => each.Slot == slot));
+
+    public override QuerySource? Showing(List<OutputColumn> columns)
+    {
+        SubquerySet all = new(queries);
+        return IsVolatile || (IsDistinct && output.DistinctOn.Count == 0) || _pinned.Count > 0 || !_groupedFunctions.IsEmpty
+            || all.NeededBy(columns.Select(static column => column.Value)).Count == all.NeededBy(Shown).Count
+            ? null
+            : new SelectSource(plan, items, conditions, output with { Columns = columns }, queries)
+            {
+                IsDistinct = IsDistinct,
+                Locks = Locks,
+                Limit = Limit,
+                OuterUses = OuterUses,
+                HasWith = HasWith,
+            };
+    }
+
     public override ColumnEstimate? Describe(BoundExpression column) => _selectivity.Describe(column);
 
     public override bool Accepts(BoundExpression expression) => Limit is null && !IsVolatile
@@ -88,7 +109,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         access = access.Compute(pending.Take(output.Windows.Values.Concat(output.Windows.Calls
             .SelectMany(static call => new[] { call.Filter, call.Frame.StartOffset, call.Frame.EndOffset }).OfType<BoundExpression>())));
         access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
-        access = access.Then(output.Functions.Apply(access.Node, pending));
+        if (!GivesRowsLast)
+            access = access.Then(output.Functions.Apply(access.Node, pending));
         return Finish(access, pending) with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
     }
 
@@ -106,6 +128,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             access = access.Then(new SortNode(access.Node, output.Order), CostModel.Sort(access.Rows, Limit?.Rows ?? access.Rows));
         if (output.DistinctOn.Count > 0)
             access = Deduplicate(access, distinct);
+        if (GivesRowsLast)
+            access = access.Then(output.Functions.Apply(access.Node, pending));
         access = access.Then(Locks?.Apply(access.Node) ?? access.Node);
         access = Limit?.Apply(access, output.Order) ?? access;
         access = access.Compute(pending.TakeRest(Shown.Concat(_pinned.Select(static each => each.Value))));

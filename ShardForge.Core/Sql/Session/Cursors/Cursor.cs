@@ -7,13 +7,14 @@ namespace ShardForge.Sql.Session.Cursors;
 
 /// <summary>A query whose rows are taken a few at a time. It stands before the first row, on one, or behind the last.</summary>
 /// <remarks>Rows are read when they are first wanted, and kept for the way back: all of them with SCROLL, else the last ones.</remarks>
-internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, IAsyncEnumerable<List<SqlValue[]>> source, bool? canScroll,
-    StatementMemory.Share memory) : IAsyncDisposable
+internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource source, bool? canScroll) : IAsyncDisposable
 {
-    private const int KeptRowsMax = 100_000;
+    private const long KeptBytesMax = 16 * 1024 * 1024;
 
-    private readonly IAsyncEnumerator<List<SqlValue[]>> _source = source.GetAsyncEnumerator();
+    private readonly long _keptBytesMax = Math.Min(source.Memory.WorkBytes, KeptBytesMax);
+    private readonly StatementMemory.Share _memory = source.Memory.Open();
     private readonly List<SqlValue[]> _rows = [];
+    private long _keptBytes;
     private long _droppedCount;
     private long _position;
     private bool _hasEnded;
@@ -41,102 +42,108 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, IAsyncEnumerab
 
     private long KnownCount => _droppedCount + _rows.Count;
 
-    public async ValueTask<List<SqlValue[]>> FetchAsync(Fetch fetch)
+    /// <returns>The rows that it has passed, and how many these are. MOVE may only count them.</returns>
+    /// <exception cref="SqlException">55000: it cannot go back that far, or its query has failed before.</exception>
+    public async ValueTask<(List<SqlValue[]> Rows, long Count)> FetchAsync(Fetch fetch, CancellationToken cancellationToken)
     {
-        long count = fetch.Count ?? long.MaxValue;
-        switch (fetch.Direction)
+        if (source.HasFailed)
+            throw new SqlException(RuntimeState.NotInRequiredState, $"portal \"{Name}\" cannot be run");
+        long count = Math.Max(fetch.Count ?? long.MaxValue, -long.MaxValue);
+        if (count != 0 && fetch.Direction is FetchDirection.Forward or FetchDirection.Backward)
         {
-            case FetchDirection.Absolute when count < 0:
-                await ReadToAsync(long.MaxValue).ConfigureAwait(false);
-                return await MoveToAsync(Math.Max(KnownCount + 1 + count, 0)).ConfigureAwait(false);
-            case FetchDirection.Absolute:
-                return await MoveToAsync(count).ConfigureAwait(false);
-            case FetchDirection.Relative:
-                return await MoveToAsync(Math.Max(_position + count, 0)).ConfigureAwait(false);
-            default:
-                bool isBackward = fetch.Direction == FetchDirection.Backward != count < 0;
-                count = Math.Abs(count);
-                if (count == 0)
-                    return await MoveToAsync(_position).ConfigureAwait(false);
-                return isBackward ? GoBack(count) : await GoOnAsync(count).ConfigureAwait(false);
+            return fetch.Direction == FetchDirection.Backward != count < 0
+                ? Counted(GoBack(Math.Abs(count))) : await GoOnAsync(Math.Abs(count), fetch.IsMove, cancellationToken).ConfigureAwait(false);
         }
+
+        long from = fetch.Direction == FetchDirection.Absolute ? 0 : _position;
+        if (fetch.Direction == FetchDirection.Absolute && count < 0)
+        {
+            await ReadToAsync(long.MaxValue, firstWanted: long.MaxValue, cancellationToken).ConfigureAwait(false);
+            from = KnownCount + 1;
+        }
+
+        return Counted(await MoveToAsync(Advance(from, count), cancellationToken).ConfigureAwait(false));
+
+        static (List<SqlValue[]>, long) Counted(List<SqlValue[]> rows) => (rows, rows.Count);
     }
 
-    private async ValueTask<List<SqlValue[]>> GoOnAsync(long count)
+    private static long Advance(long row, long count) => (long)Int128.Clamp((Int128)row + count, 0, long.MaxValue);
+
+    private async ValueTask<(List<SqlValue[]>, long)> GoOnAsync(long count, bool onlyCounts, CancellationToken cancellationToken)
     {
-        long last = count > long.MaxValue - _position ? long.MaxValue : _position + count;
-        await ReadToAsync(last).ConfigureAwait(false);
-        long end = Math.Min(last, KnownCount);
+        long last = Advance(_position, count);
+        await ReadToAsync(last, firstWanted: onlyCounts ? last : _position + 1, cancellationToken).ConfigureAwait(false);
+        long passed = Math.Max(Math.Min(last, KnownCount) - _position, 0);
         List<SqlValue[]> found = [];
-        for (long row = _position + 1; row <= end; row++)
+        for (long row = _position + 1; !onlyCounts && found.Count < passed; row++)
             found.Add(RowAt(row));
-        _position = last <= KnownCount ? last : KnownCount + 1;
-        if (canScroll != true && _rows.Count > KeptRowsMax)
-            DropRows();
-        return found;
+        _position = Math.Min(last, KnownCount + 1);
+        DropRows(before: _position);
+        return (found, passed);
     }
 
     private List<SqlValue[]> GoBack(long count)
     {
+        if (canScroll == false)
+            throw OnlyForward();
         List<SqlValue[]> found = [];
         long first = Math.Max(_position - count, 1);
         for (long row = _position - 1; row >= first; row--)
-            found.Add(RowBackward(row));
+            found.Add(RowAt(row));
         _position = Math.Max(_position - count, 0);
         return found;
     }
 
-    private async ValueTask<List<SqlValue[]>> MoveToAsync(long row)
+    private async ValueTask<List<SqlValue[]>> MoveToAsync(long row, CancellationToken cancellationToken)
     {
-        await ReadToAsync(row).ConfigureAwait(false);
-        if (row > KnownCount)
-        {
-            _position = KnownCount + 1;
-            return [];
-        }
-
-        List<SqlValue[]> found = row == 0 ? [] : [row < _position ? RowBackward(row) : RowAt(row)];
-        _position = row;
+        if (row < _position && canScroll == false)
+            throw OnlyForward();
+        await ReadToAsync(row, firstWanted: row, cancellationToken).ConfigureAwait(false);
+        List<SqlValue[]> found = row == 0 || row > KnownCount ? [] : [RowAt(row)];
+        _position = Math.Min(row, KnownCount + 1);
         return found;
     }
 
     private SqlValue[] RowAt(long row) => row > _droppedCount ? _rows[(int)(row - _droppedCount - 1)] : throw OnlyForward();
-
-    private SqlValue[] RowBackward(long row) => canScroll == false ? throw OnlyForward() : RowAt(row);
 
     private static SqlException OnlyForward() => new(RuntimeState.NotInRequiredState, "cursor can only scan forward")
     {
         Hint = "Declare it with SCROLL option to enable backward scan.",
     };
 
-    private async ValueTask ReadToAsync(long row)
+    private async ValueTask ReadToAsync(long row, long firstWanted, CancellationToken cancellationToken)
     {
         while (KnownCount < row && !_hasEnded)
         {
-            _hasEnded = !await _source.MoveNextAsync().ConfigureAwait(false);
-            if (_hasEnded)
-                break;
-            if (canScroll == true)
-                memory.AddAll(_source.Current);
-            _rows.AddRange(_source.Current);
+            DropRows(before: firstWanted);
+            List<SqlValue[]>? batch = await source.ReadAsync(cancellationToken).ConfigureAwait(false);
+            _hasEnded = batch is null;
+            long bytes = batch?.Sum(StatementMemory.SizeOf) ?? 0;
+            _rows.AddRange(batch ?? []);
+            _keptBytes += bytes;
+            _memory.Add(bytes);
         }
     }
 
-    private void DropRows()
+    /// <summary>The last row always stays.</summary>
+    private void DropRows(long before)
     {
-        int count = (int)Math.Min(_position - _droppedCount - 1, _rows.Count - (KeptRowsMax / 2));
-        if (count <= 0)
+        if (canScroll == true || _keptBytes <= _keptBytesMax)
+            return;
+        int count = 0;
+        for (; _keptBytes > _keptBytesMax / 2 && _droppedCount + count + 1 < Math.Min(before, KnownCount); count++)
+            _keptBytes -= StatementMemory.SizeOf(_rows[count]);
+        if (count == 0)
             return;
         _rows.RemoveRange(0, count);
         _droppedCount += count;
+        _memory.Clear();
+        _memory.Add(_keptBytes);
     }
-
-    /// <summary>Reads everything now, since what it reads from will not stay.</summary>
-    public ValueTask ReadAllAsync() => ReadToAsync(long.MaxValue);
 
     public async ValueTask DisposeAsync()
     {
-        await _source.DisposeAsync().ConfigureAwait(false);
-        memory.Dispose();
+        await source.DisposeAsync().ConfigureAwait(false);
+        _memory.Dispose();
     }
 }

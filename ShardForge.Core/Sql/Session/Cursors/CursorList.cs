@@ -45,12 +45,12 @@ internal sealed class CursorList(SessionTransaction transaction)
     private Cursor Get(string name) =>
         Find(name) ?? throw new SqlException(RuntimeState.UndefinedCursor, $"cursor \"{name}\" does not exist");
 
-    public async ValueTask<StatementResult> FetchAsync(Fetch fetch)
+    public async ValueTask<StatementResult> FetchAsync(Fetch fetch, CancellationToken cancellationToken)
     {
         Cursor cursor = Get(fetch.Cursor);
-        List<Types.SqlValue[]> rows = await cursor.FetchAsync(fetch).ConfigureAwait(false);
+        (List<Types.SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, cancellationToken).ConfigureAwait(false);
         return fetch.IsMove
-            ? new StatementResult { Tag = "MOVE", ChangedCount = rows.Count }
+            ? new StatementResult { Tag = "MOVE", ChangedCount = count }
             : new StatementResult { Tag = "FETCH", Columns = cursor.Columns, HasRows = true, Rows = rows.ToBatches() };
     }
 

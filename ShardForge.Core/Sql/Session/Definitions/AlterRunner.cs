@@ -39,6 +39,8 @@ internal sealed class AlterRunner(DefinitionContext context)
         // Views go first, in steps of their own.
         NamedObject[] views = [.. alter.Actions.OfType<DropColumn>().Where(drop => drop.IsCascade && table.FindColumn(drop.Column) >= 0)
             .SelectMany(drop => new ViewBuilder(context).FindUsers(table.Id, drop.Column))
+            .Concat(alter.Actions.OfType<DropConstraint>().Where(drop => drop.IsCascade && drop.Constraint == table.PrimaryKey.Name)
+                .SelectMany(_ => new ViewBuilder(context).FindKeyUsers(table.Id)))
             .Select(view => NamedObject.Of(context.Catalog.Objects.GetRelation(view.Id)))];
         if (views.Length > 0)
         {

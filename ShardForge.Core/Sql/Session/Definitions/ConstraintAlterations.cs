@@ -63,6 +63,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         if (key.IsPrimary && !table.PrimaryKey.IsHidden)
             throw MultiplePrimaryKeys(table, key.Position);
         RequireFreeIndex(table, index.Name);
+        RequireFree(table, index.Name);
         if (!key.IsPrimary)
         {
             index = StorageOptions.Place(table, index);
@@ -134,6 +135,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
 
         if (key.Name is { } name && name != indexName)
             RequireFreeIndex(table, name);
+        RequireFree(table, key.Name ?? indexName);
         TableIndex used = index with { Name = key.Name ?? indexName, IsConstraint = true };
         return change.Replace(table, table with { Indexes = [.. table.Indexes.Select(each => each == index ? used : each)] });
     }
@@ -153,7 +155,10 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             return table;
         }
 
-        table = DropReferences(table, [index], drop.IsCascade, $"constraint {index.Name} on table {table.Name}", $"index {index.Name}");
+        string what = $"constraint {index.Name} on table {table.Name}";
+        if (index.IsPrimary && new ViewBuilder(context).FindKeyUsers(table.Id).ToArray() is [_, ..] views)
+            throw Dependents.StillNeeded(what, Dependents.Describe(views, what, context));
+        table = DropReferences(table, [index], drop.IsCascade, what, $"index {index.Name}");
         if (index.IsPrimary)
             return await DropPrimaryAsync(table).ConfigureAwait(false);
         context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));

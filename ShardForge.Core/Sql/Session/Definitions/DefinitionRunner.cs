@@ -40,6 +40,14 @@ internal sealed class DefinitionRunner(DefinitionContext context)
 
     private async ValueTask<string> ChangeAsync(Statement statement)
     {
+        // For reasons of history, ALTER TABLE is for views too.
+        if (statement is Alter { Kind: ObjectKind.Table } ofView && context.CreatePlan().FindView(ofView.Name) is not null)
+        {
+            await ChangeAsync(ofView with { Kind = ObjectKind.View }).ConfigureAwait(false);
+            return "ALTER TABLE";
+        }
+
+        bool isMaterialized = statement is Alter { Kind: ObjectKind.MaterializedView };
         if (ObjectRunner.CanRun(statement) || (statement is Drop needed && ObjectDrops.IsNeeded(needed, context)))
             return await new ObjectRunner(context).RunAsync(statement).ConfigureAwait(false);
         statement = new MaterializedViews(context).Translate(statement);
@@ -74,7 +82,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
                 return $"ALTER {alter.Kind.ToString().ToUpperInvariant()}";
             case Alter alter:
                 await new AlterRunner(context).RunAsync(alter).ConfigureAwait(false);
-                return "ALTER TABLE";
+                return isMaterialized ? "ALTER MATERIALIZED VIEW" : "ALTER TABLE";
             case Truncate truncate:
                 new TruncateRunner(context).Run(truncate);
                 return "TRUNCATE TABLE";

@@ -125,9 +125,9 @@ internal sealed class TableBuilder
     /// <summary>Columns of another table, and what else of it is asked for.</summary>
     private void AddLike(LikeTable like)
     {
-        Table source = _context.CreatePlan().GetTable(like.Name);
+        Table? source = _context.CreatePlan().FindTable(like.Name);
         Dictionary<int, int> ids = [];
-        foreach (Column column in source.Columns.Where(static column => !column.IsHidden))
+        foreach (Column column in source?.Columns.Where(static column => !column.IsHidden) ?? FindFields(like.Name))
         {
             if (_columns.Exists(other => other.Name == column.Name))
                 throw new SqlException(SqlState.DuplicateColumn, $"column \"{column.Name}\" specified more than once", like.Position);
@@ -148,6 +148,8 @@ internal sealed class TableBuilder
             });
         }
 
+        if (source is null)
+            return;
         if (like.Including.Contains("constraints"))
             _checks.AddRange(source.Checks.Select(check => new CheckRule(_nextPartId++, check.Name, check.Condition)));
         if (!like.Including.Contains("indexes"))
@@ -167,6 +169,12 @@ internal sealed class TableBuilder
             });
         }
     }
+
+    /// <summary>Of a view or a composite type.</summary>
+    private IEnumerable<Column> FindFields(ObjectName name) =>
+        _context.Finder.Get(ObjectKind.Table, name).Relation is { Kind: 'v' or 'c' } relation
+            ? relation.Columns.Select(static each => new Column { Id = each.Id, Name = each.Name, Type = each.Type, Modifier = each.Modifier })
+            : throw new SqlException(SqlState.WrongObjectType, $"relation \"{name.Name}\" is invalid in LIKE clause", name.Position);
 
     public Column BuildColumn(ColumnDefinition definition, int id)
     {

@@ -59,7 +59,8 @@ internal sealed class ViewBuilder(DefinitionContext context)
             Text = new BoundText(text, plan.Objects, plan.Relations).Qualify(),
             Columns = BuildColumns(query, names),
             Sources = [.. plan.Relations.Select(static relation => relation.Id).Distinct()],
-            Reads = [.. plan.Relations.GroupBy(static used => used.Id).SelectMany(uses => ColumnsOf(uses.Key).Select(column =>
+            Reads = [.. plan.Relations.Select(static used => new UsedRowType(used.Id, used.Columns)).Concat(plan.RowTypes)
+                .GroupBy(static used => used.Id).SelectMany(uses => ColumnsOf(uses.Key).Select(column =>
                 new ViewSource(uses.Key, column.Id, column.Name,
                     uses.Any(used => used.Columns.Any(each => each.Id == column.Id && each.Column.IsNamed)))))],
         };
@@ -134,6 +135,10 @@ internal sealed class ViewBuilder(DefinitionContext context)
 
     /// <summary>Views and routines read the relation under its new name.</summary>
     public void Follow(long id, string schema, string name) => new StoredTexts(context).Follow(CatalogObjects.OidOf(id), schema, name);
+
+    /// <summary>Views that group by the primary key of the table and show other columns of it.</summary>
+    public IEnumerable<View> FindKeyUsers(long table) => context.Catalog.Views
+        .Where(view => view.Sources.Contains(table) && new StoredTexts(context).FindGroupedByKey(view).Contains(table));
 
     /// <summary>Views that read the column.</summary>
     public IEnumerable<View> FindUsers(long id, string column) => ColumnsOf(id).Where(each => each.Name == column)

@@ -138,7 +138,7 @@ internal sealed class RowConversion : IScanProgram
         private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
         private readonly IndexLayout[] _layouts = Array.ConvertAll(conversion.Indexes, conversion.Table.Storage.LayoutOf);
 
-        public bool IsFull => Entries.Count >= EntriesMax;
+        public bool IsFull => Entries.Count >= EntriesMax || conversion._run.Cancellation.IsCancellationRequested;
 
         /// <summary>Sorted, where no index is unique.</summary>
         public EntryBuffer Entries { get; } = new();

@@ -128,10 +128,10 @@ internal sealed class TableCopy(
 
     private async ValueTask AddAsync(IReadOnlyList<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot)
     {
-        _cancellation.ThrowIfCancellationRequested();
         SqlValue[][] rows = new SqlValue[stored.Count][];
         for (int i = 0; i < rows.Length; i++)
         {
+            _cancellation.ThrowIfCancellationRequested();
             rows[i] = await conversion.ConvertAsync(stored[i]).ConfigureAwait(false);
             conversion.AddEntries(rows[i], _entries);
         }

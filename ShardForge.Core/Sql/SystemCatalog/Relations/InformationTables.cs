@@ -107,8 +107,9 @@ internal static class InformationTables
             ["identity_minimum"] = static column => Text(IdentityOf(column) is { } sequence ? $"{sequence.Min}" : null),
             ["identity_cycle"] = static column => Word(IdentityOf(column)?.IsCycle == true),
             ["is_generated"] = static column => Text(column.Column?.Generated is null ? "NEVER" : "ALWAYS"),
-            ["is_updatable"] = static column => Word(column.Relation.Kind == 'r'),
         }.InDatabase("table_catalog", "udt_catalog")
+            .With("is_updatable", static (column, context) =>
+                Word(column.Relation.View is { } view ? ChangeTarget.IsUpdatable(view, context, column.Number - 1) : column.Relation.Kind == 'r'))
             .With("generation_expression", static (column, context) => Text(column.Column?.Generated is { } text
                 ? DefinitionText.OfExpression(text, column.Relation, isPretty: false, context) : null))
             .With("column_default", static (column, context) =>

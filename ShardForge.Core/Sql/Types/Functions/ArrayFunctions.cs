@@ -19,15 +19,23 @@ internal static class ArrayFunctions
         catalog.AddBoundOperator("<@(anyarray, anyarray) bool", static types => (arguments, _) =>
             SqlValue.From(Contains(types[0], arguments[1].Array, arguments[0].Array)));
         catalog.AddBoundOperator("&&(anyarray, anyarray) bool", static types => (arguments, _) =>
-        {
-            SqlValue[] others = arguments[1].Array.Elements;
-            return SqlValue.From(
-                Array.Exists(arguments[0].Array.Elements, element => IndexOf(types[0], others, element, isNullEqual: false) >= 0));
-        });
+            SqlValue.From(Array.Exists(arguments[0].Array.Elements, IsIn(types[0], arguments[1].Array, arguments[0].Array))));
     }
 
     private static bool Contains(SqlType type, SqlArray whole, SqlArray part) =>
-        Array.TrueForAll(part.Elements, element => IndexOf(type, whole.Elements, element, isNullEqual: false) >= 0);
+        Array.TrueForAll(part.Elements, IsIn(type, whole, part));
+
+    /// <summary>A test for the elements of <paramref name="wanted"/>. If they are many, the other array is sorted first.</summary>
+    private static Predicate<SqlValue> IsIn(SqlType type, SqlArray whole, SqlArray wanted)
+    {
+        const int FewMax = 32;
+        if (wanted.Elements.Length <= FewMax || !type.Element!.Format.HasOrder)
+            return element => IndexOf(type, whole.Elements, element, isNullEqual: false) >= 0;
+        Comparer<SqlValue> order = Comparer<SqlValue>.Create((left, right) => type.Element.Format.Compare(left, right));
+        SqlValue[] sorted = Array.FindAll(whole.Elements, static element => !element.IsNull);
+        Array.Sort(sorted, order);
+        return element => !element.IsNull && Array.BinarySearch(sorted, element, order) >= 0;
+    }
 
     private static int IndexOf(SqlType arrayType, SqlValue[] elements, SqlValue wanted, bool isNullEqual, int first = 0)
     {

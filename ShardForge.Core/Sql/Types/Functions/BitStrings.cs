@@ -20,7 +20,8 @@ internal static class BitStrings
         catalog.Add("octet_length(bit) int4", static (arguments, _) => SqlValue.From((arguments[0].Text.Length + 7) / 8L));
         catalog.Add("bit_count(bit) int8", static (arguments, _) => SqlValue.From(arguments[0].Text.LongCount(static bit => bit == '1')));
         catalog.Add("position(bit, bit) int4",
-            static (arguments, _) => SqlValue.From(arguments[0].Text.IndexOf(arguments[1].Text, StringComparison.Ordinal) + 1L));
+            static (arguments, _) => SqlValue.From(
+                arguments[0].Text.Length == 0 ? 0 : arguments[0].Text.IndexOf(arguments[1].Text, StringComparison.Ordinal) + 1L));
         catalog.Add("substring(bit, int4, int4?) bit", static (arguments, _) => SqlValue.From(Slice(
             arguments[0].Text, arguments[1].Integer, arguments.Length > 2 ? arguments[2].Integer : long.MaxValue)));
         catalog.Add("overlay(bit, bit, int4, int4?) bit", static (arguments, _) =>

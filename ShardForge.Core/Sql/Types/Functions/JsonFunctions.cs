@@ -154,10 +154,22 @@ internal static class JsonFunctions
     {
         (JsonObject outer, JsonObject inner) => inner.Members.All(member =>
             outer.TryGet(member.Key, out JsonValue? value) && Contains(value, member.Value, isTop: false)),
-        (JsonArray outer, JsonArray inner) => inner.Items.All(item => outer.Items.Any(each => Contains(each, item, isTop: false))),
+        (JsonArray outer, JsonArray inner) => ContainsAll(outer, inner),
         (JsonArray outer, _) when isTop && part is not JsonObject => outer.Items.Any(each => each.Equals(part)),
         _ => whole is not (JsonObject or JsonArray) && whole.Equals(part),
     };
+
+    /// <summary>Many scalars are looked for among sorted ones.</summary>
+    private static bool ContainsAll(JsonArray whole, JsonArray part)
+    {
+        const int FewMax = 32;
+        SortedSet<JsonValue>? scalars = part.Items.Count <= FewMax ? null
+            : new(whole.Items.Where(IsScalar), Comparer<JsonValue>.Create(static (left, right) => left.CompareTo(right)));
+        return part.Items.All(item =>
+            scalars is not null && IsScalar(item) ? scalars.Contains(item) : whole.Items.Any(each => Contains(each, item, isTop: false)));
+
+        static bool IsScalar(JsonValue value) => value is not (JsonObject or JsonArray);
+    }
 
     // ---- changes
 

@@ -64,10 +64,8 @@ internal static class PatternFunctions
         });
         catalog.AddRows("regexp_matches(text, text, text?) text[]", static _ => static (arguments, _) => FindAll(arguments));
         catalog.Add("regexp_count(text, text, int4?, text?) int4", static (arguments, _) =>
-        {
-            Regex regex = RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 3));
-            return SqlValue.From((long)regex.Count(arguments[0].Text, StartOf(arguments, 2)));
-        });
+            SqlValue.From(RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 3))
+                .Matches(arguments[0].Text, StartOf(arguments, 2)).LongCount()));
         catalog.Add("regexp_substr(text, text, int4?, int4?, text?, int4?) text", static (arguments, _) =>
             FindGroup(arguments, flagsAt: 4) is { } group ? SqlValue.From(group.Value) : SqlValue.Null);
         catalog.Add("regexp_instr(text, text, int4?, int4?, int4?, text?, int4?) int4", static (arguments, _) =>
@@ -103,10 +101,9 @@ internal static class PatternFunctions
             throw InvalidValue("n", number);
         if (groupNumber < 0)
             throw InvalidValue("subexpr", groupNumber);
-        Match match = RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, flagsAt)).Match(arguments[0].Text, start);
-        for (; match.Success && number > 1; number--)
-            match = match.NextMatch();
-        Group? group = match.Success && groupNumber < match.Groups.Count ? match.Groups[(int)groupNumber] : null;
+        Match? match = RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, flagsAt)).Matches(arguments[0].Text, start)
+            .ElementAtOrDefault((int)number - 1);
+        Group? group = match is not null && groupNumber < match.Groups.Count ? match.Groups[(int)groupNumber] : null;
         return group?.Success == true ? group : null;
     }
 
@@ -120,9 +117,8 @@ internal static class PatternFunctions
     private static IEnumerable<SqlValue[]> FindAll(SqlValue[] arguments)
     {
         string flags = FlagsOf(arguments, 2);
-        Regex regex = RegularExpression.Compile(arguments[1].Text, WithoutGlobal(flags));
         bool isGlobal = flags.Contains('g', StringComparison.Ordinal);
-        for (Match match = regex.Match(arguments[0].Text); match.Success; match = match.NextMatch())
+        foreach (Match match in RegularExpression.Compile(arguments[1].Text, WithoutGlobal(flags)).Matches(arguments[0].Text))
         {
             yield return [SqlValue.From(GroupsOf(match))];
             if (!isGlobal)
@@ -162,8 +158,7 @@ internal static class PatternFunctions
         StringBuilder result = new(text.Length);
         int copied = 0;
         long count = 0;
-        Match match = RegularExpression.Compile(arguments[1].Text, WithoutGlobal(flags)).Match(text, start);
-        for (; match.Success; match = match.NextMatch())
+        foreach (Match match in RegularExpression.Compile(arguments[1].Text, WithoutGlobal(flags)).Matches(text, start))
         {
             if (++count < number)
                 continue;

@@ -280,12 +280,12 @@ internal static class TextFunctions
     /// <summary>Characters without a counterpart vanish.</summary>
     private static string Translate(string text, string from, string to)
     {
-        Rune[] replaced = [.. from.EnumerateRunes()];
+        int[] replaced = [.. from.EnumerateRunes().Select(static rune => rune.Value)];
         Rune[] replacements = [.. to.EnumerateRunes()];
         StringBuilder result = new(text.Length);
         foreach (Rune rune in text.EnumerateRunes())
         {
-            int index = Array.IndexOf(replaced, rune);
+            int index = Array.IndexOf(replaced, rune.Value);
             if (index < 0)
                 result.Append(rune);
             else if (index < replacements.Length)

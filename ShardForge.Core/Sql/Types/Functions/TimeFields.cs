@@ -77,7 +77,7 @@ internal static class TimeFields
                 ?? (field == "epoch" ? SqlNumeric.From((value.Integer * 86_400) + SecondsFrom1970To2000) : null));
         AddExtract(catalog, SqlTypes.Timestamp, static (field, value, _) => OfTimestamp(field, value.Integer, value.Integer));
         AddExtract(catalog, SqlTypes.TimestampTz, static (field, value, context) =>
-            OfZone(field, context.TimeZone.OffsetAt(value.Integer))
+            (Calendar.IsFinite(value.Integer) ? OfZone(field, context.TimeZone.OffsetAt(value.Integer)) : null)
                 ?? OfTimestamp(field, context.TimeZone.ToLocal(value.Integer), value.Integer));
         AddExtract(catalog, SqlTypes.Time, static (field, value, _) => OfTime(field, value.Integer) ?? (field == "epoch"
             ? Seconds(value.Integer)
@@ -286,9 +286,13 @@ internal static class TimeFields
             throw Calendar.OutOfRange("origin");
         if (stride.Months != 0)
             throw new SqlException(SqlState.FeatureNotSupported, "timestamps cannot be binned into intervals containing months or years");
-        long width = stride.Microseconds + (stride.Days * Calendar.MicrosecondsPerDay);
-        return width > 0
-            ? arguments[2].Integer + (Calendar.FloorDivide(arguments[1].Integer - arguments[2].Integer, width) * width)
-            : throw new SqlException(SqlState.DateTimeOverflow, "stride must be greater than zero");
+        Int128 width = stride.Microseconds + ((Int128)stride.Days * Calendar.MicrosecondsPerDay);
+        Int128 distance = (Int128)arguments[1].Integer - arguments[2].Integer;
+        if (width <= 0)
+            throw new SqlException(SqlState.DateTimeOverflow, "stride must be greater than zero");
+        if (width > long.MaxValue || Int128.Abs(distance) > long.MaxValue)
+            throw Calendar.OutOfRange("interval");
+        (long days, long time) = Calendar.Split(arguments[1].Integer);
+        return Calendar.ToTimestamp(days, time - Calendar.Modulo((long)distance, (long)width));
     }
 }

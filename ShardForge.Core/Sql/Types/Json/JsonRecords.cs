@@ -10,6 +10,9 @@ internal static class JsonRecords
     public static bool Has(string function) =>
         function is "json_to_record" or "jsonb_to_record" or "json_to_recordset" or "jsonb_to_recordset";
 
+    public static bool Populates(string function) =>
+        function is "json_populate_record" or "jsonb_populate_record" or "json_populate_recordset" or "jsonb_populate_recordset";
+
     /// <summary>Of type json, parts of the text stay as they are written.</summary>
     public static IEnumerable<SqlValue[]> Read(string function, SqlType type, SqlValue json, IReadOnlyList<TypeField> columns,
         EvaluationContext context, SqlValue initial = default)
@@ -67,14 +70,14 @@ internal static class JsonRecords
             JsonValue value = JsonParser.Parse(members[at].Text);
             bool isWhole = value is JsonObject or JsonArray && (type.IsString || type == SqlTypes.Json);
             row[i] = TypeModifier.Apply(type, isWhole
-                ? SqlValue.From(members[at].Text) : Convert(value, type, context), modifier, isExplicit: false);
+                ? SqlValue.From(members[at].Text) : Convert(value, type, context, row[i]), modifier, isExplicit: false);
         }
 
         return row;
     }
 
-    /// <summary>By its text, but for JSON itself and arrays.</summary>
-    private static SqlValue Convert(JsonValue value, SqlType type, EvaluationContext context)
+    /// <summary>By its text, but for JSON itself and arrays. Fields without a member stay those of <paramref name="initial"/>.</summary>
+    private static SqlValue Convert(JsonValue value, SqlType type, EvaluationContext context, SqlValue initial = default)
     {
         if (value.TypeName == "null")
             return SqlValue.Null;
@@ -82,7 +85,7 @@ internal static class JsonRecords
             return SqlValue.From(value);
         if (type.Format is CompositeFormat composite && value is not JsonString)
             return composite.Create(
-                ReadRow(value.ToString(), "cannot populate a row from an array or a scalar", type.Fields!, context, SqlValue.Null));
+                ReadRow(value.ToString(), "cannot populate a row from an array or a scalar", type.Fields!, context, initial));
         if (type.Element is { } element && value is not JsonString)
             return SqlValue.From(ToArray(value, element, context));
         return type.Format.Parse(value is JsonString text && type != SqlTypes.Json ? text.Value : value.ToString(), context);
@@ -100,7 +103,8 @@ internal static class JsonRecords
     private static void Collect(JsonValue value, int depth, SqlType element, List<int> lengths, List<SqlValue> elements,
         EvaluationContext context)
     {
-        if (value is not JsonArray array)
+        // The first element decides how many dimensions there are; what is deeper than that is an element itself.
+        if (value is not JsonArray array || (depth == lengths.Count && elements.Count > 0))
         {
             if (depth == 0 || depth != lengths.Count)
                 throw new SqlException(SqlState.InvalidText, "expected JSON array");
@@ -108,9 +112,9 @@ internal static class JsonRecords
             return;
         }
 
-        if (depth == lengths.Count && elements.Count == 0)
+        if (depth == lengths.Count)
             lengths.Add(array.Items.Count);
-        else if (depth >= lengths.Count || lengths[depth] != array.Items.Count)
+        else if (lengths[depth] != array.Items.Count)
         {
             throw new SqlException(SqlState.InvalidText, "malformed JSON array")
             {

@@ -208,7 +208,10 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
 
     private static SqlException Invalid(string message) => new(SqlState.InvalidJsonTime, message);
 
-    /// <summary>A moment is shown with the offset that it was written with.</summary>
-    private static JsonTime Create(SqlType type, SqlValue value, int secondsEast) =>
-        new(type, value, JsonWriter.ToJson(type, value, new EvaluationContext { TimeZone = SqlTimeZone.Fixed(secondsEast) }));
+    /// <summary>A moment is shown with the offset that it was written with, and an offset with its minutes.</summary>
+    private static JsonTime Create(SqlType type, SqlValue value, int secondsEast)
+    {
+        string json = JsonWriter.ToJson(type, value, new EvaluationContext { TimeZone = SqlTimeZone.Fixed(secondsEast) });
+        return new(type, value, type == SqlTypes.TimeTz && json[^4] is '+' or '-' ? $"{json[..^1]}:00\"" : json);
+    }
 }

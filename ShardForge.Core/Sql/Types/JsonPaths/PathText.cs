@@ -39,7 +39,11 @@ internal static class PathText
                 text.Append(node is PathRoot ? "$" : node is PathCurrent ? "@" : "last");
                 break;
             case PathStep step:
-                Write(text, step.Source, isInBrackets: true);
+                // A point behind a number would be a part of it.
+                if (step.Source is PathLiteral { Value: JsonNumber })
+                    WriteAround(text, "(", step.Source, ")");
+                else
+                    Write(text, step.Source, isInBrackets: true);
                 WriteStep(text, step);
                 break;
             case PathSign sign:

@@ -3,38 +3,88 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>Compiled regular expressions, and texts that stand for what they found.</summary>
-internal static class RegularExpression
+/// <summary>A compiled regular expression, and texts that stand for what it found.</summary>
+/// <remarks>Backtracking is quick to set up and mostly quick to run. Where it is not, an automaton takes over, which finds the same in
+/// linear time. Back references and look-arounds have none, and fail after some seconds.</remarks>
+internal sealed class RegularExpression
 {
     private const int GroupsMax = 1_000;
+    private const int KeptCount = 16;
 
-    /// <summary>A pattern from outside must not hold a thread for long.</summary>
-    private static readonly TimeSpan s_timeMax = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan s_firstTry = TimeSpan.FromMilliseconds(40), s_timeMax = TimeSpan.FromSeconds(5);
 
-    /// <summary>A statement asks for the same one row by row.</summary>
+    /// <summary>A statement asks for the same ones row by row.</summary>
     [ThreadStatic]
-    private static (string Pattern, string Flags, Regex Regex) s_threadLast;
+    private static List<RegularExpression>? s_threadKept;
 
-    public static Regex Compile(string pattern, string flags)
-    {
-        if (s_threadLast.Pattern != pattern || s_threadLast.Flags != flags)
-            s_threadLast = (pattern, flags, Create(pattern, flags));
-        return s_threadLast.Regex;
-    }
+    private readonly string _pattern;
+    private readonly string _flags;
+    private Regex _regex;
 
-    private static Regex Create(string pattern, string flags)
+    private RegularExpression(string pattern, string flags)
     {
         if (pattern.Count('(') > GroupsMax)
             throw new SqlException(SqlState.InvalidRegularExpression, "invalid regular expression: regular expression is too complex");
+        (_pattern, _flags) = (pattern, flags);
         (string translated, RegexOptions options) = ExpressionTranslator.Translate(pattern, flags);
         try
         {
-            return new Regex(translated, options, s_timeMax);
+            _regex = new Regex(translated, options, s_firstTry);
         }
         catch (ArgumentException error)
         {
             throw new SqlException(SqlState.InvalidRegularExpression, $"invalid regular expression: {error.Message}",
                 innerException: error);
+        }
+    }
+
+    public static RegularExpression Compile(string pattern, string flags)
+    {
+        List<RegularExpression> kept = s_threadKept ??= [];
+        foreach (RegularExpression each in kept)
+        {
+            if (each._pattern == pattern && each._flags == flags)
+                return each;
+        }
+
+        kept.Insert(0, new RegularExpression(pattern, flags));
+        if (kept.Count > KeptCount)
+            kept.RemoveAt(KeptCount);
+        return kept[0];
+    }
+
+    public bool IsMatch(string text) => Run(text, 0, static (regex, text, _) => regex.IsMatch(text));
+
+    public Match Match(string text, int start = 0) => Run(text, start, static (regex, text, start) => regex.Match(text, start));
+
+    public IEnumerable<Match> Matches(string text, int start = 0)
+    {
+        for (; start <= text.Length && Match(text, start) is { Success: true } match; start = match.Index + Math.Max(match.Length, 1))
+            yield return match;
+    }
+
+    private T Run<T>(string text, int start, Func<Regex, string, int, T> search)
+    {
+        Regex regex = _regex;
+        try
+        {
+            return search(regex, text, start);
+        }
+        catch (RegexMatchTimeoutException) when (regex.MatchTimeout == s_firstTry)
+        {
+            return search(_regex = CreatePatient(regex), text, start);
+        }
+    }
+
+    private static Regex CreatePatient(Regex first)
+    {
+        try
+        {
+            return new Regex(first.ToString(), first.Options | RegexOptions.NonBacktracking, s_timeMax);
+        }
+        catch (NotSupportedException)
+        {
+            return new Regex(first.ToString(), first.Options, s_timeMax);
         }
     }
 

@@ -53,7 +53,7 @@ internal static class IntervalMath
         if (months is not (>= int.MinValue and <= int.MaxValue) || days is not (>= int.MinValue and <= int.MaxValue))
             throw Calendar.OutOfRange("interval");
         int wholeMonths = (int)months;
-        int wholeDays = (int)days;
+        long wholeDays = (int)days;
         double restDays = RoundToMicros((months - wholeMonths) * DaysPerMonth);
         double restSeconds = RoundToMicros((days - wholeDays + restDays - (int)restDays) * SecondsPerDay);
         if (Math.Abs(restSeconds) >= SecondsPerDay)
@@ -63,8 +63,9 @@ internal static class IntervalMath
         }
 
         double time = Math.Round(microseconds + (restSeconds * 1_000_000));
-        return Math.Abs(time) < long.MaxValue
-            ? new SqlInterval((long)time, wholeDays + (int)restDays, wholeMonths)
+        wholeDays += (int)restDays;
+        return Math.Abs(time) < long.MaxValue && wholeDays is >= int.MinValue and <= int.MaxValue
+            ? new SqlInterval((long)time, (int)wholeDays, wholeMonths)
             : throw Calendar.OutOfRange("interval");
     }
 
