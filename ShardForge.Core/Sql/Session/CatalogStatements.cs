@@ -79,18 +79,13 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         if (session.Transaction.Status == TransactionStatus.Idle)
             throw new SqlException(RuntimeState.NoActiveTransaction, "LOCK TABLE can only be used in transaction blocks");
         PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null));
-        (long Id, string Schema)[] named = [.. statement.Tables.Select(each => Find(plan, each.Name))];
         Privileges enough = Privileges.Update | Privileges.Delete | Privileges.Truncate
             | statement.Mode switch { "access share" => Privileges.Select, "row exclusive" => Privileges.Insert, _ => Privileges.None };
-        foreach ((long id, string schema) in named)
-        {
-            Authorization.CheckSchema(evaluation, schema, Privileges.Usage);
-            Authorization.Check(evaluation, id, enough);
-        }
-
+        List<(long Id, EvaluationContext User)> relations = [.. statement.Tables.Select(each => (Find(plan, each.Name), evaluation))];
+        List<Table> tables = FindTables(relations, enough);
         if (statement.Mode is "access share" or "row share" or "row exclusive")
             return;
-        foreach (Table table in FindTables([.. named.Select(static each => each.Id)]))
+        foreach (Table table in tables)
         {
             byte[] key = CatalogRows.Of(table).First().Key;
             if (!statement.IsNoWait)
@@ -105,24 +100,35 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         }
     }
 
-    private static (long Id, string Schema) Find(PlanContext plan, ObjectName name)
+    private long Find(PlanContext plan, ObjectName name)
     {
-        if (plan.FindView(name) is { } view)
-            return (view.Id, view.Schema);
-        Table table = plan.GetTable(name);
-        return (table.Id, table.Schema);
+        View? view = plan.FindView(name);
+        Table? table = view is null ? plan.GetTable(name) : null;
+        Authorization.CheckSchema(evaluation, view?.Schema ?? table!.Schema, Privileges.Usage);
+        return view?.Id ?? table!.Id;
     }
 
-    /// <summary>A view stands for the tables that it reads.</summary>
-    private IEnumerable<Table> FindTables(List<long> relations)
+    /// <summary>A view stands for the tables that it reads, and its owner needs the right on them.</summary>
+    private List<Table> FindTables(List<(long Id, EvaluationContext User)> relations, Privileges enough)
     {
+        List<Table> tables = [];
         for (int i = 0; i < relations.Count; i++)
         {
-            RelationEntry relation = catalog.Objects.GetRelation(relations[i]);
-            if (relation.Table is { } table)
-                yield return table;
+            (long id, EvaluationContext user) = relations[i];
+            Authorization.Check(user, id, enough);
+            RelationEntry relation = catalog.Objects.GetRelation(id);
+            if (relation is { Table: null, View: { } view })
+            {
+                EvaluationContext reader = view.Has("security_invoker") ? evaluation : evaluation.As(catalog.Security.GetOwner(relation.Oid));
+                relations.AddRange([.. view.Sources.Where(source => !relations.Exists(
+                    known => known.Id == source && known.User.UserName == reader.UserName)).Select(source => (source, reader))]);
+            }
             else
-                relations.AddRange([.. relation.View!.Sources.Except(relations)]);
+            {
+                tables.Add(relation.Table!);
+            }
         }
+
+        return tables;
     }
 }

@@ -243,6 +243,12 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
     /// <summary>Looks at the rows that are older than the constraint.</summary>
     public async ValueTask<Table> ValidateAsync(Table table, ValidateConstraint validate)
     {
+        if (table.Indexes.Any(index => index.IsConstraint && index.Name == validate.Constraint))
+        {
+            throw new SqlException(RuntimeState.WrongObjectType,
+                $"constraint \"{validate.Constraint}\" of relation \"{table.Name}\" is not a foreign key or check constraint");
+        }
+
         Table changed = ReplaceReference(table, validate.Constraint, static key => key with { IsValidated = true }) ?? table with
         {
             Checks = [.. table.Checks.Select(check => check.Name == validate.Constraint ? check with { IsValidated = true } : check)],
