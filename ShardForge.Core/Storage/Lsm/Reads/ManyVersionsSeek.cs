@@ -130,6 +130,8 @@ internal ref struct ManyVersionsSeek
     /// <summary>The places of the bits that are set, ascending.</summary>
     private struct Bits(uint bits)
     {
+        private uint _left = bits;
+
         public int Current { get; private set; }
 
         public readonly Bits GetEnumerator() => this;
@@ -137,10 +139,10 @@ internal ref struct ManyVersionsSeek
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
         public bool MoveNext()
         {
-            if (bits == 0)
+            if (_left == 0)
                 return false;
-            Current = BitOperations.TrailingZeroCount(bits);
-            bits &= bits - 1;
+            Current = BitOperations.TrailingZeroCount(_left);
+            _left &= _left - 1;
             return true;
         }
     }
