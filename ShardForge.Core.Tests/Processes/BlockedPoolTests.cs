@@ -20,7 +20,8 @@ internal sealed class BlockedPoolTests
         try
         {
             ProcessStartInfo start = new(NodeProcess.DotnetPath()) { RedirectStandardError = true, UseShellExecute = false };
-            foreach (string argument in new[] { "exec", Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"), session, directory, $"{callerCount}" })
+            string host = Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll");
+            foreach (string argument in new[] { "exec", host, session, directory, $"{callerCount}" })
                 start.ArgumentList.Add(argument);
             using Process process = Process.Start(start) ?? throw new InvalidOperationException("The process was not started.");
             using CancellationTokenSource limit = new(TimeSpan.FromSeconds(120));

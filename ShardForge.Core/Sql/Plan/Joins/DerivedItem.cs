@@ -55,7 +55,7 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     public override ColumnEstimate? Describe(PlanContext plan, int slot)
     {
         double rows = _query.Access.Rows;
-        return _query.Source?.Describe(_query.Columns[names.FindSlot(slot)].Value) ?? new ColumnEstimate(Math.Min(rows, ColumnEstimate.DistinctDefault),
-            rows);
+        return _query.Source?.Describe(_query.Columns[names.FindSlot(slot)].Value)
+            ?? new ColumnEstimate(Math.Min(rows, ColumnEstimate.DistinctDefault), rows);
     }
 }

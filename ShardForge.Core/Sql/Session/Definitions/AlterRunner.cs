@@ -36,8 +36,10 @@ internal sealed class AlterRunner(DefinitionContext context)
             return;
         }
 
+        AlterAction[] actions = [.. alter.Actions.SelectMany(action => WithGenerated(table, action))];
+
         // Views go first, in steps of their own.
-        NamedObject[] views = [.. alter.Actions.OfType<DropColumn>().Where(drop => drop.IsCascade && table.FindColumn(drop.Column) >= 0)
+        NamedObject[] views = [.. actions.OfType<DropColumn>().Where(drop => drop.IsCascade && table.FindColumn(drop.Column) >= 0)
             .SelectMany(drop => new ViewBuilder(context).FindUsers(table.Id, drop.Column))
             .Concat(alter.Actions.OfType<DropConstraint>().Where(drop => drop.IsCascade && drop.Constraint == table.PrimaryKey.Name)
                 .SelectMany(_ => new ViewBuilder(context).FindKeyUsers(table.Id)))
@@ -51,10 +53,17 @@ internal sealed class AlterRunner(DefinitionContext context)
         }
 
         RefuseUseOfChangedColumns([.. alter.Actions.OfType<SetColumnType>()]);
-        foreach (AlterAction action in alter.Actions)
+        foreach (AlterAction action in actions)
             table = await RunAsync(table, action).ConfigureAwait(false);
         context.Change.Finish();
     }
+
+    /// <summary>CASCADE takes the columns along that are computed from the dropped one.</summary>
+    private static IEnumerable<AlterAction> WithGenerated(Table table, AlterAction action) => action is DropColumn { IsCascade: true } drop
+        ? [.. GeneratedFrom(table, drop.Column).Select(each => drop with { Column = each.Name, IfExists = true }), drop] : [action];
+
+    private static IEnumerable<Column> GeneratedFrom(Table table, string column) =>
+        table.Columns.Where(each => each.Generated is { } value && ExpressionColumns.Mentions(value, column));
 
     /// <summary>In PostgreSQL every USING of a statement reads the old row. Here it would read what an earlier action has made of it.</summary>
     private static void RefuseUseOfChangedColumns(SetColumnType[] changes)
@@ -238,19 +247,16 @@ internal sealed class AlterRunner(DefinitionContext context)
         int id = table.Columns[ordinal].Id;
 
         View[] views = [.. new ViewBuilder(context).FindUsers(table.Id, drop.Column)];
+        string what = $"column {drop.Column} of table {table.Name}";
         if (views.Length > 0)
-        {
-            throw Dependents.StillNeeded($"column {drop.Column} of table {table.Name}",
-                    Dependents.Describe(views, $"column {drop.Column} of table {table.Name}", context));
-        }
-
-        if (table.Columns.Any(column => column.Generated is { } value && column.Id != id && ExpressionColumns.Mentions(value, drop.Column)))
-            throw SqlException.NotSupported("DROP COLUMN of a column that a generated one is computed from", drop.Position);
+            throw Dependents.StillNeeded(what, Dependents.Describe(views, what, context));
+        string[] generated = [.. GeneratedFrom(table, drop.Column).Select(each => $"column {each.Name} of table {table.Name} depends on {what}")];
+        if (generated.Length > 0)
+            throw Dependents.StillNeeded(what, generated);
 
         // What needs the column goes with it; only foreign keys of others have to be asked for.
         TableIndex[] gone = [.. table.Indexes.Where(index => index.DependsOn(table.Columns[ordinal]))];
-        table = Constraints.DropReferences(table, gone, drop.IsCascade, $"column {drop.Column} of table {table.Name}",
-            $"column {drop.Column} of table {table.Name}");
+        table = Constraints.DropReferences(table, gone, drop.IsCascade, what, what);
         if (gone.Contains(table.PrimaryKey))
             table = await Constraints.DropPrimaryAsync(table).ConfigureAwait(false);
         foreach (Sequence owned in context.Change.AllSequences.Where(each => (each.OwnerTable, each.OwnerColumn) == (table.Id, id))
