@@ -85,7 +85,7 @@ internal sealed class ScansBesideLocksTests
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await Execute(shard, Batch([("a", "1"), ("b", "1"), ("c", "1")]));
-        await PrewriteAsync(shard, "b");
+        WriteRequest open = await PrewriteAsync(shard, "b");
         shard.Group.HoldsCommits = true;
         Task<ShardResponse> write = Execute(shard, Put("c", "2"));
         Assert.That(ReadNow(shard[1]), Is.EqualTo("1 ? ? -"));
@@ -94,6 +94,13 @@ internal sealed class ScansBesideLocksTests
         await write;
         Assert.That(ReadNow(shard[1]), Is.EqualTo("1 ? 2 -"));
         Assert.That(ReadNow(shard[1], shard.Oracle.Take()), Is.EqualTo("? ? ? ?"), "a timestamp that the leader has not heard of");
+
+        shard.Group.HoldsCommits = false;
+        Timestamp old = shard[1].Options.Timestamps.LastKnown;
+        await Execute(shard, Put("a", "2"));
+        await Execute(shard, open with { Step = WriteStep.Decide, Prewrite = null, CommitAt = default });
+        Assert.That(await shard[1].RaiseHistoryLimitAsync(shard.Oracle.Take(), CancellationToken.None), Is.True);
+        Assert.That(ReadNow(shard[1], old), Is.EqualTo("? ? ? ?"), "its versions may have been collected");
 
         static string ReadNow(ShardReplica replica, Timestamp? at = null)
         {

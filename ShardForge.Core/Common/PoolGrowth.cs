@@ -8,7 +8,7 @@ namespace ShardForge.Common;
 /// <code>
 /// usual     work ends, or none waits: the host's own minimum
 /// stuck     work waits and none ended, for StuckLooksMin looks in a row: half as many threads again at each further look, at least
-/// StepThreads, up to ThreadsMax
+///           StepThreads, up to ThreadsMax
 /// calm      not stuck for CalmLooks in a row: back to the host's own minimum
 /// </code>
 /// </remarks>

@@ -105,16 +105,19 @@ public sealed partial class PlanTests
     }
 
     [TestCase("update a set s = {0}")]
-    [TestCase("create index on a (md5({0}))")]
     [TestCase("alter table a add check ({0} <> '')")]
     [TestCase("alter table a alter s type text using {0}")]
-    public async Task Statement_whose_rows_each_take_long_ends_between_them(string statement)
+    public async Task Statement_ends_between_the_calls_of_one_row(string statement)
     {
-        // Minutes for a batch of rows, and a few milliseconds for each call.
-        string slow = string.Join(" || ", Enumerable.Repeat("md5(repeat(s, 1000000))", 20));
-        Assert.That(await AskAsync("set statement_timeout = 50", statement.Replace("{0}", slow, StringComparison.Ordinal)),
-            Is.EqualTo("ERROR 57014"));
+        // The row that takes long would fail at its end.
+        string slow = string.Join(" || ", Enumerable.Repeat("md5(repeat(s, case id when 5 then 5000000 else 1 end))", 100));
+        string text = statement.Replace("{0}", $"({slow} || 1 / (id - 5))", StringComparison.Ordinal);
+        Assert.That(await AskAsync("set statement_timeout = 500", text), Is.EqualTo("ERROR 57014"));
     }
+
+    [Test]
+    public async Task Index_whose_entries_each_take_long_ends_between_them() => Assert.That(
+        await AskAsync("set statement_timeout = 500", "create index on a (md5(repeat(s, 5000000)))"), Is.EqualTo("ERROR 57014"));
 
     [TestCase("begin; declare c cursor for select count(*) from generate_series(1, 1e12::bigint)", "fetch c")]
     [TestCase("begin; declare c cursor for select generate_series(1, 1e12::bigint)", "move all in c")]
