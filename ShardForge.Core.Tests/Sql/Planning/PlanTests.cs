@@ -134,6 +134,14 @@ public sealed partial class PlanTests
     }
 
     [Test]
+    public async Task Cursors_that_were_rolled_back_give_their_memory_back([Values("rollback; begin", "rollback to s")] string back)
+    {
+        string[] rounds = [.. Enumerable.Range(0, 12).Select(i =>
+            $"savepoint s; declare c{i} cursor for select repeat('x', 10000 + id) from a where id <= 150; move all in c{i}; {back}")];
+        Assert.That(await AskAsync(["begin", .. rounds, "select 1"]), Does.EndWith("\n1"));
+    }
+
+    [Test]
     public async Task Cursor_with_hold_keeps_its_rows_in_a_file()
     {
         using TempFolder folder = new();

@@ -37,6 +37,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
     private async ValueTask DeclareAsync(DeclareCursor declare, CancellationToken cancellationToken)
     {
         session.Cursors.CheckNew(declare);
+        await session.Cursors.DisposeEndedAsync().ConfigureAwait(false);
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
         StatementPlan plan = StatementPlan.Create(declare.Query, catalog, evaluation, parameters);
 
@@ -66,7 +67,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             DeclaredAt = evaluation.StatementStart,
             Transaction = session.Transaction.Store,
         };
-        await session.Cursors.AddAsync(cursor).ConfigureAwait(false);
+        session.Cursors.Add(cursor);
     }
 
     // ---- locks

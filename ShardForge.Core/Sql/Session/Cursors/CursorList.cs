@@ -21,12 +21,17 @@ internal sealed class CursorList(SessionTransaction transaction)
 
     public IEnumerable<Cursor> All => _cursors.Keys.Select(Find).OfType<Cursor>();
 
-    public async ValueTask AddAsync(Cursor cursor)
+    /// <summary>Comes before a new one is declared. A rollback cannot wait, so the cursors that it has ended still have their rows.</summary>
+    public async ValueTask DisposeEndedAsync()
     {
-        if (_cursors.Remove(cursor.Name, out Cursor? ended))
+        foreach (Cursor ended in _cursors.Values.Where(cursor => Find(cursor.Name) is null).ToArray())
+        {
+            _cursors.Remove(ended.Name);
             await ended.DisposeAsync().ConfigureAwait(false);
-        _cursors.Add(cursor.Name, cursor);
+        }
     }
+
+    public void Add(Cursor cursor) => _cursors.Add(cursor.Name, cursor);
 
     /// <returns>Ends the cursors that are declared from now on.</returns>
     public Action SetSavepoint()
