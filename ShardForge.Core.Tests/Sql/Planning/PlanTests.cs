@@ -115,6 +115,16 @@ public sealed partial class PlanTests
         Assert.That(await AskAsync("set statement_timeout = 500", text), Is.EqualTo("ERROR 57014"));
     }
 
+    [TestCase(@"repeat('ab', 2000) || 'c' ~ '^(.*)(.*)(.*)(.*)\4\3\2\1$'")]
+    [TestCase(@"count(*) from regexp_matches(repeat('a', 1000000), 'a*b|a', 'g')")]
+    [TestCase("to_jsonb(array_fill(1, array[5000])) @? '$[*] ? (exists($[*] ? (exists($[*] ? (@ < 0)))))'")]
+    public async Task Statement_ends_within_a_call_that_takes_long(string query) =>
+        Assert.That(await AskAsync("set statement_timeout = 100", $"select {query}"), Is.EqualTo("ERROR 57014"));
+
+    [Test]
+    public async Task Call_that_is_too_long_for_the_planner_is_left_to_the_run() =>
+        Assert.That(await AskAsync("select regexp_count(repeat('ab', 500000), 'b')"), Does.EndWith("500000"));
+
     [Test]
     public async Task Index_whose_entries_each_take_long_ends_between_them() => Assert.That(
         await AskAsync("set statement_timeout = 500", "create index on a (md5(repeat(s, 5000000)))"), Is.EqualTo("ERROR 57014"));

@@ -54,7 +54,6 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         Column[] columns = FindColumns(table);
         string[] names = Array.ConvertAll(columns, static column => column.Name);
         CopyLoader loader = new(copy, table, columns, _options, plan);
-        RequireWritable("COPY FROM");
         await store.Writer(session).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
         RowParser parser = _options.IsBinary
             ? new BinaryRowParser(table.Name, columns)
@@ -90,7 +89,6 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         if (source is not Query select || !select.OnlyReads())
         {
             // A statement that locks rows may have to begin again, so it ends before the client gets a row.
-            RequireWritable(query.Tag);
             await store.Writer(session).EnterAsync(query.Targets, cancellationToken).ConfigureAwait(false);
             batches = (await batches.ToListAsync(cancellationToken).ConfigureAwait(false)).ToAsyncEnumerable();
         }
@@ -130,12 +128,6 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         SelectItem[] items = [.. FindColumns(table).Select(
             static column => new SelectItem(0, new ColumnReference(0, [column.Name]), Alias: null))];
         return new Query(0, new SelectBody(0, items) { From = [new NamedTable(0, copy.Table!)] });
-    }
-
-    private void RequireWritable(string statement)
-    {
-        if (session.Transaction.IsReadOnly)
-            throw new SqlException(RuntimeState.ReadOnlyTransaction, $"cannot execute {statement} in a read-only transaction");
     }
 
     private Column[] FindColumns(Table table)

@@ -14,7 +14,7 @@ internal sealed record SetCall(string Name, SetFunctionBody Body, IReadOnlyList<
     public IEnumerator<SqlValue[]>? Start(SqlValue[] row, StatementRun run)
     {
         SqlValue[] values = RowComparer.KeyOf(Arguments, row, run);
-        return IsStrict && Array.Exists(values, static value => value.IsNull) ? null : Body(values, run.Context).GetEnumerator();
+        return IsStrict && Array.Exists(values, static value => value.IsNull) ? null : Body(values, run.CallContext).GetEnumerator();
     }
 }
 

@@ -3,6 +3,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
@@ -33,8 +34,8 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
         Sequence? sequence = values.Length == 0 ? null : Find((uint)values[0].Integer, run.Context);
         switch (function)
         {
-            case "nextval" or "setval" when session.Transaction is { IsReadOnly: true, Status: not TransactionStatus.Idle }:
-                throw new SqlException(RuntimeState.ReadOnlyTransaction, $"cannot execute {function}() in a read-only transaction");
+            case "nextval" or "setval" when session.Transaction.IsReadOnly && !TemporarySchemas.IsOne(sequence!.Schema):
+                throw SessionTransaction.ReadOnly($"{function}()");
             case "nextval":
                 return SqlValue.From(await session.Sequences.NextAsync(sequence!, run.Cancellation).ConfigureAwait(false));
             case "setval":

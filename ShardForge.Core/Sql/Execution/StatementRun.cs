@@ -21,6 +21,9 @@ internal sealed class StatementRun : IAsyncDisposable
     public static StatementRun ForConstants { get; } =
         new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 0 };
 
+    /// <summary>For constants that are computed while a statement is planned: a long call gives up, and is left to the run.</summary>
+    public static StatementRun ForPlanning { get; } = For(EvaluationContext.Default with { Cancellation = new(canceled: true) });
+
     /// <summary>For what depends on the session, and not on rows.</summary>
     public static StatementRun For(EvaluationContext context) => new() { Parameters = [], Context = context, Store = null!, Width = 0 };
 
@@ -28,6 +31,9 @@ internal sealed class StatementRun : IAsyncDisposable
     public required SqlValue[] Parameters { get; init; }
 
     public required EvaluationContext Context { get; init; }
+
+    /// <summary>What functions are given: the same with the statement's cancellation.</summary>
+    public EvaluationContext CallContext => field ??= Cancellation.CanBeCanceled ? Context with { Cancellation = Cancellation } : Context;
 
     public required IRowStore Store { get; init; }
 
@@ -57,11 +63,15 @@ internal sealed class StatementRun : IAsyncDisposable
     }
 
     /// <summary>The same statement over another view of the store.</summary>
-    public StatementRun With(IRowStore store) => new()
+    public StatementRun With(IRowStore store) => With(store, Context);
+
+    public StatementRun With(EvaluationContext context) => With(Store, context);
+
+    private StatementRun With(IRowStore store, EvaluationContext context) => new()
     {
         IsInner = IsInner,
         Parameters = Parameters,
-        Context = Context,
+        Context = context,
         Store = store,
         Sequences = Sequences,
         Width = Width,

@@ -102,7 +102,14 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
         List<Subquery> inner = scope.Subqueries[firstInner..];
         scope.Subqueries.RemoveRange(firstInner, inner.Count);
         if (level.TakeOuter() is { } outer)
-            return plan.TryReplan() ? scope.Refer(outer, BindAggregate(call, outer)) : throw StackGuard.TooDeep();
+        {
+            // What inner queries of the arguments read, they read before the rows are grouped.
+            int firstReference = outer.InnerReferences.Count;
+            SlotValue result = plan.TryReplan() ? BindAggregate(call, outer) : throw StackGuard.TooDeep();
+            outer.InnerReferences.RemoveRange(firstReference, outer.InnerReferences.Count - firstReference);
+            return scope.Refer(outer, result);
+        }
+
         if (scope.Aggregates is not { } list)
             throw new SqlException(SqlState.GroupingError, "aggregate functions are not allowed here", call.Position);
         BoundExpression[] direct = [.. aggregate.Arguments.Take(call.WithinGroup.Count > 0 ? call.Arguments.Count : 0)];

@@ -21,7 +21,7 @@ internal sealed class ChangePlanner(PlanContext plan)
         TableItem target = named.Item;
         List<BoundExpression> conditions = named.BindConditions(scope);
         List<JoinItem> items = [target, .. new FromBinder(plan).Bind(update.From, scope, conditions)];
-        PlanNode source = PlanSource(items, update.Where, conditions, scope);
+        PlanNode source = PlanSource(named, items, update.Where, conditions, scope);
         BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
         named.RequireStoredColumns();
         source = SubqueryBinder.Apply(source, scope);
@@ -38,7 +38,7 @@ internal sealed class ChangePlanner(PlanContext plan)
         TableItem target = named.Item;
         List<BoundExpression> conditions = named.BindConditions(scope);
         List<JoinItem> items = [target, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
-        PlanNode source = PlanSource(items, delete.Where, conditions, scope);
+        PlanNode source = PlanSource(named, items, delete.Where, conditions, scope);
         named.RequireStoredColumns();
         DeleteNode node = new(source, target.Table, target.KeySlot, target.ValueSlot);
         return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
@@ -62,12 +62,22 @@ internal sealed class ChangePlanner(PlanContext plan)
         return target;
     }
 
-    private PlanNode PlanSource(List<JoinItem> items, Expression? where, List<BoundExpression> conditions, Scope scope)
+    private PlanNode PlanSource(ChangeTarget target, List<JoinItem> items, Expression? where, List<BoundExpression> conditions, Scope scope)
     {
-        if (where is not null)
+        if (where is CurrentRowOf current)
+            conditions.AddRange(BindCurrentRow(target, current));
+        else if (where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(where, scope, "WHERE")));
         Unnesting.Apply(plan, scope, items, conditions);
         return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
+    }
+
+    /// <summary>The row with the primary key that the cursor stands on when the statement runs.</summary>
+    private IEnumerable<BoundExpression> BindCurrentRow(ChangeTarget target, CurrentRowOf current)
+    {
+        Table table = target.IsView ? throw SqlException.NotSupported("WHERE CURRENT OF on a view", current.Position) : target.Item.Table;
+        return target.Item.ReadKey().Select((column, i) => plan.Expressions.Equal(column, new ContextValue(column.Type, TypeModifier.None,
+            $"{current.Cursor}[{i}]", context => context.Server!.Session.Cursors.Get(current.Cursor).KeyIn(table)[i]), current.Position));
     }
 
     /// <summary>Without RETURNING there are no columns, and the rows are only counted.</summary>
@@ -76,6 +86,7 @@ internal sealed class ChangePlanner(PlanContext plan)
         if (returning.Count == 0)
             return new QueryPlan(node, [], IsCorrelated: false);
         List<OutputColumn> columns = new SelectPlanner(plan).BindItems(returning, scope);
+        plan.HideWritesFrom(scope);
         return new QueryPlan(SubqueryBinder.Apply(node, scope), columns, IsCorrelated: false);
     }
 
@@ -193,6 +204,7 @@ internal sealed class ChangePlanner(PlanContext plan)
             [.. table.Checks.Select(check =>
             (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
         RowRules rules = new(table, names, checks, generated);
+        plan.HideWritesFrom(scope);
         StepChecks? steps = scope.Subqueries.Count == 0 ? null : new StepChecks(SubqueryBinder.Apply(new SingleRowNode(), scope), rules);
         return (steps is null ? rules : new RowRules(table, names, [], generated), steps);
     });

@@ -125,10 +125,21 @@ internal sealed class ChangeTarget
         return condition;
     }
 
+    /// <summary>Another row of the table, with the columns that the statement sees.</summary>
+    public ScopeTable Rename(ScopeTable row) => _inner?.Rename(row) is not { } inner ? row : new ScopeTable(row.Name,
+        [.. Names.Columns.Select(column => new ScopeColumn(_plan.Layout, column.Name, column.DeclaredType, column.Modifier)
+        {
+            IsHidden = column.IsHidden,
+            Original = inner.Columns.Where((_, i) => _inner.Names.Columns[i] == column.Original).FirstOrDefault(),
+        })]);
+
     /// <summary>Rows are found in the table, which has no value for a column that a view computes.</summary>
-    public void RequireStoredColumns()
+    /// <remarks><paramref name="names"/>: made by <see cref="Rename"/>; null: its own.</remarks>
+    public void RequireStoredColumns(ScopeTable? names = null)
     {
-        if (_view is not null && Names.Columns.FirstOrDefault(static each => each.IsNamed && each.Original is null) is { } computed)
+        if (names is not null)
+            RequireStoredColumns();
+        if (_view is not null && (names ?? Names).Columns.FirstOrDefault(static each => each.IsNamed && each.Original is null) is { } computed)
             throw SqlException.NotSupported($"Reading the computed column \"{computed.Name}\" of a view that is changed");
         _inner?.RequireStoredColumns();
     }
@@ -141,12 +152,18 @@ internal sealed class ChangeTarget
         node = _inner!.Finish(node, hasNewRows, isCascaded || _view.CheckOption == "cascaded");
         Scope scope = CreateScope();
         if (hasNewRows && (isCascaded || _view.CheckOption is not null) && BindCondition(scope) is { } condition)
-            node = new ViewCheckNode(SubqueryBinder.Apply(node, scope), condition, _view.Name);
+            node = new ViewCheckNode(AddSteps(node, scope), condition, _view.Name);
         int[] computed = [.. Enumerable.Range(0, _view.Columns.Count).Where(i => Names.Columns[i].Original is null)];
         if (computed.Length == 0)
             return node;
         List<OutputColumn> values = Inside(() => new SelectPlanner(_plan).BindItems(FindSimple(_view)!.Items, scope));
-        return new ProjectNode(SubqueryBinder.Apply(node, scope), Array.ConvertAll(computed, i => values[i].Value),
+        return new ProjectNode(AddSteps(node, scope), Array.ConvertAll(computed, i => values[i].Value),
             Array.ConvertAll(computed, i => Names.Columns[i].Slot));
+    }
+
+    private PlanNode AddSteps(PlanNode change, Scope scope)
+    {
+        _plan.HideWritesFrom(scope);
+        return SubqueryBinder.Apply(change, scope);
     }
 }

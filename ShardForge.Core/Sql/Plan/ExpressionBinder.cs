@@ -1,6 +1,7 @@
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Groups;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Formats;
@@ -87,13 +88,7 @@ internal sealed class ExpressionBinder
         GroupingCall grouping => BindGrouping(grouping, scope),
         DefaultValue => throw new SqlException(SqlState.SyntaxError, "DEFAULT is not allowed in this context", expression.Position),
         _ => _plan.Subqueries.TryBind(expression, scope, this)
-            ?? throw SqlException.NotSupported(DescribeKind(expression), expression.Position),
-    };
-
-    private static string DescribeKind(Expression expression) => expression switch
-    {
-        CurrentRowOf => "WHERE CURRENT OF",
-        _ => $"{expression.GetType().Name}",
+            ?? throw SqlException.NotSupported(expression.GetType().Name, expression.Position),
     };
 
     private static string NameOf(BooleanTest test) =>
@@ -163,17 +158,26 @@ internal sealed class ExpressionBinder
         return operand;
     }
 
+    /// <summary>As an aggregate, it belongs to the innermost query whose columns its arguments name.</summary>
     private BoundExpression BindGrouping(GroupingCall grouping, Scope scope)
     {
-        if (scope.Aggregates is null)
-            throw new SqlException(SqlState.GroupingError, "grouping operations are not allowed here", grouping.Position);
-        scope.AsksForGrouping = true;
-        if (scope.Groups is not { } groups)
-            return new ConstantValue(SqlTypes.Int4, SqlValue.From(0L));
+        AggregateLevel level = new(scope);
+        (GroupList? groups, int firstInner) = (scope.Groups, scope.Subqueries.Count);
         scope.Groups = null;
         BoundExpression[] arguments = BindAll(grouping.Arguments, scope);
         scope.Groups = groups;
-        return groups.BindGrouping(grouping, arguments);
+        scope.Subqueries.RemoveRange(firstInner, scope.Subqueries.Count - firstInner);
+        if (level.TakeOuter() is { } outer)
+        {
+            if (outer.Groups is { Sets: not null } sets)
+                scope.Refer(outer, new SlotValue(SqlTypes.Int4, TypeModifier.None, sets.SetSlot));
+            return BindGrouping(grouping, outer);
+        }
+
+        if (scope.Aggregates is null)
+            throw new SqlException(SqlState.GroupingError, "grouping operations are not allowed here", grouping.Position);
+        scope.AsksForGrouping = true;
+        return groups?.BindGrouping(grouping, arguments) ?? new ConstantValue(SqlTypes.Int4, SqlValue.From(0L));
     }
 
     // ---- operators
@@ -183,7 +187,7 @@ internal sealed class ExpressionBinder
         if (operation.Left is RowConstructor left && operation.Right is RowConstructor right)
             return BindRowComparison(operation, left, right, scope);
         if (operation is { Left: RowConstructor row, Right: ScalarQuery query })
-            return CompareRows(operation, new RowBinder(_plan).BindFields(row, scope), _plan.Subqueries.BindRow(query.Query, scope));
+            return CompareRows(operation.Operator, new RowBinder(_plan).BindFields(row, scope), _plan.Subqueries.BindRow(query.Query, scope));
         return Operate(operation.Operator, Bind(operation.Left, scope), Bind(operation.Right, scope));
     }
 
@@ -215,30 +219,30 @@ internal sealed class ExpressionBinder
 
     /// <summary><c>(a, b) = (1, 2)</c> field by field, so that each can be looked up in an index.</summary>
     private BoundExpression BindRowComparison(BinaryOperation operation, RowConstructor left, RowConstructor right, Scope scope) =>
-        CompareRows(operation, new RowBinder(_plan).BindFields(left, scope), new RowBinder(_plan).BindFields(right, scope));
+        CompareRows(operation.Operator, new RowBinder(_plan).BindFields(left, scope), new RowBinder(_plan).BindFields(right, scope));
 
-    private BoundExpression CompareRows(BinaryOperation operation, BoundExpression[] lefts, BoundExpression[] rights)
+    public BoundExpression CompareRows(OperatorName name, BoundExpression[] lefts, BoundExpression[] rights)
     {
         if (lefts.Length != rights.Length)
-            throw new SqlException(SqlState.SyntaxError, "unequal number of entries in row expressions", operation.Position);
+            throw new SqlException(SqlState.SyntaxError, "unequal number of entries in row expressions", name.Position);
         if (lefts.Length > SqlParser.NestingMax / 2)
             throw StackGuard.TooDeep();
         if (lefts.Length == 0)
-            throw new SqlException(SqlState.FeatureNotSupported, "cannot compare rows of zero length", operation.Position);
-        string symbol = operation.Operator.Symbol;
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot compare rows of zero length", name.Position);
+        string symbol = name.Symbol;
         if (symbol is "=" or "<>")
-            return new LogicValue(symbol == "=", [.. lefts.Select((field, i) => Operate(operation.Operator, field, rights[i]))]);
+            return new LogicValue(symbol == "=", [.. lefts.Select((field, i) => Operate(name, field, rights[i]))]);
         if (symbol is not ("<" or "<=" or ">" or ">="))
-            throw SqlException.NotSupported($"Operator {symbol} between rows", operation.Position);
+            throw SqlException.NotSupported($"Operator {symbol} between rows", name.Position);
 
         // (a, b) < (c, d): a < c, or a = c and b < d.
-        OperatorName strict = operation.Operator with { Symbol = symbol[..1] };
-        BoundExpression result = Operate(operation.Operator, lefts[^1], rights[^1]);
+        OperatorName strict = name with { Symbol = symbol[..1] };
+        BoundExpression result = Operate(name, lefts[^1], rights[^1]);
         for (int i = lefts.Length - 2; i >= 0; i--)
         {
             result = new LogicValue(isAnd: false,
                 [Operate(strict, lefts[i], rights[i]),
-                    new LogicValue(isAnd: true, [Equal(lefts[i], rights[i], operation.Position), result])]);
+                    new LogicValue(isAnd: true, [Equal(lefts[i], rights[i], name.Position), result])]);
         }
 
         return result;

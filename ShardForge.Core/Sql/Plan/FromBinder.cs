@@ -135,8 +135,15 @@ internal sealed class FromBinder(PlanContext plan)
         for (int i = firstLeft; i < scope.Tables.Count; i++)
             scope.Tables[i].IsNullable |= join.Kind == JoinKind.Full || join.Kind == (i < firstRight ? JoinKind.Right : JoinKind.Left);
         plan.Subqueries.OfConditions.MoveFrom(scope);
-        if (join.Kind == JoinKind.Full && plan.Subqueries.OfConditions.NeededBy(on).Count > 0)
-            throw SqlException.NotSupported("An inner query in the condition of a full join", join.Position);
+        if (join.Kind != JoinKind.Full && merged.Values.Count > 0)
+        {
+            (List<JoinItem> present, List<BoundExpression> own) = join.Kind == JoinKind.Right ? (right, rightConditions) : (left, leftConditions);
+            ExtendedItem extended = new(JoinedItem.Of([.. present], [.. own]), merged.Computed, merged.Values);
+            own.Clear();
+            present.Clear();
+            present.Add(extended);
+        }
+
         (JoinItem first, JoinItem second) = (JoinedItem.Of(left, leftConditions), JoinedItem.Of(right, rightConditions));
         switch (join.Kind)
         {
@@ -148,7 +155,8 @@ internal sealed class FromBinder(PlanContext plan)
             case JoinKind.Right:
                 return [new OuterJoinItem(second, first, on)];
             default:
-                return [new FullJoinItem(first, second, on, merged.Computed, merged.Values)];
+                FullJoinItem full = new(first, second, on, plan.Subqueries.OfConditions.Take(on));
+                return [merged.Values.Count == 0 ? full : new ExtendedItem(full, merged.Computed, merged.Values)];
         }
     }
 

@@ -52,7 +52,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
             Checks = checks,
-            OnConflict = insert.OnConflict is null ? null : BindConflict(insert.OnConflict, target, scope, rules, checks),
+            OnConflict = insert.OnConflict is null ? null : new ConflictBinder(plan, insert.OnConflict, target, scope).Bind(rules, checks),
         };
         return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
     }
@@ -70,14 +70,39 @@ internal sealed class InsertPlanner(PlanContext plan)
         List<int> ordinals = [];
         foreach (AssignmentTarget target in insert.Columns)
         {
-            int ordinal = target.Path is ColumnReference ? table.Find(target, Privileges.Insert)
-                : throw SqlException.NotSupported("INSERT into a part of a column", target.Position);
-            if (ordinals.Contains(ordinal))
+            int ordinal = table.Find(target, Privileges.Insert), earlier = ordinals.IndexOf(ordinal);
+            if (earlier >= 0 && (PartOf(insert, earlier) is null || target.Path is ColumnReference))
                 throw new SqlException(SqlState.DuplicateColumn, $"column \"{target.Column}\" specified more than once", target.Position);
             ordinals.Add(ordinal);
         }
 
         return [.. ordinals];
+    }
+
+    /// <returns>As <c>a[1]</c> or <c>c.f</c>; null: the target in that place is a whole column.</returns>
+    private static Expression? PartOf(Insert insert, int place) =>
+        place < insert.Columns.Count && insert.Columns[place].Path is not ColumnReference and var path ? path : null;
+
+    /// <summary>The parts of one column are given their values one after the other, beginning with NULL.</summary>
+    /// <returns>For each target that is a part, the column so far: the last one of a column has the whole. Null for other targets.</returns>
+    private BoundExpression?[] BindParts(Table table, int[] ordinals, Insert insert, Func<int, BoundExpression> bindValue, Scope scope)
+    {
+        BoundExpression?[] wholes = new BoundExpression?[insert.Columns.Count];
+        for (int i = 0; i < wholes.Length; i++)
+        {
+            if (PartOf(insert, i) is not { } path)
+                continue;
+            Column column = table.Columns[ordinals[i]];
+            int earlier = ordinals.AsSpan(0, i).LastIndexOf(ordinals[i]);
+            ConstantValue none = new(column.Type, SqlValue.Null, column.Modifier);
+            wholes[i] = new PartAssignment(plan, scope).Bind(path, earlier < 0 ? none : wholes[earlier]!, bindValue(i));
+            if (earlier >= 0)
+                wholes[earlier] = none;
+            if (ordinals.AsSpan().LastIndexOf(ordinals[i]) == i)
+                wholes[i] = _changes.BindStored(column, wholes[i]!, path.Position);
+        }
+
+        return wholes;
     }
 
     private static void CheckCount(int count, int[] ordinals, Insert insert, int position)
@@ -111,14 +136,16 @@ internal sealed class InsertPlanner(PlanContext plan)
 
         BoundExpression[][] rows = new BoundExpression[body.Rows.Count][];
         PlanNode?[] inner = new PlanNode?[rows.Length];
+        bool hasParts = insert.Columns.Any(static target => target.Path is not ColumnReference);
         for (int r = 0; r < rows.Length; r++)
         {
             IReadOnlyList<Expression> given = body.Rows[r];
             if (given.Count != count)
                 throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", given[0].Position);
+            BoundExpression?[]? parts = hasParts ? BindParts(table, ordinals, insert, BinderOf(given, scope), scope) : null;
             rows[r] = new BoundExpression[count];
             for (int i = 0; i < count; i++)
-                rows[r][i] = BindValue(table.Columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
+                rows[r][i] = parts?[i] ?? BindValue(table.Columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
             if (scope.Subqueries.Count > 0)
                 inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
         }
@@ -126,6 +153,10 @@ internal sealed class InsertPlanner(PlanContext plan)
         return Array.TrueForAll(inner, static node => node is null) ? new ValuesNode(rows, slots)
             : new AppendNode([.. rows.Select((row, r) => new ProjectNode(inner[r] ?? new SingleRowNode(), row, slots))]);
     }
+
+    private Func<int, BoundExpression> BinderOf(IReadOnlyList<Expression> row, Scope scope) => i => row[i] is DefaultValue
+        ? throw new SqlException(SqlState.FeatureNotSupported, "cannot set a part of a column to DEFAULT", row[i].Position)
+        : plan.Expressions.Bind(row[i], scope);
 
     private BoundExpression BindValue(Column column, Expression value, bool isGiven, Scope scope)
     {
@@ -171,83 +202,15 @@ internal sealed class InsertPlanner(PlanContext plan)
         QueryPlan query = CopiedRows ?? plan.Queries.Plan(insert.Source!, around, keepsLiterals: true);
         int position = insert.Source?.Position ?? 0;
         CheckCount(query.Columns.Count, ordinals, insert, position);
+        Scope scope = new(around);
+        BoundExpression?[] parts = BindParts(table, ordinals, insert, i => query.Columns[i].Value, scope);
         for (int i = 0; i < query.Columns.Count; i++)
         {
             CheckIdentity(table.Columns[ordinals[i]], insert);
             isGiven[ordinals[i]] = true;
-            values[ordinals[i]] = _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, position);
+            values[ordinals[i]] = parts.ElementAtOrDefault(i) ?? _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, position);
         }
 
-        return query.Node;
-    }
-
-    // ---- ON CONFLICT
-
-    private ConflictAction BindConflict(ConflictClause clause, ChangeTarget named, Scope scope, RowRules rules, StepChecks? checks)
-    {
-        Joins.TableItem target = named.IsView ? throw SqlException.NotSupported("ON CONFLICT through a view", clause.Position) : named.Item;
-        Table table = target.Table;
-        List<TableIndex>? indexes = FindIndexes(clause, target, scope);
-        if ((indexes ?? table.Indexes).FirstOrDefault(static index => index.IsDeferrable) is { } deferrable)
-        {
-            throw new SqlException(RuntimeState.NotInRequiredState,
-                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
-            {
-                SchemaName = table.Schema,
-                TableName = table.Name,
-                ConstraintName = deferrable.Name,
-            };
-        }
-
-        if (clause.Assignments is null)
-            return new ConflictAction(indexes, Excluded: null, Update: null);
-        if (indexes is null)
-        {
-            throw new SqlException(SqlState.SyntaxError, "ON CONFLICT DO UPDATE requires inference specification or constraint name",
-                clause.Position)
-            {
-                Hint = "For example, ON CONFLICT (column_name).",
-            };
-        }
-
-        ScopeTable excluded = new("excluded",
-            [.. table.Columns.Select(column =>
-                new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })]);
-        Scope both = new(scope.Outer);
-        both.Tables.AddRange([target.Names, excluded]);
-        int firstRead = plan.Relations.Count;
-        BoundExpression?[] assigned = _changes.BindAssignments(named, clause.Assignments, both);
-        BoundExpression? where = clause.UpdateWhere is null ? null : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE");
-        // Such a query runs between the writes of the statement, and must not see them.
-        if (plan.Relations.Skip(firstRead).Any(read => read.Id == table.Id || plan.Catalog.TryGetView(read.Schema, read.Name, out _)))
-            throw SqlException.NotSupported("An inner query of the same table or of a view in ON CONFLICT", clause.Position);
-        return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, checks, where)
-        {
-            Steps = both.Subqueries.Count == 0 ? null : SubqueryBinder.Apply(new SingleRowNode(), both),
-        });
-    }
-
-    /// <returns>Null: the clause names none.</returns>
-    private List<TableIndex>? FindIndexes(ConflictClause clause, Joins.TableItem target, Scope scope)
-    {
-        Table table = target.Table;
-        if (clause.Constraint is { } name)
-        {
-            return [table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == name)
-                ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" for table \"{table.Name}\" does not exist",
-                    clause.Position)];
-        }
-
-        if (clause.Keys.Count == 0)
-            return null;
-        BoundExpression[] keys = [.. clause.Keys.Select(item => plan.Expressions.BindValue(item.Value, scope))];
-        BoundExpression[] known = clause.Where is null ? [] : [plan.Expressions.BindCondition(clause.Where, scope, "WHERE")];
-        List<TableIndex> found = [.. table.Indexes.Where(index => (index.IsUnique || index.IsDeferrable)
-            && new Joins.IndexMatch(target, index) is var match && match.HasColumns(keys) && match.HoldsAllRowsOf(known))];
-        return found.Count > 0
-            ? found
-            : throw new SqlException(
-                RuntimeState.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification",
-                    clause.Position);
+        return SubqueryBinder.Apply(query.Node, scope);
     }
 }

@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Procedures;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
 
@@ -67,6 +68,17 @@ internal sealed class PlanContext
     /// <summary>Statements in WITH that change rows. They run whether somebody reads their rows or not.</summary>
     public List<PlanNode> Changes { get; } = [];
 
+    /// <summary>The statement reads a table between its writes to it, so these wait for its end as those of <see cref="Changes"/> do.</summary>
+    public bool HoldsWritesBack { get; private set; }
+
+    /// <summary>The inner queries and calls of the scope run between the writes of the statement, and must not see them.</summary>
+    public void HideWritesFrom(Scope scope) => HoldsWritesBack |= scope.Subqueries.Exists(
+        query => query.Arguments is null ? MayReadTarget : query.Query.Node is RoutineCallNode { IsVolatile: false });
+
+    // The target itself is among the relations once.
+    private bool MayReadTarget =>
+        Relations.Count(read => Targets.Contains(read.Id)) > 1 || Relations.Exists(read => Catalog.TryGetView(read.Schema, read.Name, out _));
+
     /// <summary>Ids of the tables whose rows are written or locked.</summary>
     public List<long> Targets { get; } = [];
 
@@ -92,6 +104,12 @@ internal sealed class PlanContext
 
     /// <summary>Functions that are computed in place, each bound once; null: it runs as a step of the plan.</summary>
     public Dictionary<string, BoundExpression?> FunctionBodies { get => field ??= []; private init; }
+
+    /// <summary>The query of the cursor that is declared; null: none is.</summary>
+    public Query? CursorQuery { get; init; }
+
+    /// <summary>The table whose primary key follows the columns of <see cref="CursorQuery"/>; null: its rows are not those of one table.</summary>
+    public Table? CursorTable { get; set; }
 
     /// <summary>The view whose text is being bound; null: that of the statement.</summary>
     public View? View { get; private set; }

@@ -45,6 +45,12 @@ internal sealed class SelectPlanner(PlanContext plan)
         bool isDistinct = select.IsDistinct || output.DistinctOn.Count > 0;
         if (isDistinct)
             CheckDistinct(select, output.Columns, output.Order, output.DistinctOn, syntax);
+        if (ReferenceEquals(syntax, plan.CursorQuery) && output.Streams && !isDistinct && items is [TableItem only])
+        {
+            plan.CursorTable = only.Table;
+            output.Columns.AddRange(only.ReadKey().Select(static value => new OutputColumn("", value)));
+        }
+
         bool isVolatile = plan.SideEffects > sideEffects;
         LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan, output.IsGrouped || isDistinct);
         Subquery[] shownQueries = [.. scope.Subqueries];

@@ -46,9 +46,11 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
     public IReadOnlyList<long> Targets { get; private init; } = [];
 
     /// <summary>Of a statement that reads or changes rows; others are not planned.</summary>
-    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
+    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters) =>
+        CreateToRun(statement, new PlanContext(catalog, evaluation, parameters));
+
+    public static StatementPlan CreateToRun(Statement statement, PlanContext plan)
     {
-        PlanContext plan = new(catalog, evaluation, parameters);
         StatementPlan planned = Create(statement, plan);
         return plan.UnpopulatedView is { } name ? throw MaterializedViews.NotPopulated(name) : planned;
     }
@@ -65,7 +67,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
             _ => throw SqlException.NotSupported(statement.GetType().Name, statement.Position),
         };
 
-        if (plan.Changes.Count > 0)
+        if (plan.Changes.Count > 0 || plan.HoldsWritesBack)
             query = query with { Node = new ChangesNode(query.Node, plan.Changes) };
 
         // What nothing has given a type is text.

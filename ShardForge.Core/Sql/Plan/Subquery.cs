@@ -136,10 +136,8 @@ internal sealed class SubqueryBinder(PlanContext plan)
             operands[i] = new SlotValue(operands[i].Type, operands[i].Modifier, outer[^1].Slot);
         }
 
-        BoundExpression[] comparisons = [.. operands.Select((operand, i) => expressions.Operate(symbol, operand, inner.Columns[i].Value))];
-        if (comparisons.Length > 1 && symbol.Symbol is not ("=" or "<>"))
-            throw SqlException.NotSupported($"Operator {symbol.Symbol} between a row and a query", symbol.Position);
-        BoundExpression comparison = comparisons.Length == 1 ? comparisons[0] : new LogicValue(symbol.Symbol == "=", comparisons);
+        BoundExpression comparison = operands is [var only] ? expressions.Operate(symbol, only, inner.Columns[0].Value)
+            : expressions.CompareRows(symbol, operands, [.. inner.Columns.Select(static column => column.Value)]);
         if (comparison.Type != SqlTypes.Boolean)
             throw new SqlException(SqlState.WrongObjectType, "operator must return boolean", symbol.Position);
         Subquery membership = new(isAll ? SubqueryKind.All : SubqueryKind.Any, inner, plan.Layout.Allocate())

@@ -144,13 +144,13 @@ internal sealed class TypeBinder(PlanContext plan)
             return expression;
         try
         {
-            return new ConstantValue(expression.Type, expression.Evaluate([], Execution.StatementRun.ForConstants), expression.Modifier)
+            return new ConstantValue(expression.Type, expression.Evaluate([], Execution.StatementRun.ForPlanning), expression.Modifier)
             {
                 ChosenModifier = expression is CaseValue or CoalesceValue or NullIfValue or ExtremeValue
                     ? new ConstantChoices(0, 0).ModifierOf(expression) : null,
             };
         }
-        catch (SqlException)
+        catch (Exception error) when (error is SqlException or OperationCanceledException)
         {
             return expression;
         }

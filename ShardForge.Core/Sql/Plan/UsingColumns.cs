@@ -9,9 +9,9 @@ namespace ShardForge.Sql.Plan;
 /// <summary>Binds USING and NATURAL: two columns of one name become one, which means the side that is never missing.</summary>
 internal sealed class UsingColumns(PlanContext plan, Join join)
 {
-    private readonly List<ScopeColumn> _computed = [];
+    private readonly List<ScopeColumn> _computed = [], _widened = [];
 
-    /// <summary>In a full join either side may be missing, so the columns are new ones, computed as <see cref="Values"/>.</summary>
+    /// <summary>New columns, computed as <see cref="Values"/>: in a full join, where either side may be missing, and for another type.</summary>
     public ScopeTable Computed => field ??= new ScopeTable("", _computed);
 
     public List<BoundExpression> Values { get; } = [];
@@ -34,6 +34,8 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
         scope.Tables[firstLeft].Leading.InsertRange(0, shown);
         if (_computed.Count > 0)
             scope.Tables.Add(Computed);
+        if (_widened.Count > 0)
+            scope.Tables.Add(new ScopeTable("", _widened));
         if (join.UsingAlias is { } alias)
         {
             scope.Tables.Add(new ScopeTable(alias, shown.ConvertAll(column =>
@@ -63,17 +65,19 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
 
         // A narrower integer is a value of the wider type as it is, and text is one of varchar.
         if (type != present.Type && type != SqlTypes.Int8 && type != SqlTypes.Int4 && !(IsPlainText(type) && IsPlainText(present.Type)))
-            throw SqlException.NotSupported($"USING in an outer join that turns {present.Type} into {type}", join.Position);
-        _computed.Add(new ScopeColumn(plan.Layout, present.Name, type, modifier) { Original = present });
-        return _computed[^1];
+            return Compute(left.Name, plan.Types.CastImplicitly((join.Kind == JoinKind.Right ? right : left).Read(table: null), type));
+        _widened.Add(new ScopeColumn(plan.Layout, present.Name, type, modifier) { Original = present });
+        return _widened[^1];
     }
 
-    private ScopeColumn Coalesce(ScopeColumn left, ScopeColumn right, SqlType type)
+    private ScopeColumn Coalesce(ScopeColumn left, ScopeColumn right, SqlType type) => Compute(left.Name, new CoalesceValue(type,
+        CommonModifier(left, right),
+        [plan.Types.CastImplicitly(left.Read(table: null), type), plan.Types.CastImplicitly(right.Read(table: null), type)]));
+
+    private ScopeColumn Compute(string name, BoundExpression value)
     {
-        int modifier = CommonModifier(left, right);
-        Values.Add(new CoalesceValue(type, modifier,
-            [plan.Types.CastImplicitly(left.Read(table: null), type), plan.Types.CastImplicitly(right.Read(table: null), type)]));
-        _computed.Add(new ScopeColumn(plan.Layout, left.Name, type, modifier));
+        Values.Add(value);
+        _computed.Add(new ScopeColumn(plan.Layout, name, value.Type, value.Modifier));
         return _computed[^1];
     }
 

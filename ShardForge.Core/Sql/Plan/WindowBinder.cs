@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution.Windows;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Groups;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -123,8 +124,11 @@ internal static class WindowBinder
         {
             if (bound.Offset is null)
                 return null;
+            (int columnUses, AggregateList? aggregates) = (scope.ColumnUses, scope.Aggregates);
+            scope.Aggregates = null;
             BoundExpression offset = plan.Expressions.Bind(bound.Offset, scope);
-            if (SlotFinder.Any(offset, static _ => true))
+            scope.Aggregates = aggregates;
+            if (scope.ColumnUses > columnUses)
             {
                 throw new SqlException(RuntimeState.InvalidColumnReference,
                     $"argument of {frame.Unit.ToString().ToUpperInvariant()} must not contain variables", bound.Position);

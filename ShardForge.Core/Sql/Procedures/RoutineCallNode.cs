@@ -24,6 +24,8 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
 
     public IReadOnlyList<BoundExpression> Arguments => arguments;
 
+    public bool IsVolatile => instance.Routine.Volatility == Volatility.Volatile;
+
     public override string Describe() => $"Call {instance.Routine.Name}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -39,8 +41,7 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
     {
         run.Cancellation.ThrowIfCancellationRequested();
         CallFrame outer = run.Context.Frame ?? new CallFrame(0, MayWrite: true, []);
-        CallFrame frame = new(outer.Depth + 1, outer.MayWrite && instance.Routine.Volatility == Volatility.Volatile,
-            [.. outer.ChangedTables.Union(changedTables)]);
+        CallFrame frame = new(outer.Depth + 1, outer.MayWrite && IsVolatile, [.. outer.ChangedTables.Union(changedTables)]);
         if (frame.Depth > DepthMax)
             throw StackGuard.TooDeep();
         if (frame.Depth % LevelsPerStack == 0)
@@ -89,8 +90,7 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
             return;
         if (!context.Frame!.MayWrite)
             throw new SqlException(SqlState.FeatureNotSupported, $"{statement.Tag} is not allowed in a non-volatile function");
-        if (context.Server!.Session.Transaction.IsReadOnly)
-            throw new SqlException(RuntimeState.ReadOnlyTransaction, $"cannot execute {statement.Tag} in a read-only transaction");
+        context.Server!.Session.Transaction.RequireWritable(statement.Tag, statement.Catalog, statement.Targets);
 
         // The caller has read its rows already, and would derive index entries from values that are no longer there.
         List<long> reached = [.. statement.ChangedTables];

@@ -73,9 +73,12 @@ internal static class Authorization
     /// <summary>Any one of the privileges will do.</summary>
     public static void Check(EvaluationContext evaluation, NamedObject item, Privileges anyOf)
     {
-        if (UserOf(evaluation) is { } user && !evaluation.Server!.Catalog.Security.May(user, item, anyOf))
+        if (!May(evaluation, item, anyOf))
             throw Denied(item);
     }
+
+    public static bool May(EvaluationContext evaluation, NamedObject item, Privileges anyOf) =>
+        UserOf(evaluation) is not { } user || evaluation.Server!.Catalog.Security.May(user, item, anyOf);
 
     /// <summary>Of a table or sequence by its id.</summary>
     public static void Check(EvaluationContext evaluation, long relation, Privileges anyOf)

@@ -21,7 +21,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         switch (statement)
         {
             case Prepare prepare:
-                session.Prepared.Add(prepare, catalog, evaluation);
+                session.Prepared.Add(prepare, TextOf(prepare), catalog, evaluation);
                 return SessionStatements.Done("PREPARE");
             case DeclareCursor declare:
                 await DeclareAsync(declare, cancellationToken).ConfigureAwait(false);
@@ -32,6 +32,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         }
     }
 
+    private string TextOf(Statement statement) => script.Text.Statements.First(each => ReferenceEquals(each.Statement, statement)).Text;
+
     // ---- cursors
 
     private async ValueTask DeclareAsync(DeclareCursor declare, CancellationToken cancellationToken)
@@ -39,7 +41,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         session.Cursors.CheckNew(declare);
         await session.Cursors.DisposeEndedAsync().ConfigureAwait(false);
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
-        StatementPlan plan = StatementPlan.Create(declare.Query, catalog, evaluation, parameters);
+        PlanContext planning = new(catalog, evaluation, parameters) { CursorQuery = declare.Query };
+        StatementPlan plan = StatementPlan.CreateToRun(declare.Query, planning);
 
         // The cursor goes on seeing the rows as they are now.
         IRowStore? frozen = declare.IsHeld || !declare.Query.OnlyReads() ? null : store.Freeze();
@@ -59,11 +62,13 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             throw;
         }
 
-        Cursor cursor = new(ResultRows.Describe(plan), source, declare.CanScroll)
+        Cursor cursor = new(ResultRows.Describe(plan)[..^(planning.CursorTable?.PrimaryKey.Columns.Count ?? 0)], source, declare.CanScroll)
         {
+            Table = planning.CursorTable,
+            LocksRows = planning.LocksRows,
             Name = declare.Name,
             IsHeld = declare.IsHeld,
-            Source = script.Text.Statements.First(each => ReferenceEquals(each.Statement, declare)).Text,
+            Source = TextOf(declare),
             DeclaredAt = evaluation.StatementStart,
             Transaction = session.Transaction.Store,
         };

@@ -14,8 +14,6 @@ internal static class ErrorTranslation
             new SqlException(RuntimeState.Cancelled, "canceling statement due to user request", innerException: error),
         InsufficientExecutionStackException => StackGuard.TooDeep(),
         OutOfMemoryException => new SqlException(RuntimeState.OutOfMemory, "out of memory", innerException: error),
-        System.Text.RegularExpressions.RegexMatchTimeoutException =>
-            new SqlException(SqlState.InvalidRegularExpression, "regular expression failed: it is too complex", innerException: error),
         DeadlockException => new SqlException(RuntimeState.Deadlock, "deadlock detected", innerException: error) { Detail = error.Message },
         TransactionConflictException or StatementOutdatedException => new SqlException(
             RuntimeState.SerializationFailure, "could not serialize access due to concurrent update", innerException: error)

@@ -30,13 +30,13 @@ internal sealed class PreparedStatements
     }
 
     /// <exception cref="SqlException">The statement is wrong; there is one of that name.</exception>
-    public void Add(Prepare prepare, CatalogImage catalog, EvaluationContext evaluation)
+    public void Add(Prepare prepare, string source, CatalogImage catalog, EvaluationContext evaluation)
     {
         TypeBinder types = new PlanContext(catalog, evaluation, new ParameterTable([], names: null)).Types;
         ParameterTable parameters = new([.. prepare.ParameterTypes.Select(types.Resolve)], names: null);
         StatementPlan plan = StatementPlan.Create(prepare.Statement.Statement, catalog, evaluation, parameters);
         PreparedText text = new([prepare.Statement], parameterNames: null);
-        Add(new PreparedStatement(prepare.Name, prepare.Statement.Text, text, plan.ParameterTypes) { IsFromSql = true }, evaluation.Clock);
+        Add(new PreparedStatement(prepare.Name, source, text, plan.ParameterTypes) { IsFromSql = true }, evaluation.Clock);
     }
 
     public void Remove(string? name)

@@ -1,6 +1,8 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session.Temporary;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -34,6 +36,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public bool IsImplicit { get; private set; }
 
     public bool IsReadOnly { get; private set; }
+
+    /// <summary>It reads an earlier moment, so it cannot write even what <see cref="IsReadOnly"/> allows.</summary>
+    public bool ReadsPast { get; private set; }
 
     public SqlIsolationLevel Level { get; private set; } = SqlIsolationLevel.ReadCommitted;
 
@@ -131,8 +136,22 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         Store?.Transaction.Rollback();
         Store = new CommittedStore(past, client.Context.NextId(), client, SnapshotUse.Transaction) { IsFresh = true };
-        (Level, IsReadOnly, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true);
+        (Level, IsReadOnly, ReadsPast, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true, true);
     }
+
+    /// <summary>A read-only transaction writes to temporary tables and sequences only. <paramref name="what"/>: for the message.</summary>
+    /// <exception cref="SqlException">25006.</exception>
+    public void RequireWritable(string what, CatalogImage catalog, IReadOnlyList<long> relations)
+    {
+        if (IsReadOnly && (ReadsPast || !AreTemporary(catalog, relations)))
+            throw ReadOnly(what);
+    }
+
+    private static bool AreTemporary(CatalogImage catalog, IReadOnlyList<long> relations) =>
+        relations.All(id => TemporarySchemas.IsOne(catalog.Objects.GetRelation(id).Schema.Name));
+
+    public static SqlException ReadOnly(string what) =>
+        new(RuntimeState.ReadOnlyTransaction, $"cannot execute {what} in a read-only transaction");
 
     public void Fail()
     {
@@ -197,7 +216,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         _restoreSession?.Invoke();
         _restoreSession = null;
-        IsUsed = IsReadOnly = false;
+        IsUsed = IsReadOnly = ReadsPast = false;
         Store?.Transaction.Rollback();
         Store = null;
         _savepoints.Clear();

@@ -342,8 +342,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
                 .ConfigureAwait(false);
         }
 
-        if (Transaction.IsReadOnly && statement is not (Query or SetConstraints))
-            throw new SqlException(RuntimeState.ReadOnlyTransaction, "cannot execute a statement that writes in a read-only transaction");
+        if (Transaction.IsReadOnly && statement is not (Query or SetConstraints)
+            && (Transaction.ReadsPast || statement is not (Insert or Update or Delete or Merge or Analyze)))
+            throw SessionTransaction.ReadOnly("a statement that writes");
         if (statement is SetConstraints constraints)
         {
             StatementRun checking = CreateRun(catalog, store, evaluation, cancellationToken);

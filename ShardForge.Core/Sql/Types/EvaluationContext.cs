@@ -61,6 +61,9 @@ internal sealed record EvaluationContext
     /// <summary>Where the session keeps temporary objects; null: it has no such schema.</summary>
     public string? TemporarySchema { get; init; }
 
+    /// <summary>For functions of which one call can take long. They ask only after some work, so a short call ends in any case.</summary>
+    public CancellationToken Cancellation { get; init; }
+
     /// <summary>The routines that are running; null: none.</summary>
     public CallFrame? Frame { get; init; }
 

@@ -104,7 +104,7 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
         bool hasNull = false;
         foreach (SqlValue element in elements)
         {
-            SqlValue holds = left.IsNull || element.IsNull ? SqlValue.Null : _compare([left, element], run.Context);
+            SqlValue holds = left.IsNull || element.IsNull ? SqlValue.Null : _compare([left, element], run.CallContext);
             if (holds.IsNull)
                 hasNull = true;
             else if (holds.Boolean != _isAll)

@@ -122,8 +122,12 @@ internal sealed class ConstantChoices(int width, int parameterCount)
             foreach ((int slot, Folded column) in _innerColumns)
                 row[slot] = column.Value ?? SqlValue.Null;
             SqlValue[] nulls = new SqlValue[parameterCount];
-            StatementRun run = new() { Parameters = nulls, Context = EvaluationContext.Default, Store = null!, Width = width };
+            StatementRun run = new() { Parameters = nulls, Context = StatementRun.ForPlanning.Context, Store = null!, Width = width };
             return call.Evaluate(row, run);
+        }
+        catch (OperationCanceledException)
+        {
+            return null;
         }
         catch (SqlException error)
         {

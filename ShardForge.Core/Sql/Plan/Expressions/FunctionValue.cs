@@ -68,7 +68,7 @@ internal sealed class FunctionValue : BoundExpression
     private SqlValue Call(ReadOnlySpan<SqlValue> arguments, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
-        return _body(arguments, run.Context);
+        return _body(arguments, run.CallContext);
     }
 
     protected override bool HasSameData(BoundExpression other) =>

@@ -26,7 +26,7 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
 
     private void Check(BoundExpression value)
     {
-        if (groups is not null && groups.Values.Any(group => group.Matches(value)))
+        if (groups is not null && groups.Values.Any(group => group.Matches(value) || IsSameColumn(group, value)))
             return;
         if (value is SlotValue { ColumnName: { } name } slot && scope.Tables.Exists(table => Owns(table, slot.Slot)) && !IsDetermined(slot))
         {
@@ -37,6 +37,10 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
         foreach (BoundExpression operand in value.Operands)
             Check(operand);
     }
+
+    /// <summary>USING may show a column in a wider type.</summary>
+    private static bool IsSameColumn(BoundExpression group, BoundExpression value) =>
+        group is SlotValue one && value is SlotValue other && one.Slot == other.Slot;
 
     private static bool Owns(ScopeTable table, int slot) => table.Columns.Any(column => column.UsedSlot == slot);
 

@@ -1,18 +1,19 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Joins;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
 /// <summary>FULL JOIN: every row of both sides stays.</summary>
-/// <remarks><paramref name="merged"/>: the columns of USING, which are computed as <paramref name="mergedValues"/>.</remarks>
-internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<BoundExpression> on, ScopeTable merged,
-    IReadOnlyList<BoundExpression> mergedValues) : JoinItem
+/// <remarks><paramref name="queries"/>: those in the condition. They run for the rows of the probing side.</remarks>
+internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<BoundExpression> on, IReadOnlyList<Subquery> queries)
+    : JoinItem
 {
     private Access? _whole;
 
-    public override IReadOnlyList<ScopeTable> Tables { get; } = [.. left.Tables, .. right.Tables, merged];
+    public override IReadOnlyList<ScopeTable> Tables { get; } = [.. left.Tables, .. right.Tables];
 
     public override IReadOnlyList<JoinItem> Parts => [left, right];
 
@@ -21,20 +22,23 @@ internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         (_whole ??= PlanWhole(plan)).Filter(conditions, Selectivity.Unknown);
 
+    private bool IsReadByQueries(JoinItem side) => SlotFinder.All(queries.SelectMany(static query => query.Inputs)).Any(side.Owns);
+
     private Access PlanWhole(PlanContext plan)
     {
         plan.Estimates.Matter = true;
         (Access probe, Access build, JoinItem built) = (left.Plan(plan, [], RowGoal.All), right.Plan(plan, [], RowGoal.All), right);
-        if (build.Rows > 2 * probe.Rows)
+        if (IsReadByQueries(left) && IsReadByQueries(right))
+            throw SqlException.NotSupported("An inner query that reads both sides in the condition of a full join");
+        if (IsReadByQueries(right) || (build.Rows > 2 * probe.Rows && !IsReadByQueries(left)))
             (probe, build, built) = (build, probe, left);
+        probe = probe.Compute(queries);
         JoinKeys keys = new(built, on);
         PlanNode node = new HashJoinNode(probe.Node, keys.Outer, new JoinSide(build.Node, keys.Own, built.Tables), keys.Rest)
         {
             KeepsProbe = true,
             KeepsBuild = true,
         };
-        if (mergedValues.Count > 0)
-            node = new ProjectNode(node, mergedValues, [.. merged.Columns.Select(static column => column.Slot)]);
         return probe.Then(node, build.CostOf(1) + (build.Rows * CostModel.HashInsert), probe.Rows + build.Rows);
     }
 }

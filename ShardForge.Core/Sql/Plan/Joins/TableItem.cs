@@ -34,6 +34,10 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         _tables = [Names, new ScopeTable("", [key, value])];
     }
 
+    /// <summary>The columns of the primary key, whether the user may read them or not.</summary>
+    public IEnumerable<SlotValue> ReadKey() =>
+        Table.PrimaryKey.Columns.Select(key => Names.Columns[Table.IndexOfColumn(key.ColumnId)].Read(table: null, isStored: true));
+
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         new AccessPlanner(plan, this).Choose(conditions, goal.Order);
 

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
@@ -40,6 +41,12 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// <summary>In microseconds, as a timestamp.</summary>
     public required long DeclaredAt { get; init; }
 
+    /// <summary>Its rows have the primary key of this table behind their <see cref="Columns"/>; null: they have nothing there.</summary>
+    public Table? Table { get; init; }
+
+    /// <summary>It has FOR UPDATE or its kin.</summary>
+    public bool LocksRows { get; init; }
+
     private long KnownCount => _droppedCount + _rows.Count;
 
     /// <returns>The rows that it has passed, and how many these are. MOVE may only count them.</returns>
@@ -65,6 +72,21 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
         return Counted(await MoveToAsync(Advance(from, count), cancellationToken).ConfigureAwait(false));
 
         static (List<SqlValue[]>, long) Counted(List<SqlValue[]> rows) => (rows, rows.Count);
+    }
+
+    public SqlValue[] Show(SqlValue[] row) => Table is null ? row : row[..Columns.Count];
+
+    /// <summary>The primary key of the row that it stands on, for WHERE CURRENT OF.</summary>
+    /// <exception cref="SqlException">24000: there is no such row in that table.</exception>
+    public ReadOnlySpan<SqlValue> KeyIn(Table table)
+    {
+        if (Table is null && LocksRows)
+            throw SqlException.NotSupported("WHERE CURRENT OF a cursor over more than one table");
+        string? fault = Transaction is null ? "is held from a previous transaction"
+            : Table?.Id != table.Id || Table.PrimaryKey.StorageId != table.PrimaryKey.StorageId || Table.StorageId != table.StorageId
+            ? $"is not a simply updatable scan of table \"{table.Name}\""
+            : _position == 0 || _position > KnownCount ? "is not positioned on a row" : null;
+        return fault is null ? RowAt(_position).AsSpan(Columns.Count) : throw new SqlException("24000", $"cursor \"{Name}\" {fault}");
     }
 
     private static long Advance(long row, long count) => (long)Int128.Clamp((Int128)row + count, 0, long.MaxValue);

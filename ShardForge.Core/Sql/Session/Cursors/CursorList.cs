@@ -47,7 +47,7 @@ internal sealed class CursorList(SessionTransaction transaction)
     public Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor) && !cursor.IsRolledBack
         && (cursor.Transaction is null || cursor.Transaction == transaction.Store) ? cursor : null;
 
-    private Cursor Get(string name) =>
+    public Cursor Get(string name) =>
         Find(name) ?? throw new SqlException(RuntimeState.UndefinedCursor, $"cursor \"{name}\" does not exist");
 
     public async ValueTask<StatementResult> FetchAsync(Fetch fetch, CancellationToken cancellationToken)
@@ -56,7 +56,7 @@ internal sealed class CursorList(SessionTransaction transaction)
         (List<Types.SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, cancellationToken).ConfigureAwait(false);
         return fetch.IsMove
             ? new StatementResult { Tag = "MOVE", ChangedCount = count }
-            : new StatementResult { Tag = "FETCH", Columns = cursor.Columns, HasRows = true, Rows = rows.ToBatches() };
+            : new StatementResult { Tag = "FETCH", Columns = cursor.Columns, HasRows = true, Rows = rows.ConvertAll(cursor.Show).ToBatches() };
     }
 
     /// <summary><paramref name="name"/>: null: all.</summary>

@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Procedures;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
@@ -218,10 +219,16 @@ internal sealed class AlterRunner(DefinitionContext context)
         PlanContext plan = context.CreatePlan();
         Scope steps = new(outer: null);
         BoundExpression? value = new ChangePlanner(plan).BindDefault(column, steps);
-        if (steps.Subqueries.Count > 0)
-            throw SqlException.NotSupported("A new column whose default runs statements or computes with nextval");
         StatementRun run = context.CreateRun(plan);
-        differs = value is null || VolatilityCheck.IsVolatile(value);
+        differs = value is null || VolatilityCheck.IsVolatile(value) || steps.Subqueries.Exists(static step => step.IsCall);
+        if (steps.Subqueries.Count > 0)
+        {
+            // The table is being copied, so the functions must not write.
+            PlanNode calls = SubqueryBinder.Apply(new SingleRowNode(), steps);
+            run = run.With(run.Context with { Frame = new CallFrame(Depth: 0, MayWrite: false, ChangedTables: []) });
+            return async () => value!.Evaluate((await calls.ReadAsync(run, new SqlValue[run.Width]).FirstAsync().ConfigureAwait(false))[0], run);
+        }
+
         if (value is not null)
             return () => new ValueTask<SqlValue>(value.Evaluate(new SqlValue[run.Width], run));
         Sequence sequence = context.Change.GetSequence(column.SequenceId!.Value);

@@ -17,8 +17,7 @@ internal sealed class GatedWriter(SqlSession session, TransactionStore store)
     /// <exception cref="StatementOutdatedException">A table may have another definition than the statement was planned with.</exception>
     public async ValueTask EnterAsync(IReadOnlyList<long> tables, CancellationToken cancellationToken)
     {
-        if (session.Transaction is { IsReadOnly: true, Status: not TransactionStatus.Idle })
-            throw new SqlException(RuntimeState.ReadOnlyTransaction, "cannot lock or change rows in a read-only transaction");
+        session.Transaction.RequireWritable("a statement that locks or changes rows", session.Context.Server!.Catalog, tables);
         for (int i = 0; i < tables.Count; i++)
         {
             if (!_writer.Tables.Contains(tables[i]))

@@ -1,5 +1,9 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
+
 using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
@@ -32,6 +36,7 @@ internal static class DefinitionViews
         ["pg_sequences"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)
         {
             IsKept = true,
+            Load = LoadLastValuesAsync,
             ["schemaname"] = static entry => Text(entry.Schema.Name),
             ["sequencename"] = static entry => Text(entry.Name),
             ["data_type"] = static entry => Number(entry.Sequence!.Type.Oid),
@@ -41,7 +46,8 @@ internal static class DefinitionViews
             ["increment_by"] = static entry => Number(entry.Sequence!.Increment),
             ["cycle"] = static entry => Flag(entry.Sequence!.IsCycle),
             ["cache_size"] = static entry => Number(entry.Sequence!.Cache),
-        }.With("sequenceowner", static (entry, context) => OwnerOf(entry, context)),
+        }.With("sequenceowner", static (entry, context) => OwnerOf(entry, context)).With("last_value", static (entry, context) =>
+            context.Server!.LastValues!.TryGetValue(entry.Sequence!.Id, out long last) ? Number(last) : SqlValue.Null),
         ["pg_views"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Kind == 'v'))
         {
@@ -77,4 +83,20 @@ internal static class DefinitionViews
             ["schemaname"] = static table => Text(table.Schema.Name),
             ["relname"] = static table => Text(table.Name),
         };
+
+    private static async ValueTask LoadLastValuesAsync(ServerView server, StatementRun run)
+    {
+        if (server.LastValues is not null)
+            return;
+        Dictionary<long, long> found = [];
+        foreach (RelationEntry entry in server.Objects.Sequences)
+        {
+            if (Authorization.May(run.Context, NamedObject.Of(entry), Privileges.Usage | Privileges.Select)
+                && await server.Session.Engine.Sequences.ReadAsync(entry.Sequence!, run.Cancellation).ConfigureAwait(false)
+                    is { IsCalled: true } state)
+                found[entry.Sequence!.Id] = state.Last;
+        }
+
+        server.LastValues = found;
+    }
 }

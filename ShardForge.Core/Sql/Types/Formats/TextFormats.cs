@@ -76,7 +76,7 @@ internal sealed class JsonFormat : TextFormat
 
     public override SqlValue Parse(string text, EvaluationContext context)
     {
-        JsonParser.Parse(text);
+        JsonParser.Check(text);
         return SqlValue.From(text);
     }
 

@@ -78,7 +78,7 @@ internal static class ArrayFunctions
     private static void AddFill(FunctionCatalog catalog) =>
         catalog.AddBound("array_fill(anyelement, int4[], int4[]?) anyarray", static types => (arguments, _) =>
         {
-            const int DimensionsMax = 6;
+            const int DimensionsMax = 6, CharactersPerElement = 8;
             if (arguments[1].IsNull || (arguments.Length > 2 && arguments[2].IsNull))
                 throw new SqlException(SqlState.NullNotAllowed, "dimension array or low bound array cannot be null");
             SqlValue[] sizes = arguments[1].Array.Elements;
@@ -93,6 +93,7 @@ internal static class ArrayFunctions
             Int128 count = lengths.Aggregate(Int128.One, static (product, length) => product * Math.Max(length, 0));
             if (count > 0x7FFFFFF || Array.Exists(lengths, static length => length < 0))
                 throw new SqlException(SqlState.LimitExceeded, "array size exceeds the maximum allowed (134217727)");
+            TextFunctions.CheckSize((long)count * CharactersPerElement);
             if (count == 0 || lengths.Length == 0)
                 return SqlValue.From(SqlArray.Empty(types[0]));
             SqlValue[] elements = new SqlValue[(int)count];

@@ -120,7 +120,7 @@ internal static class IdentifierText
     {
         bool isInPair = result.Length > 0 && char.IsHighSurrogate(result[^1]);
         if (code is <= 0 or > 0x10FFFF)
-            throw new SqlException(SqlState.SyntaxError, "invalid Unicode code point");
+            throw new SqlException(SqlState.InvalidParameterValue, "invalid Unicode code point");
         if (isInPair != (code <= char.MaxValue && char.IsLowSurrogate((char)code)))
             throw InvalidPair();
         if (code <= char.MaxValue)

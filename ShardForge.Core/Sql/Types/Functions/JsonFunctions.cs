@@ -36,9 +36,9 @@ internal static class JsonFunctions
             static (arguments, _) => ToJson(Follow(arguments[0].Text, arguments[1..])));
         catalog.Add("json_extract_path_text(json, variadic text[]) text",
             static (arguments, _) => ToText(Follow(arguments[0].Text, arguments[1..])));
-        catalog.Add("json_typeof(json) text", static (arguments, _) => SqlValue.From(JsonParser.Parse(arguments[0].Text).TypeName));
+        catalog.Add("json_typeof(json) text", static (arguments, _) => SqlValue.From(JsonParser.Check(arguments[0].Text).TypeName));
         catalog.Add("json_array_length(json) int4",
-            static (arguments, _) => SqlValue.From((long)RequireArray(JsonParser.Parse(arguments[0].Text)).Items.Count));
+            static (arguments, _) => SqlValue.From((long)RequireArray(JsonParser.Check(arguments[0].Text)).Items.Count));
     }
 
     private static string? Member(string json, string key) =>

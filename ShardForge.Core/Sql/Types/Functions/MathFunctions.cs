@@ -108,10 +108,11 @@ internal static class MathFunctions
             throw new SqlException(SqlState.NumberOutOfRange, "factorial of a negative number is undefined");
         if (number > 32_177)
             throw new SqlException(SqlState.NumberOutOfRange, "value overflows numeric format");
-        BigInteger product = BigInteger.One;
-        for (int i = 2; i <= number; i++)
-            product *= i;
-        return SqlNumeric.Create(product, 0);
+        return SqlNumeric.Create(Product(1, Math.Max(number, 1)), 0);
+
+        // Factors of equal length are multiplied far faster than a long one with many short ones.
+        static BigInteger Product(long first, long last) =>
+            first == last ? first : Product(first, (first + last) / 2) * Product(((first + last) / 2) + 1, last);
     }
 
     private static void AddFloats(FunctionCatalog catalog)

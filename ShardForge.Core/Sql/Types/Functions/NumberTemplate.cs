@@ -24,10 +24,10 @@ internal sealed class NumberTemplate
     private readonly List<string> _pieces = [];
     private readonly bool _isUnpadded;
     private readonly int _wholePlaces;
-    private readonly int _fractionPlaces;
     private readonly int _shift;                    // digits behind V: the number is multiplied by ten as often
     private readonly int _firstZero = int.MaxValue; // place of the first 0 before the point
     private readonly int _lastZero = -1;            // place of the last 0 behind it
+    private int _fractionPlaces;
 
     private NumberTemplate(string template)
     {
@@ -81,22 +81,24 @@ internal sealed class NumberTemplate
         return null;
     }
 
-    public static string Format(SqlNumeric value, string template)
-    {
-        NumberTemplate parsed = new(template);
-        if (parsed._pieces.Contains("RN"))
-            return parsed.FormatRoman(value);
-        return parsed._pieces.Contains("EEEE") ? parsed.FormatScientific(value) : parsed.FormatPlain(value);
-    }
+    public static string Format(SqlNumeric value, string template) => new NumberTemplate(template).Format(value);
 
-    /// <summary>Halves of a float are rounded to even, as C's library does.</summary>
+    private string Format(SqlNumeric value) =>
+        _pieces.Contains("RN") ? FormatRoman(value) : _pieces.Contains("EEEE") ? FormatScientific(value) : FormatPlain(value);
+
+    /// <summary>Halves of a float are rounded to even, as C's library does, and no places are shown beyond its precision.</summary>
     public static string Format(double value, int significantDigits, string template)
     {
         NumberTemplate parsed = new(template);
+        if (!double.IsFinite(value) || parsed._pieces.Contains("EEEE"))
+            return parsed.Format(SqlNumeric.From(value, significantDigits));
+        int wholeDigits = Math.Abs(value).ToString("F0", CultureInfo.InvariantCulture).Length;
+        parsed._fractionPlaces = Math.Clamp(significantDigits - wholeDigits, 0, parsed._fractionPlaces);
         int places = parsed._fractionPlaces + parsed._shift;
-        bool isScientific = template.Contains("EEEE", StringComparison.OrdinalIgnoreCase);
-        double rounded = places <= 15 && double.IsFinite(value) && !isScientific ? Math.Round(value, places) : value;
-        return Format(SqlNumeric.From(rounded, significantDigits), template);
+        // A half is exact in binary only where it is a multiple of a power of two.
+        bool isHalf = places <= 15 && double.IsOddInteger(Math.ScaleB(value, places + 1));
+        string digits = (isHalf ? Math.Round(value, places) : value).ToString($"F{places}", CultureInfo.InvariantCulture);
+        return parsed.Format(NumericText.Parse(digits));
     }
 
     // ---- plain numbers

@@ -36,7 +36,9 @@ internal static class NumericSeries
     {
         if (square.IsZero)
             return square;
-        BigInteger root = BigInteger.One << (int)((square.GetBitLength() + 1) / 2);
+        // From the root of the upper half, Newton's method needs two or three steps.
+        int bits = (int)square.GetBitLength();
+        BigInteger root = bits <= 128 ? BigInteger.One << ((bits + 1) / 2) : (Root(square >> (bits / 4 * 2)) + 1) << (bits / 4);
         while (true)
         {
             BigInteger next = (root + (square / root)) >> 1;

@@ -1,5 +1,4 @@
 using System.Text;
-using System.Text.RegularExpressions;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Patterns;
@@ -11,41 +10,44 @@ internal static class PatternFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
     {
-        AddMatch(catalog, "~~", static (text, pattern) => LikePattern.Matches(text, pattern));
-        AddMatch(catalog, "~~*", static (text, pattern) => LikePattern.Matches(text.ToLowerInvariant(), pattern.ToLowerInvariant()));
-        AddMatch(catalog, "~", static (text, pattern) => RegularExpression.Compile(pattern, "").IsMatch(text));
-        AddMatch(catalog, "~*", static (text, pattern) => RegularExpression.Compile(pattern, "i").IsMatch(text));
+        AddMatch(catalog, "~~", static (text, pattern, _) => LikePattern.Matches(text, pattern));
+        AddMatch(catalog, "~~*", static (text, pattern, _) => LikePattern.Matches(text.ToLowerInvariant(), pattern.ToLowerInvariant()));
+        AddMatch(catalog, "~", static (text, pattern, stop) => RegularExpression.Compile(pattern, "").IsMatch(text, stop));
+        AddMatch(catalog, "~*", static (text, pattern, stop) => RegularExpression.Compile(pattern, "i").IsMatch(text, stop));
         catalog.Add("like_escape(text, text) text",
             static (arguments, _) => SqlValue.From(LikePattern.Escape(arguments[0].Text, arguments[1].Text)));
         catalog.Add("similar_to_escape(text) text",
             static (arguments, _) => SqlValue.From(LikePattern.FromSimilar(arguments[0].Text, "\\")));
         catalog.Add("similar_to_escape(text, text) text", static (arguments, _) =>
             SqlValue.From(LikePattern.FromSimilar(arguments[0].Text, arguments[1].Text)));
-        catalog.Add("substring(text, text) text", static (arguments, _) => Substring(arguments[0].Text, arguments[1].Text));
-        catalog.Add("substring(text, text, text) text", static (arguments, _) =>
-            Substring(arguments[0].Text, LikePattern.FromSimilar(arguments[1].Text, arguments[2].Text)));
+        catalog.Add("substring(text, text) text", static (arguments, context) => Substring(arguments[0].Text, arguments[1].Text, context));
+        catalog.Add("substring(text, text, text) text", static (arguments, context) =>
+            Substring(arguments[0].Text, LikePattern.FromSimilar(arguments[1].Text, arguments[2].Text), context));
         AddSearches(catalog);
         AddReplacements(catalog);
         AddSplits(catalog);
     }
 
-    private static void AddMatch(FunctionCatalog catalog, string symbol, Func<string, string, bool> matches)
+    private static void AddMatch(FunctionCatalog catalog, string symbol, Func<string, string, CancellationToken, bool> matches)
     {
         foreach (string type in new[] { "text", "bpchar", "name" })
         {
             catalog.AddOperator($"{symbol}({type}, text) bool",
-                (arguments, _) => SqlValue.From(matches(arguments[0].Text, arguments[1].Text)));
+                (arguments, context) => SqlValue.From(matches(arguments[0].Text, arguments[1].Text, context.Cancellation)));
             catalog.AddOperator($"!{symbol}({type}, text) bool",
-                (arguments, _) => SqlValue.From(!matches(arguments[0].Text, arguments[1].Text)));
+                (arguments, context) => SqlValue.From(!matches(arguments[0].Text, arguments[1].Text, context.Cancellation)));
         }
     }
 
-    private static SqlValue Substring(string text, string pattern)
-    {
-        Match match = RegularExpression.Compile(pattern, "").Match(text);
-        Group group = match.Groups[match.Groups.Count > 1 ? 1 : 0];
-        return group.Success ? SqlValue.From(group.Value) : SqlValue.Null;
-    }
+    private static SqlValue Substring(string text, string pattern, EvaluationContext context) =>
+        RegularExpression.Compile(pattern, "").Matches(text, start: 0, context.Cancellation).FirstOrDefault() is { } match
+            ? ValueOf(match, match.Groups.Length > 1 ? 1 : 0) : SqlValue.Null;
+
+    private static SqlValue ValueOf(PatternMatch match, int group) => match.TextOf(group) is { } text ? SqlValue.From(text) : SqlValue.Null;
+
+    /// <summary>Of the pattern in the second argument, in the text of the first.</summary>
+    private static IEnumerable<PatternMatch> Find(ReadOnlySpan<SqlValue> arguments, string flags, int start, EvaluationContext context) =>
+        RegularExpression.Compile(arguments[1].Text, flags).Matches(arguments[0].Text, start, context.Cancellation);
 
     private static string FlagsOf(ReadOnlySpan<SqlValue> arguments, int index) => index < arguments.Length ? arguments[index].Text : "";
 
@@ -55,28 +57,27 @@ internal static class PatternFunctions
 
     private static void AddSearches(FunctionCatalog catalog)
     {
-        catalog.Add("regexp_like(text, text, text?) bool", static (arguments, _) =>
-            SqlValue.From(RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 2)).IsMatch(arguments[0].Text)));
-        catalog.Add("regexp_match(text, text, text?) text[]", static (arguments, _) =>
+        catalog.Add("regexp_like(text, text, text?) bool", static (arguments, context) =>
+            SqlValue.From(RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 2)).IsMatch(arguments[0].Text, context.Cancellation)));
+        catalog.Add("regexp_match(text, text, text?) text[]", static (arguments, context) =>
+            Find(arguments, FlagsOf(arguments, 2), start: 0, context).FirstOrDefault() is { } match ? GroupsOf(match) : SqlValue.Null);
+        catalog.AddRows("regexp_matches(text, text, text?) text[]", static _ => static (arguments, context) =>
         {
-            Match match = RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 2)).Match(arguments[0].Text);
-            return match.Success ? SqlValue.From(GroupsOf(match)) : SqlValue.Null;
+            string flags = FlagsOf(arguments, 2);
+            return Find(arguments, WithoutGlobal(flags), start: 0, context)
+                .Take(flags.Contains('g', StringComparison.Ordinal) ? int.MaxValue : 1).Select(static match => new[] { GroupsOf(match) });
         });
-        catalog.AddRows("regexp_matches(text, text, text?) text[]", static _ => static (arguments, _) => FindAll(arguments));
-        catalog.Add("regexp_count(text, text, int4?, text?) int4", static (arguments, _) =>
-            SqlValue.From(RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 3))
-                .Matches(arguments[0].Text, StartOf(arguments, 2)).LongCount()));
-        catalog.Add("regexp_substr(text, text, int4?, int4?, text?, int4?) text", static (arguments, _) =>
-            FindGroup(arguments, flagsAt: 4) is { } group ? SqlValue.From(group.Value) : SqlValue.Null);
-        catalog.Add("regexp_instr(text, text, int4?, int4?, int4?, text?, int4?) int4", static (arguments, _) =>
+        catalog.Add("regexp_count(text, text, int4?, text?) int4", static (arguments, context) =>
+            SqlValue.From(Find(arguments, FlagsOf(arguments, 3), StartOf(arguments, 2), context).LongCount()));
+        catalog.Add("regexp_substr(text, text, int4?, int4?, text?, int4?) text", static (arguments, context) =>
+            FindGroup(arguments, flagsAt: 4, context) is var (start, end) ? SqlValue.From(arguments[0].Text[start..end]) : SqlValue.Null);
+        catalog.Add("regexp_instr(text, text, int4?, int4?, int4?, text?, int4?) int4", static (arguments, context) =>
         {
             long wantsEnd = arguments.Length > 4 ? arguments[4].Integer : 0;
             if (wantsEnd is not (0 or 1))
                 throw InvalidValue("endoption", wantsEnd);
-            if (FindGroup(arguments, flagsAt: 5) is not { } group)
-                return SqlValue.From(0L);
-            int index = group.Index + (wantsEnd == 1 ? group.Length : 0);
-            return SqlValue.From(Texts.CountCharacters(arguments[0].Text.AsSpan(0, index)) + 1L);
+            return SqlValue.From(FindGroup(arguments, flagsAt: 5, context) is var (start, end)
+                ? Texts.CountCharacters(arguments[0].Text.AsSpan(0, wantsEnd == 1 ? end : start)) + 1L : 0L);
         });
     }
 
@@ -87,12 +88,14 @@ internal static class PatternFunctions
     private static int StartOf(ReadOnlySpan<SqlValue> arguments, int index)
     {
         long start = index < arguments.Length ? arguments[index].Integer : 1;
-        return start > 0
-            ? Texts.IndexOfCharacter(arguments[0].Text, (int)Math.Min(start - 1, int.MaxValue - 1)) : throw InvalidValue("start", start);
+        if (start <= 0)
+            throw InvalidValue("start", start);
+        string text = arguments[0].Text;
+        return start - 1 > Texts.CountCharacters(text) ? int.MaxValue : Texts.IndexOfCharacter(text, (int)start - 1);
     }
 
     /// <summary>Arguments: text, pattern, start, number of the match …, flags, number of the group.</summary>
-    private static Group? FindGroup(ReadOnlySpan<SqlValue> arguments, int flagsAt)
+    private static (int Start, int End)? FindGroup(ReadOnlySpan<SqlValue> arguments, int flagsAt, EvaluationContext context)
     {
         int start = StartOf(arguments, 2);
         long number = arguments.Length > 3 ? arguments[3].Integer : 1;
@@ -101,36 +104,19 @@ internal static class PatternFunctions
             throw InvalidValue("n", number);
         if (groupNumber < 0)
             throw InvalidValue("subexpr", groupNumber);
-        Match? match = RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, flagsAt)).Matches(arguments[0].Text, start)
-            .ElementAtOrDefault((int)number - 1);
-        Group? group = match is not null && groupNumber < match.Groups.Count ? match.Groups[(int)groupNumber] : null;
-        return group?.Success == true ? group : null;
+        PatternMatch? match = Find(arguments, FlagsOf(arguments, flagsAt), start, context).ElementAtOrDefault((int)number - 1);
+        return match?.Groups.ElementAtOrDefault(match.Groups.Length == 1 && groupNumber == 1 ? 0 : (int)groupNumber);
     }
 
     /// <summary>What the brackets hold, or all of it.</summary>
-    private static SqlArray GroupsOf(Match match)
-    {
-        IEnumerable<Group> groups = match.Groups.Count == 1 ? [match] : match.Groups.Cast<Group>().Skip(1);
-        return SqlArray.Of(SqlTypes.Text, [.. groups.Select(group => group.Success ? SqlValue.From(group.Value) : SqlValue.Null)]);
-    }
-
-    private static IEnumerable<SqlValue[]> FindAll(SqlValue[] arguments)
-    {
-        string flags = FlagsOf(arguments, 2);
-        bool isGlobal = flags.Contains('g', StringComparison.Ordinal);
-        foreach (Match match in RegularExpression.Compile(arguments[1].Text, WithoutGlobal(flags)).Matches(arguments[0].Text))
-        {
-            yield return [SqlValue.From(GroupsOf(match))];
-            if (!isGlobal)
-                break;
-        }
-    }
+    private static SqlValue GroupsOf(PatternMatch match) => SqlValue.From(SqlArray.Of(SqlTypes.Text, match.Groups.Length == 1
+        ? [ValueOf(match, 0)] : [.. Enumerable.Range(1, match.Groups.Length - 1).Select(group => ValueOf(match, group))]));
 
     // ---- replacements
 
     private static void AddReplacements(FunctionCatalog catalog)
     {
-        catalog.Add("regexp_replace(text, text, text, text?) text", static (arguments, _) =>
+        catalog.Add("regexp_replace(text, text, text, text?) text", static (arguments, context) =>
         {
             string flags = FlagsOf(arguments, 3);
             if (flags.Length > 0 && char.IsAsciiDigit(flags[0]))
@@ -141,29 +127,30 @@ internal static class PatternFunctions
                 };
             }
 
-            return Replace(arguments, 0, flags.Contains('g', StringComparison.Ordinal) ? 0 : 1, flags);
+            return Replace(arguments, 0, flags.Contains('g', StringComparison.Ordinal) ? 0 : 1, flags, context);
         });
-        catalog.Add("regexp_replace(text, text, text, int4, int4?, text?) text", static (arguments, _) =>
+        catalog.Add("regexp_replace(text, text, text, int4, int4?, text?) text", static (arguments, context) =>
         {
             string flags = FlagsOf(arguments, 5);
             long number = arguments.Length > 4 ? arguments[4].Integer : 1;
-            return number >= 0 ? Replace(arguments, StartOf(arguments, 3), number, flags) : throw InvalidValue("n", number);
+            return number >= 0 ? Replace(arguments, StartOf(arguments, 3), number, flags, context) : throw InvalidValue("n", number);
         });
     }
 
     /// <summary><paramref name="number"/>: of the match that is replaced; 0: all of them.</summary>
-    private static SqlValue Replace(ReadOnlySpan<SqlValue> arguments, int start, long number, string flags)
+    private static SqlValue Replace(ReadOnlySpan<SqlValue> arguments, int start, long number, string flags, EvaluationContext context)
     {
         string text = arguments[0].Text;
         StringBuilder result = new(text.Length);
         int copied = 0;
         long count = 0;
-        foreach (Match match in RegularExpression.Compile(arguments[1].Text, WithoutGlobal(flags)).Matches(text, start))
+        foreach (PatternMatch match in Find(arguments, WithoutGlobal(flags), start, context))
         {
             if (++count < number)
                 continue;
-            result.Append(text, copied, match.Index - copied).Append(RegularExpression.Fill(arguments[2].Text, match));
-            copied = match.Index + match.Length;
+            match.Fill(arguments[2].Text, result.Append(text, copied, match.Start - copied));
+            TextFunctions.CheckSize(result.Length);
+            copied = match.End;
             if (count == number)
                 break;
         }
@@ -175,24 +162,24 @@ internal static class PatternFunctions
 
     private static void AddSplits(FunctionCatalog catalog)
     {
-        catalog.Add("regexp_split_to_array(text, text, text?) text[]", static (arguments, _) =>
-            SqlValue.From(SqlArray.Of(SqlTypes.Text, [.. Split([.. arguments]).Select(SqlValue.From)])));
-        catalog.AddRows("regexp_split_to_table(text, text, text?) text", static _ => static (arguments, _) =>
-            Split(arguments).Select(part => new[] { SqlValue.From(part) }));
+        catalog.Add("regexp_split_to_array(text, text, text?) text[]", static (arguments, context) =>
+            SqlValue.From(SqlArray.Of(SqlTypes.Text, [.. Split(arguments, context).Select(SqlValue.From)])));
+        catalog.AddRows("regexp_split_to_table(text, text, text?) text", static _ => static (arguments, context) =>
+            Split(arguments, context).Select(part => new[] { SqlValue.From(part) }));
     }
 
     /// <summary>An empty match at the begin, at the end or behind another match splits nothing.</summary>
-    private static List<string> Split(SqlValue[] arguments)
+    private static List<string> Split(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
         string text = arguments[0].Text;
         List<string> parts = [];
         int start = 0;
-        foreach (Match match in RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 2)).Matches(text))
+        foreach (PatternMatch match in Find(arguments, FlagsOf(arguments, 2), start: 0, context))
         {
-            if (match.Length == 0 && (match.Index == start || match.Index == text.Length || char.IsLowSurrogate(text[match.Index])))
+            if (match.End == start || match.Start == text.Length)
                 continue;
-            parts.Add(text[start..match.Index]);
-            start = match.Index + match.Length;
+            parts.Add(text[start..match.Start]);
+            start = match.End;
         }
 
         parts.Add(text[start..]);

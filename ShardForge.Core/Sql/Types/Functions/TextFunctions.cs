@@ -195,7 +195,7 @@ internal static class TextFunctions
         return atStart ? padding + text : text + padding;
     }
 
-    private static void CheckSize(long length)
+    public static void CheckSize(long length)
     {
         if (length > LengthMax / 4)
             throw new SqlException(SqlState.LimitExceeded, "requested length too large");
@@ -280,13 +280,14 @@ internal static class TextFunctions
     /// <summary>Characters without a counterpart vanish.</summary>
     private static string Translate(string text, string from, string to)
     {
-        int[] replaced = [.. from.EnumerateRunes().Select(static rune => rune.Value)];
+        Dictionary<Rune, int> places = [];
+        foreach ((int index, Rune rune) in from.EnumerateRunes().Index())
+            places.TryAdd(rune, index);
         Rune[] replacements = [.. to.EnumerateRunes()];
         StringBuilder result = new(text.Length);
         foreach (Rune rune in text.EnumerateRunes())
         {
-            int index = Array.IndexOf(replaced, rune.Value);
-            if (index < 0)
+            if (!places.TryGetValue(rune, out int index))
                 result.Append(rune);
             else if (index < replacements.Length)
                 result.Append(replacements[index]);

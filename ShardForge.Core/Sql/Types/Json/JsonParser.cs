@@ -11,18 +11,24 @@ internal ref struct JsonParser
     public const int DepthMax = 1000;
 
     private readonly string _text;
+    private readonly bool _onlyChecks;
     private int _at;
     private int _depth;
 
-    private JsonParser(string text) => _text = text;
+    private JsonParser(string text, bool onlyChecks = false) => (_text, _onlyChecks) = (text, onlyChecks);
 
     /// <exception cref="SqlException">22P02, with what is wrong as its detail.</exception>
-    public static JsonValue Parse(string text)
+    public static JsonValue Parse(string text) => new JsonParser(text).ReadWhole();
+
+    /// <summary>Type json also takes escapes and numbers for which SQL has no value, as <c>"\u0000"</c> and <c>1e1000000</c>.</summary>
+    /// <returns>Of the right structure; its strings and numbers are not to be used.</returns>
+    public static JsonValue Check(string text) => new JsonParser(text, onlyChecks: true).ReadWhole();
+
+    private JsonValue ReadWhole()
     {
-        JsonParser parser = new(text);
-        JsonValue value = parser.ReadValue();
-        parser.SkipBlanks();
-        return parser._at == text.Length ? value : throw parser.Unexpected("Expected end of input, but found");
+        JsonValue value = ReadValue();
+        SkipBlanks();
+        return _at == _text.Length ? value : throw Unexpected("Expected end of input, but found");
     }
 
     /// <summary>Members of an object or elements of an array as they are written: type json keeps the text of its parts.</summary>
@@ -151,7 +157,8 @@ internal ref struct JsonParser
             {
                 _at++;
                 string text = value.ToString();
-                return Utf8Text.DescribeInvalid(text) is null ? text : throw Invalid("Unicode low surrogate must follow a high surrogate.");
+                return _onlyChecks || Utf8Text.DescribeInvalid(text) is null
+                    ? text : throw Invalid("Unicode low surrogate must follow a high surrogate.");
             }
 
             if (c < ' ')
@@ -188,7 +195,7 @@ internal ref struct JsonParser
         }
 
         _at += 4;
-        return code != 0
+        return code != 0 || _onlyChecks
             ? (char)code
             : throw new SqlException("22P05", "unsupported Unicode escape sequence") { Detail = "\\u0000 cannot be converted to text." };
     }
@@ -216,7 +223,7 @@ internal ref struct JsonParser
         }
 
         if (!isWrong && (_at == _text.Length || !char.IsLetterOrDigit(_text[_at])))
-            return NumericText.Parse(_text[start.._at]);
+            return _onlyChecks ? SqlNumeric.Zero : NumericText.Parse(_text[start.._at]);
         _at = start;
         throw Unexpected("", isToken: true);
     }

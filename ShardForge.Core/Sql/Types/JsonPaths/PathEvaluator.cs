@@ -9,11 +9,14 @@ namespace ShardForge.Sql.Types.JsonPaths;
 /// missing gives nothing. Strict, all of these are errors. An error inside of a condition makes it unknown.</remarks>
 internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonValue variables, EvaluationContext context, bool usesZone)
 {
+    private const int WorkBeforeLooks = 100_000;
+
     private readonly bool _isStrict = path.IsStrict;
     private readonly JsonValue _root = root;
     private readonly PathItems _items = new(context, usesZone);
     private JsonValue? _current;
     private int _lastIndex = -1;
+    private long _work;
 
     /// <summary>Behind <c>.**</c> nothing that is missing is an error.</summary>
     private bool _ignoresMissing = !path.IsStrict;
@@ -53,6 +56,8 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         List<JsonValue> found = [];
         foreach (JsonValue item in Evaluate(step.Source))
             Take(step, item, opensArray: !_isStrict, found);
+        if ((_work += found.Count + 1) > WorkBeforeLooks)
+            context.Cancellation.ThrowIfCancellationRequested();
 
         // What stands behind .** in the same row of steps is forgiven, too.
         if (step is not DescendantsStep && !HasDescendants(step.Source))
@@ -208,7 +213,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
             default:
                 PathLikeRegex like = (PathLikeRegex)predicate;
                 return TestPairs(like.Operand, new PathLiteral(JsonValue.Null), (item, _) => item is JsonString text
-                    ? RegularExpression.Compile(like.Pattern, like.Options).IsMatch(text.Value) : null);
+                    ? RegularExpression.Compile(like.Pattern, like.Options).IsMatch(text.Value, context.Cancellation) : null);
         }
     }
 

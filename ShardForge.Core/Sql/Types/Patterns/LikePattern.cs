@@ -106,9 +106,7 @@ internal static class LikePattern
                         "SQL regular expression may not contain more than two escape-double-quote separators");
                 }
 
-                if (quotes == 1)
-                    result.Replace(".*", ".*?");
-                result.Append(quotes == 1 ? ")(" : ")(?:");
+                result.Append(quotes == 1 ? "){1,1}?(" : "){1,1}(?:");
             }
             else if (escape.Length > 0 && pattern.AsSpan(i).StartsWith(escape) && i + escape.Length < pattern.Length)
             {

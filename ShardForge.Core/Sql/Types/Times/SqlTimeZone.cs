@@ -30,7 +30,10 @@ internal sealed class SqlTimeZone
 
     public string Name { get; }
 
-    public bool IsDaylightTime(long timestamp) => _region?.IsDaylightSavingTime(ToDateTime(timestamp, DateTimeKind.Utc)) == true;
+    private SeasonalZone? Seasons { get; init; }
+
+    public bool IsDaylightTime(long timestamp) =>
+        Seasons?.At(timestamp).IsSummer ?? _region?.IsDaylightSavingTime(ToDateTime(timestamp, DateTimeKind.Utc)) == true;
 
     public static SqlTimeZone Fixed(int secondsEast)
     {
@@ -55,6 +58,8 @@ internal sealed class SqlTimeZone
             zone = new SqlTimeZone(name, null, -secondsWest);
         else if (name.Length > 2 && char.IsAsciiLetter(name[0]) && TimeZoneInfo.TryFindSystemTimeZoneById(name, out region))
             zone = new SqlTimeZone(region.Id, region, 0);
+        else if (SeasonalZone.TryParse(name) is { } seasons)
+            zone = new SqlTimeZone(name.ToUpperInvariant(), null, 0) { Seasons = seasons };
         else if (name.Contains('/', StringComparison.Ordinal))
             zone = Regions.GetValueOrDefault(name);
         return zone is not null;
@@ -104,8 +109,8 @@ internal sealed class SqlTimeZone
     }
 
     /// <returns>Seconds east of UTC.</returns>
-    public int OffsetAt(long timestamp) =>
-        _region is null ? _secondsEast : (int)_region.GetUtcOffset(ToDateTime(timestamp, DateTimeKind.Utc)).TotalSeconds;
+    public int OffsetAt(long timestamp) => _region is null
+        ? Seasons?.At(timestamp).SecondsEast ?? _secondsEast : (int)_region.GetUtcOffset(ToDateTime(timestamp, DateTimeKind.Utc)).TotalSeconds;
 
     public long ToLocal(long timestamp) =>
         Calendar.IsFinite(timestamp) ? timestamp + (OffsetAt(timestamp) * Calendar.MicrosecondsPerSecond) : timestamp;
@@ -122,7 +127,7 @@ internal sealed class SqlTimeZone
     /// <summary><c>CEST</c>, or the offset where the system knows only a long name.</summary>
     public string AbbreviationAt(long timestamp)
     {
-        string name = _region is null ? string.Concat(Name.TakeWhile(char.IsAsciiLetter))
+        string name = _region is null ? Seasons?.At(timestamp).Name ?? string.Concat(Name.TakeWhile(char.IsAsciiLetter))
             : IsDaylightTime(timestamp) ? _region.DaylightName : _region.StandardName;
         return name.Length is > 0 and <= 6 ? name.ToUpperInvariant() : TimeText.FormatOffset(OffsetAt(timestamp));
     }
@@ -130,9 +135,11 @@ internal sealed class SqlTimeZone
     /// <summary>Where a bare number counts to the east: in <c>make_timestamptz</c>.</summary>
     public static SqlTimeZone FindByOffsetOrName(string name) => TryParseOffset(name, out int seconds) ? Fixed(seconds) : Find(name);
 
-    /// <summary>Far from our time the rules of the nearest year that .NET knows count.</summary>
+    /// <summary>Far from our time the rules of a year count that .NET knows: the calendar comes again after 400 years.</summary>
     private static DateTime ToDateTime(long timestamp, DateTimeKind kind)
     {
+        const long Cycle = 146_097 * Calendar.MicrosecondsPerDay;
+        timestamp = timestamp > 2 * Cycle ? Cycle + (timestamp % Cycle) : timestamp;
         Int128 ticks = ((Int128)timestamp * TicksPerMicrosecond) + s_ticksAtEpoch;
         return new DateTime((long)Int128.Clamp(ticks, TimeSpan.TicksPerDay, DateTime.MaxValue.Ticks - TimeSpan.TicksPerDay), kind);
     }

@@ -1,0 +1,21 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Expressions;
+
+namespace ShardForge.Sql.Plan.Joins;
+
+/// <summary>An item with more columns, which are computed from its own as <paramref name="values"/>: those of USING.</summary>
+internal sealed class ExtendedItem(JoinItem item, ScopeTable added, IReadOnlyList<BoundExpression> values) : JoinItem
+{
+    public override IReadOnlyList<ScopeTable> Tables { get; } = [.. item.Tables, added];
+
+    public override IReadOnlyList<JoinItem> Parts => [item];
+
+    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    {
+        ILookup<bool, BoundExpression> needAdded = conditions.ToLookup(each => SlotFinder.Any(each, slot => added.FindSlot(slot) >= 0));
+        Access inner = item.Plan(plan, [.. needAdded[false]], RowGoal.All);
+        return inner.Then(new ProjectNode(inner.Node, values, [.. added.Columns.Select(static column => column.Slot)]))
+            .Filter([.. needAdded[true]], Selectivity.Unknown);
+    }
+}

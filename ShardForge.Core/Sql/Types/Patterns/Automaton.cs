@@ -1,0 +1,148 @@
+using System.Collections.Concurrent;
+using System.Runtime.InteropServices;
+using System.Text;
+
+namespace ShardForge.Sql.Types.Patterns;
+
+/// <summary>Finds the places up to which a pattern matches, in one pass over the text. Safe for concurrent use.</summary>
+/// <remarks>A situation is the set of <see cref="PatternSteps"/> that the text so far leads to. The situation after a character is computed
+/// once and then looked up. Constraints need the character on both sides, so a match is known one character late.</remarks>
+internal sealed class Automaton
+{
+    // One slot for each character of ASCII, and one for the end of the text.
+    private const int NoCharacter = 128, OtherSlots = 128;
+
+    private readonly ConcurrentDictionary<string, Situation> _known = new(concurrencyLevel: 1, capacity: 8, StringComparer.Ordinal);
+    private readonly Situation?[] _starts = new Situation?[(int)Neighbour.Other + 1];
+    private readonly Automata _all;
+    private readonly PatternSteps _steps;
+    private readonly bool _isBackward, _beginsAnywhere;
+
+    public Automaton(Automata all, PatternNode pattern, ScanKind kind)
+    {
+        (_all, _isBackward, _beginsAnywhere) = (all, kind is ScanKind.Backward or ScanKind.BackwardAnywhere, kind >= ScanKind.ForwardAnywhere);
+        _steps = new PatternSteps(all, pattern, _isBackward);
+    }
+
+    /// <summary>Reads from one place towards another.</summary>
+    /// <param name="search">Has the text.</param>
+    /// <param name="from">Where matches begin.</param>
+    /// <param name="limit">The last place where one may end.</param>
+    /// <param name="wantsNearest">The scan stops at the first end.</param>
+    /// <param name="ends">Gets all ends, the nearest first.</param>
+    /// <returns>The last end that was found; -1: none.</returns>
+    public int Scan(PatternSearch search, int from, int limit, bool wantsNearest = false, List<int>? ends = null)
+    {
+        string text = search.Text;
+        Neighbour behind = KindOf(Read(text, from, !_isBackward, out _));
+        Situation situation = _starts[(int)behind] ??= Find([_steps.First], behind, hasMatched: false);
+        int found = -1;
+        for (int at = from; ;)
+        {
+            int index = _isBackward ? at - 1 : at, length = 1;
+            if ((uint)index < (uint)text.Length && text[index] < NoCharacter && situation.Next?[text[index]] is { } next)
+                situation = next;
+            else
+                situation = Move(search, situation, Read(text, at, _isBackward, out length), at);
+            if (situation.HasMatched)
+            {
+                found = at;
+                ends?.Add(at);
+                if (wantsNearest)
+                    break;
+            }
+
+            if (at == limit || situation.Steps.Length == 0)
+                break;
+            at += _isBackward ? -length : length;
+            search.Spend(1);
+        }
+
+        return found;
+    }
+
+    private static Rune? Read(string text, int at, bool isBackward, out int length)
+    {
+        Rune character;
+        _ = isBackward ? Rune.DecodeLastFromUtf16(text.AsSpan(0, at), out character, out length)
+            : Rune.DecodeFromUtf16(text.AsSpan(at), out character, out length);
+        return length == 0 ? null : character;
+    }
+
+    private static Neighbour KindOf(Rune? character) => character is not { } some ? Neighbour.None
+        : some.Value == '\n' ? Neighbour.LineBreak : CharacterSet.IsWord(some) ? Neighbour.Word : Neighbour.Other;
+
+    private Situation Move(PatternSearch search, Situation situation, Rune? character, int at)
+    {
+        bool isOther = character is { IsAscii: false };
+        int code = character?.Value ?? NoCharacter;
+        if ((isOther ? situation.Others?[code % OtherSlots] is { } move && move.Code == code ? move.To : null : situation.Next?[code]) is { } known)
+            return known;
+        Situation next = Compute(search, situation, character, at, out bool holdsHereOnly);
+        if (holdsHereOnly || situation.Next is null || next.Next is null)
+            return next;
+        if (isOther)
+            (situation.Others ??= new OtherMove?[OtherSlots])[code % OtherSlots] = new OtherMove(code, next);
+        else
+            situation.Next[code] = next;
+        return next;
+    }
+
+    private Situation Compute(PatternSearch search, Situation situation, Rune? character, int at, out bool holdsHereOnly)
+    {
+        const int CostOfStep = 16;
+        Neighbour ahead = KindOf(character);
+        (Neighbour left, Neighbour right) = _isBackward ? (ahead, situation.Behind) : (situation.Behind, ahead);
+        HashSet<int> seen = [], reached = _beginsAnywhere ? [_steps.First] : [];
+        Stack<int> open = new(situation.Steps);
+        holdsHereOnly = false;
+        while (open.TryPop(out int step))
+        {
+            if (!seen.Add(step) || step == PatternSteps.End)
+                continue;
+            search.Spend(CostOfStep);
+            (PatternNode? test, int next, int other) = _steps[step];
+            holdsHereOnly |= test is LookAroundPattern;
+            if (test is CharacterPattern { Set: var set })
+            {
+                if (character is { } some && set.Contains(some))
+                    reached.Add(next);
+            }
+            else if (test is LookAroundPattern look ? Holds(look, search, at) : (test as AnchorPattern)?.Holds(left, right) != false)
+            {
+                open.Push(next);
+                open.Push(other);
+            }
+        }
+
+        return Find([.. reached.Order()], ahead, seen.Contains(PatternSteps.End));
+    }
+
+    private bool Holds(LookAroundPattern look, PatternSearch search, int at)
+    {
+        Language.StackGuard.Check();
+        return look.IsNegated != _all.Of(look.Inner, look.IsBehind ? ScanKind.Backward : ScanKind.Forward)
+            .Scan(search, at, look.IsBehind ? 0 : search.Text.Length, wantsNearest: true) >= 0;
+    }
+
+    private Situation Find(int[] steps, Neighbour behind, bool hasMatched)
+    {
+        const int KeptStepsMax = 256;
+        if (steps.Length > KeptStepsMax)
+            return new Situation(steps, behind, hasMatched, Next: null);
+        string key = $"{(int)behind}{(hasMatched ? '+' : '-')}{MemoryMarshal.Cast<int, char>(steps.AsSpan())}";
+        return _known.TryGetValue(key, out Situation? known) ? known
+            : _all.TryCountSituation() ? _known.GetOrAdd(key, new Situation(steps, behind, hasMatched, new Situation?[NoCharacter + 1]))
+            : new Situation(steps, behind, hasMatched, Next: null);
+    }
+
+    /// <summary><paramref name="HasMatched"/>: before the last character. <paramref name="Next"/>: null: it is not kept.</summary>
+    /// <remarks>Threads that fill in a move at the same time compute the same one.</remarks>
+    private sealed record Situation(int[] Steps, Neighbour Behind, bool HasMatched, Situation?[]? Next)
+    {
+        /// <summary>For characters beyond ASCII: the latest of those that share a slot.</summary>
+        public OtherMove?[]? Others { get; set; }
+    }
+
+    private sealed record OtherMove(int Code, Situation To);
+}

@@ -1,0 +1,72 @@
+using System.Globalization;
+using System.Text.RegularExpressions;
+
+namespace ShardForge.Sql.Types.Times;
+
+/// <summary>A zone with summer time as POSIX writes it, <c>CET-1CEST,M3.5.0,M10.5.0/3</c>: appendix B.5 of PostgreSQL's manual.</summary>
+internal sealed partial class SeasonalZone
+{
+    private const int SecondsPerHour = 3_600;
+
+    private readonly (string Name, int SecondsEast) _winter, _summer;
+    private readonly Change _begin, _end;
+
+    private SeasonalZone(Match parts)
+    {
+        CaptureCollection names = parts.Groups["name"].Captures;
+        _winter = (names[0].Value.Trim('<', '>'), -Seconds(parts.Groups["winter"].Value));
+        _summer = (names[1].Value.Trim('<', '>'),
+            parts.Groups["summer"] is { Success: true } given ? -Seconds(given.Value) : _winter.SecondsEast + SecondsPerHour);
+        // Without dates, those of the United States count.
+        (_begin, _end) = parts.Groups["change"].Captures is [var begin, var end]
+            ? (Change.Of(begin.Value), Change.Of(end.Value)) : (Change.Of("M3.2.0"), Change.Of("M11.1.0"));
+    }
+
+    /// <returns>Null: the name is of another kind.</returns>
+    public static SeasonalZone? TryParse(string name) => Syntax().Match(name) is { Success: true } parts ? new SeasonalZone(parts) : null;
+
+    public (string Name, int SecondsEast, bool IsSummer) At(long timestamp)
+    {
+        int year = Calendar.ToDate(Calendar.Split(timestamp).Days).Year;
+        long second = Calendar.FloorDivide(timestamp, Calendar.MicrosecondsPerSecond);
+        long begin = _begin.SecondIn(year) - _winter.SecondsEast, end = _end.SecondIn(year) - _summer.SecondsEast;
+        bool isSummer = begin < end ? second >= begin && second < end : second >= begin || second < end;
+        return isSummer ? (_summer.Name, _summer.SecondsEast, true) : (_winter.Name, _winter.SecondsEast, false);
+    }
+
+    private static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
+
+    /// <summary>Of <c>-3:30</c> and the like.</summary>
+    private static int Seconds(string text) => (text[0] == '-' ? -1 : 1)
+        * text.TrimStart('+', '-').Split(':').Concat(["0", "0"]).Take(3).Aggregate(0, static (sum, part) => (sum * 60) + Number(part));
+
+    [GeneratedRegex("""
+        ^(?<name>[A-Z]+|<[^>]*>)(?<winter>[+-]?(1?[0-9]|2[0-4]|0[0-9])(:[0-5]?[0-9]){0,2})
+        (?<name>[A-Z]+|<[^>]*>)(?<summer>[+-]?(1?[0-9]|2[0-4]|0[0-9])(:[0-5]?[0-9]){0,2})?
+        ((,(?<change>(M([1-9]|1[0-2])\.[1-5]\.[0-6]|J?[0-3]?[0-9]{1,2})(/[+-]?1?[0-9]{1,2}(:[0-5]?[0-9]){0,2})?)){2})?\z
+        """, RegexOptions.IgnorePatternWhitespace | RegexOptions.ExplicitCapture | RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
+    private static partial Regex Syntax();
+
+    /// <summary><c>M3.5.0</c>: the last Sunday of March; <c>J60</c>: March 1 in any year; <c>59</c>: so many days after January 1.</summary>
+    private sealed record Change(char Kind, int[] Numbers, int SecondOfDay)
+    {
+        public static Change Of(string text)
+        {
+            string[] parts = text.ToUpperInvariant().Split('/');
+            return new Change(parts[0][0], Array.ConvertAll(parts[0].TrimStart('M', 'J').Split('.'), Number),
+                parts.Length > 1 ? Seconds(parts[1]) : 2 * SecondsPerHour);
+        }
+
+        /// <summary>On the clock that is changed, since 2000-01-01.</summary>
+        public long SecondIn(int year) => (DayIn(year) * 24 * SecondsPerHour) + SecondOfDay;
+
+        private long DayIn(int year)
+        {
+            if (Numbers is not [var month, var week, var weekday])
+                return Calendar.ToDays(year, 1, 1) + Numbers[0] - (Kind == 'J' && !(Numbers[0] >= 60 && Calendar.IsLeapYear(year)) ? 1 : 0);
+            long first = Calendar.ToDays(year, month, 1);
+            long days = Calendar.Modulo(weekday - Calendar.DayOfWeek(first), 7) + (7 * (week - 1));
+            return first + (days < Calendar.DaysInMonth(year, month) ? days : days - 7);
+        }
+    }
+}
