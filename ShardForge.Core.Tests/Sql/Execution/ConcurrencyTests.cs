@@ -114,4 +114,22 @@ public sealed class ConcurrencyTests
 
         Assert.That(await SqlAnswers.AnswerAsync(writer, "select a from t"), Is.EqualTo("a integer\n1"));
     }
+
+    [Test]
+    public async Task Repeatable_read_resolves_no_conflict_with_a_row_that_its_snapshot_does_not_have(
+        [Values("update t set a = 5", "delete from t; insert into t values (1, 'one', 5)")] string change,
+        [Values("on conflict (id) do update set a = 1", "on conflict (name) do update set a = 1", "on conflict do nothing")] string clause)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection reader = await node.Sql.OpenConnectionAsync();
+        await using ShardForgeConnection writer = await node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(writer, "create table t (id int primary key, name text unique, a int); insert into t values (1, 'one', 0)");
+        await SqlAnswers.AnswerAsync(reader, "begin isolation level repeatable read; select a from t");
+        await SqlAnswers.AnswerAsync(writer, change);
+
+        Assert.That(await SqlAnswers.AnswerAsync(reader, $"insert into t values (1, 'one', 1) {clause}"), Is.EqualTo("ERROR 40001"));
+        await SqlAnswers.AnswerAsync(reader, "rollback; begin isolation level repeatable read");
+        Assert.That(await SqlAnswers.AnswerAsync(reader, "select a from t"), Is.EqualTo("a integer\n5"));
+        Assert.That(await SqlAnswers.AnswerAsync(reader, $"insert into t values (1, 'one', 1) {clause}"), Does.EndWith(" rows"));
+    }
 }

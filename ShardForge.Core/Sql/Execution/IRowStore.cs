@@ -58,6 +58,9 @@ internal interface IRowStore
     /// <summary>Whether what was read may be older than what <see cref="GetToWriteAsync"/> gives.</summary>
     bool LocksRows { get; }
 
+    /// <summary>Whether a statement must fail rather than act on a newer value of the key than its snapshot has: REPEATABLE READ.</summary>
+    bool InsistsOnSnapshot(byte[] key) => false;
+
     /// <summary>Null: deletes it. Until the commit, only this transaction sees it.</summary>
     void Put(byte[] key, byte[]? value);
 

@@ -299,10 +299,29 @@ internal sealed class ExpressionBinder
         else
         {
             within = SharedOperand.Bind(Bind(list.Operand, scope), operand =>
-                new LogicValue(isAnd: false, [.. list.Values.Select(value => Equal(operand, Bind(value, scope), list.Position))]));
+                new LogicValue(isAnd: false, [.. BindList(list, operand.Type, scope).Select(value => Equal(operand, value, list.Position))]));
         }
 
         return list.IsNegated ? new NotValue(within) : within;
+    }
+
+    /// <summary>Several values that name no column get the type that they have in common with the operand, if there is one.</summary>
+    /// <remarks>So a <c>real</c> is in <c>(0.1, 0.2)</c>, although it equals neither as a <c>double precision</c>.</remarks>
+    private BoundExpression[] BindList(InList list, SqlType operand, Scope scope)
+    {
+        BoundExpression[] values = new BoundExpression[list.Values.Count];
+        List<int> free = [];
+        for (int i = 0; i < values.Length; i++)
+        {
+            int columnUses = scope.ColumnUses;
+            values[i] = Bind(list.Values[i], scope);
+            if (scope.ColumnUses == columnUses)
+                free.Add(i);
+        }
+
+        if (free.Count > 1 && CommonType.Find([operand, .. free.Select(i => values[i].Type)]) is { IsRow: false, IsArray: false } common)
+            free.ForEach(i => values[i] = Types.CastImplicitly(values[i], common, list.Values[i].Position));
+        return values;
     }
 
     private BoundExpression BindArrayComparison(ArrayComparison comparison, Scope scope)

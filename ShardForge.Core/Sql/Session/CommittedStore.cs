@@ -55,6 +55,8 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public SnapshotUse Use => use;
 
+    public bool InsistsOnSnapshot(byte[] key) => use == SnapshotUse.Transaction;
+
     /// <summary>It has inserted or locked so much that its inserts take no locks, and has changed no definition.</summary>
     public bool IsLoading =>
         use == SnapshotUse.Statement && Transaction.LockCount + _uncontendedCount >= InsertLocksMax && Schema is null && !_hasCatalogChanged;

@@ -61,7 +61,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         StatementRun reading = run.With(frozen ?? run.Store);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = reading.ConfigureAwait(false);
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
-            : (await Source.ReadAllAsync(reading, seed, memory).ConfigureAwait(false)).ToBatches();
+            : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
         await foreach (List<SqlValue[]> some in source.ConfigureAwait(false))
         {
             for (int first = 0; first < some.Count; first += BatchRowsMax)
@@ -175,9 +175,11 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
         if (OnConflict is null || !OnConflict.IsMeant(conflict.Index))
             throw writer.Duplicate(conflict.Index, row);
+        if (run.Store.InsistsOnSnapshot(conflict.RowKey))
+            await writer.RequireUnchangedAsync(conflict.RowKey).ConfigureAwait(false);
         if (OnConflict.Update is not { } update)
             return false;
-        if (touched?.Add(conflict.RowKey) == false)
+        if (touched?.Contains(conflict.RowKey) == true)
         {
             throw new SqlException(SqlState.CardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time")
             {
@@ -189,6 +191,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
         OnConflict.ShowExcluded(row, shown);
         Rules.Show(old, shown);
         Rules.ShowTransaction(new Encodings.RowReader(stored).Transaction, shown);
-        return await update.ApplyAsync(writer, conflict.RowKey, old, shown, run).ConfigureAwait(false);
+        if (await update.ApplyAsync(writer, conflict.RowKey, old, shown, run).ConfigureAwait(false) is not { } updated)
+            return false;
+        touched?.Add(Table.Storage.KeyOf(updated));
+        return true;
     }
 }

@@ -25,19 +25,19 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
     /// <param name="old">The row.</param>
     /// <param name="shown">What expressions read; it shows the new row afterwards.</param>
     /// <param name="run">The statement.</param>
-    /// <returns>False: the condition does not hold.</returns>
-    public async ValueTask<bool> ApplyAsync(TableWriter writer, byte[] key, SqlValue[] old, SqlValue[] shown, StatementRun run)
+    /// <returns>The new row; null: the condition does not hold.</returns>
+    public async ValueTask<SqlValue[]?> ApplyAsync(TableWriter writer, byte[] key, SqlValue[] old, SqlValue[] shown, StatementRun run)
     {
         if (Steps is not null)
             (await Steps.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0].CopyTo(shown, 0);
         if (Condition is not null && !FilterNode.Holds([Condition], shown, run))
-            return false;
+            return null;
         SqlValue[] row = Compute(old, shown, run);
         if (Checks is not null)
             await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
         await writer.PrepareChangesAsync([old], [row]).ConfigureAwait(false);
         writer.Update(key, old, row);
-        return true;
+        return row;
     }
 
     public SqlValue[] Compute(SqlValue[] old, SqlValue[] shown, StatementRun run)

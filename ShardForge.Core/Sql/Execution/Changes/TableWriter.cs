@@ -143,6 +143,14 @@ internal sealed class TableWriter(Table table, StatementRun run)
             : (value, Storage.Read(key, value));
     }
 
+    /// <exception cref="StatementOutdatedException">The row that is in the way is not what it is in the snapshot.</exception>
+    public async ValueTask RequireUnchangedAsync(byte[] key)
+    {
+        (byte[] newest, _) = await ReadRowAsync(key).ConfigureAwait(false);
+        if (!IsSame(newest, (await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false))[0]))
+            throw new StatementOutdatedException();
+    }
+
     public SqlException Duplicate(TableIndex index, SqlValue[] row) => DuplicateKey.OfNewRow(table, index, row, run.Context);
 
     // ---- writes

@@ -35,6 +35,8 @@ internal sealed class PendingStore(IRowStore store) : IRowStore
         return values;
     }
 
+    public bool InsistsOnSnapshot(byte[] key) => !HasChanged(key) && store.InsistsOnSnapshot(key);
+
     public void Put(byte[] key, byte[]? value) => _writes[key] = value;
 
     public void KeepUnchanged(byte[] key) => store.KeepUnchanged(key);

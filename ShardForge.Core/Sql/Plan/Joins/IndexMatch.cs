@@ -38,7 +38,7 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         (LogicValue, _) when known.Operands.Any(part => Implies(part, wanted)) => true,
         (_, LogicValue) => wanted.Operands.Any(part => Implies(known, part)),
         (FunctionValue { Function.IsStrict: true }, NullTestValue { IsNegated: true, Operands: [var value] }) =>
-            value.Type != SqlTypes.Record && known.Operands.Any(operand => IsSame(value, operand)),
+            !value.Type.IsRow && known.Operands.Any(operand => IsSame(value, operand)),
         _ => IsSame(AsTest(wanted), AsTest(known)) || IsNarrower(known, wanted),
     };
 

@@ -38,10 +38,10 @@ internal static class AggregateFunctions
         {
             bool isSingle = type == "float4";
             catalog.AddAggregate($"sum({type}) {type}",
-                _ => () => new Fold<double>(0, static (sum, arguments, _) => sum + arguments[0].Float,
-                (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(isSingle ? (float)sum : sum)));
+                _ => () => new Fold<double>(-0.0, (sum, arguments, _) => AddFloat(sum, arguments[0], isSingle),
+                static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(sum)));
             catalog.AddAggregate($"avg({type}) float8",
-                static _ => static () => new Fold<double>(0, static (sum, arguments, _) => sum + arguments[0].Float,
+                static _ => static () => new Fold<double>(0, static (sum, arguments, _) => AddFloat(sum, arguments[0], isSingle: false),
                 static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(sum / count)));
         }
 
@@ -121,6 +121,9 @@ internal static class AggregateFunctions
         return values;
     }
 
+    private static double AddFloat(double sum, SqlValue value, bool isSingle) =>
+        NumberFunctions.Check(sum + value.Float, [SqlValue.From(sum), value], isSingle).Float;
+
     /// <summary>Arrays of one shape become the rows of a higher one.</summary>
     private static SqlArray Stack(SqlType element, List<SqlValue> arrays)
     {
@@ -129,7 +132,8 @@ internal static class AggregateFunctions
         SqlArray first = arrays[0].Array;
         if (first.Lengths.Length == 0)
             throw new Language.SqlException(Language.SqlState.ArraySubscriptError, "cannot accumulate empty arrays");
-        if (arrays.Exists(array => !array.Array.Lengths.AsSpan().SequenceEqual(first.Lengths)))
+        if (arrays.Exists(array => !array.Array.Lengths.AsSpan().SequenceEqual(first.Lengths)
+            || !array.Array.LowerBounds.AsSpan().SequenceEqual(first.LowerBounds)))
             throw new Language.SqlException(Language.SqlState.ArraySubscriptError, "cannot accumulate arrays of different dimensionality");
         return new SqlArray(element, [arrays.Count, .. first.Lengths], [1, .. first.LowerBounds],
             [.. arrays.SelectMany(array => array.Array.Elements)]);

@@ -151,7 +151,8 @@ internal static class ArrayFunctions
         SqlArray inner = difference >= 0 ? right : left;
         int added = difference == 0 ? inner.Lengths[0] : 1;
         bool fits = Math.Abs(difference) <= 1
-            && outer.Lengths.AsSpan(1).SequenceEqual(difference == 0 ? inner.Lengths.AsSpan(1) : inner.Lengths);
+            && outer.Lengths.AsSpan(1).SequenceEqual(difference == 0 ? inner.Lengths.AsSpan(1) : inner.Lengths)
+            && outer.LowerBounds.AsSpan(1).SequenceEqual(difference == 0 ? inner.LowerBounds.AsSpan(1) : inner.LowerBounds);
         return fits
             ? outer with { Lengths = [outer.Lengths[0] + added, .. outer.Lengths[1..]], Elements = [.. left.Elements, .. right.Elements] }
             : throw new SqlException(SqlState.ArraySubscriptError, "cannot concatenate incompatible arrays");
@@ -159,14 +160,19 @@ internal static class ArrayFunctions
 
     // ---- search
 
+    private static SqlArray RequireSearchable(SqlArray array) =>
+        array.Lengths.Length <= 1 ? array : throw SqlException.NotSupported("A search in an array of several dimensions");
+
     private static void AddSearch(FunctionCatalog catalog)
     {
         catalog.AddBound("array_position(anycompatiblearray, anycompatible, int4?) int4", static types => (arguments, _) =>
         {
             if (arguments[0].IsNull || arguments[0].Array.Elements.Length == 0)
                 return SqlValue.Null;
-            SqlArray array = RequireFlat(arguments[0].Array);
-            int first = arguments.Length > 2 ? (int)Math.Max(arguments[2].Integer - array.LowerBounds[0], 0) : 0;
+            SqlArray array = RequireSearchable(arguments[0].Array);
+            if (arguments is [_, _, { IsNull: true }])
+                throw new SqlException(SqlState.NullNotAllowed, "initial position must not be null");
+            int first = arguments.Length > 2 ? (int)Math.Clamp(arguments[2].Integer - array.LowerBounds[0], 0, int.MaxValue) : 0;
             int index = first >= array.Elements.Length ? -1 : IndexOf(types[0], array.Elements, arguments[1], isNullEqual: true, first);
             return index < 0 ? SqlValue.Null : SqlValue.From((long)index + array.LowerBounds[0]);
         }, isStrict: false);
@@ -174,7 +180,7 @@ internal static class ArrayFunctions
         {
             if (arguments[0].IsNull)
                 return SqlValue.Null;
-            SqlArray array = RequireFlat(arguments[0].Array);
+            SqlArray array = RequireSearchable(arguments[0].Array);
             SqlValue wanted = arguments[1];
             List<SqlValue> places = [];
             for (int i = 0; i < array.Elements.Length; i++)
@@ -189,10 +195,10 @@ internal static class ArrayFunctions
         {
             if (arguments[0].IsNull)
                 return SqlValue.Null;
-            SqlArray array = RequireFlat(arguments[0].Array);
+            SqlArray array = RequireSearchable(arguments[0].Array);
             SqlValue removed = arguments[1];
             SqlValue[] kept = Array.FindAll(array.Elements, element => IndexOf(types[0], [element], removed, isNullEqual: true) < 0);
-            return SqlValue.From(kept.Length == array.Elements.Length ? array : SqlArray.Of(array.ElementType, kept));
+            return SqlValue.From(kept.Length == 0 ? SqlArray.Empty(array.ElementType) : array with { Lengths = [kept.Length], Elements = kept });
         }, isStrict: false);
         catalog.AddBound("array_replace(anycompatiblearray, anycompatible, anycompatible) anycompatiblearray",
             static types => (arguments, _) =>

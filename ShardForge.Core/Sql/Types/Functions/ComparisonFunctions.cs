@@ -1,5 +1,6 @@
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -42,11 +43,18 @@ internal static class ComparisonFunctions
     private static void AddTimes(FunctionCatalog table)
     {
         AddBoth(table, SqlTypes.Date, SqlTypes.Timestamp,
-            static (left, right, _) => Casts.ToTimestamp(left.Integer).CompareTo(right.Integer));
+            static (left, right, _) => IsBeyondTimestamps(left) ? OrderOfFarDate(right) : Casts.ToTimestamp(left.Integer).CompareTo(right.Integer),
+            Volatility.Immutable);
         AddBoth(table, SqlTypes.Date, SqlTypes.TimestampTz, static (left, right, context) =>
-            context.TimeZone.ToUtc(Casts.ToTimestamp(left.Integer)).CompareTo(right.Integer));
+            IsBeyondTimestamps(left) ? OrderOfFarDate(right) : context.TimeZone.ToUtc(Casts.ToTimestamp(left.Integer)).CompareTo(right.Integer),
+            Volatility.Stable);
         AddBoth(table, SqlTypes.Timestamp, SqlTypes.TimestampTz, static (left, right, context) =>
-            context.TimeZone.ToUtc(left.Integer).CompareTo(right.Integer));
+            context.TimeZone.ToUtc(left.Integer).CompareTo(right.Integer), Volatility.Stable);
+
+        static bool IsBeyondTimestamps(SqlValue date) =>
+            Calendar.IsFiniteDate(date.Integer) && date.Integer >= Calendar.TimestampEnd / Calendar.MicrosecondsPerDay;
+
+        static int OrderOfFarDate(SqlValue timestamp) => timestamp.Integer == Calendar.Infinity ? -1 : 1;
     }
 
     private static void AddPolymorphic(FunctionCatalog table)
@@ -82,16 +90,17 @@ internal static class ComparisonFunctions
         }
     }
 
-    private static void AddBoth(FunctionCatalog table, SqlType left, SqlType right, Comparison compare)
+    private static void AddBoth(FunctionCatalog table, SqlType left, SqlType right, Comparison compare, Volatility volatility)
     {
-        Add(table, left, right, compare);
-        Add(table, right, left, (first, second, context) => -compare(second, first, context));
+        Add(table, left, right, compare, volatility);
+        Add(table, right, left, (first, second, context) => -compare(second, first, context), volatility);
     }
 
-    private static void Add(FunctionCatalog table, SqlType left, SqlType right, Comparison compare)
+    private static void Add(
+        FunctionCatalog table, SqlType left, SqlType right, Comparison compare, Volatility volatility = Volatility.Immutable)
     {
         foreach ((string symbol, Func<int, bool> holds) in s_symbols)
             table.AddOperator($"{symbol}({left.Name}, {right.Name}) bool",
-                (arguments, context) => SqlValue.From(holds(compare(arguments[0], arguments[1], context))));
+                (arguments, context) => SqlValue.From(holds(compare(arguments[0], arguments[1], context))), volatility);
     }
 }

@@ -75,7 +75,7 @@ internal static class IdentifierText
             return null;
         while (at < text.Length && Identifiers.IsPart(text[at]))
             at++;
-        return text[start..at].ToLowerInvariant();
+        return string.Concat(text[start..at].Select(static each => char.IsAscii(each) ? char.ToLowerInvariant(each) : each));
     }
 
     /// <summary><c>\0061</c>, <c>\+000061</c>, <c>\u0061</c>, <c>\U00000061</c> and two backslashes for one.</summary>

@@ -82,16 +82,23 @@ internal static class JsonFunctions
 
     // ---- parts of jsonb
 
+    /// <summary>PostgreSQL keeps a single value as an array of one element, and its operators show that.</summary>
+    private static JsonValue? ElementAt(JsonValue json, long index) =>
+        json is JsonArray array ? array.ElementAt(index) : json is not JsonObject && index is 0 or -1 ? json : null;
+
+    private static SqlValue[] PathOf(SqlValue path) => path.Array.Lengths.Length <= 1
+        ? path.Array.Elements : throw new SqlException(SqlState.ArraySubscriptError, "wrong number of array subscripts");
+
     private static void AddJsonbAccess(FunctionCatalog catalog)
     {
         catalog.AddOperator("->(jsonb, text) jsonb",
             static (arguments, _) => ToJsonb((arguments[0].Json as JsonObject)?.Step(arguments[1].Text)));
         catalog.AddOperator("->(jsonb, int4) jsonb",
-            static (arguments, _) => ToJsonb((arguments[0].Json as JsonArray)?.ElementAt(arguments[1].Integer)));
+            static (arguments, _) => ToJsonb(ElementAt(arguments[0].Json, arguments[1].Integer)));
         catalog.AddOperator("->>(jsonb, text) text",
             static (arguments, _) => ToText((arguments[0].Json as JsonObject)?.Step(arguments[1].Text)));
         catalog.AddOperator("->>(jsonb, int4) text",
-            static (arguments, _) => ToText((arguments[0].Json as JsonArray)?.ElementAt(arguments[1].Integer)));
+            static (arguments, _) => ToText(ElementAt(arguments[0].Json, arguments[1].Integer)));
         catalog.AddOperator("#>(jsonb, text[]) jsonb",
             static (arguments, _) => ToJsonb(Follow(arguments[0].Json, arguments[1].Array.Elements)));
         catalog.AddOperator("#>>(jsonb, text[]) text",
@@ -182,15 +189,15 @@ internal static class JsonFunctions
         catalog.AddOperator("-(jsonb, int4) jsonb",
             static (arguments, _) => SqlValue.From(RemoveAt(arguments[0].Json, arguments[1].Integer)));
         catalog.AddOperator("#-(jsonb, text[]) jsonb", static (arguments, _) =>
-            SqlValue.From(JsonChange.Apply(arguments[0].Json, arguments[1].Array.Elements, null, JsonChange.Mode.Remove)));
+            SqlValue.From(JsonChange.Apply(arguments[0].Json, PathOf(arguments[1]), null, JsonChange.Mode.Remove)));
         catalog.Add("jsonb_set(jsonb_in jsonb, path text[], replacement jsonb, create_if_missing bool = true) jsonb",
             static (arguments, _) => SqlValue.From(JsonChange.Apply(arguments[0].Json,
-            arguments[1].Array.Elements, arguments[2].Json, arguments.Length < 4 || arguments[3].Boolean
+            PathOf(arguments[1]), arguments[2].Json, arguments.Length < 4 || arguments[3].Boolean
                 ? JsonChange.Mode.Set
                 : JsonChange.Mode.Replace)));
         catalog.Add("jsonb_insert(jsonb_in jsonb, path text[], replacement jsonb, insert_after bool = false) jsonb",
             static (arguments, _) => SqlValue.From(JsonChange.Apply(arguments[0].Json,
-            arguments[1].Array.Elements, arguments[2].Json, arguments.Length > 3 && arguments[3].Boolean
+            PathOf(arguments[1]), arguments[2].Json, arguments.Length > 3 && arguments[3].Boolean
                 ? JsonChange.Mode.InsertAfter
                 : JsonChange.Mode.Insert)));
         catalog.Add("jsonb_strip_nulls(jsonb) jsonb", static (arguments, _) => SqlValue.From(StripNulls(arguments[0].Json)));
@@ -217,11 +224,10 @@ internal static class JsonFunctions
                 return SqlValue.Null;
             JsonChange.Mode mode = arguments.Length < 4 || arguments[3].Boolean ? JsonChange.Mode.Set : JsonChange.Mode.Replace;
             string treatment = arguments.Length < 5 ? "use_json_null" : arguments[4].IsNull ? "" : arguments[4].Text;
-            (JsonValue json, SqlValue[] path) = (arguments[0].Json, arguments[1].Array.Elements);
+            (JsonValue json, SqlValue[] path) = (arguments[0].Json, PathOf(arguments[1]));
             return (arguments[2].IsNull, treatment) switch
             {
-                (false, "use_json_null" or "raise_exception" or "delete_key" or "return_target") =>
-                    SqlValue.From(JsonChange.Apply(json, path, arguments[2].Json, mode)),
+                (false, not "") => SqlValue.From(JsonChange.Apply(json, path, arguments[2].Json, mode)),
                 (true, "use_json_null") => SqlValue.From(JsonChange.Apply(json, path, JsonValue.Null, mode)),
                 (true, "delete_key") => SqlValue.From(JsonChange.Apply(json, path, null, JsonChange.Mode.Remove)),
                 (true, "return_target") => arguments[0],

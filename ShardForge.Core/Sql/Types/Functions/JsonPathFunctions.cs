@@ -14,31 +14,36 @@ internal static class JsonPathFunctions
     public static void AddTo(FunctionCatalog catalog)
     {
         catalog.AddOperator("@?(jsonb, jsonpath) bool", static (arguments, context) =>
-            Run([arguments[0], arguments[1]], context, usesZone: false, isSilent: true) is { } found
-                ? SqlValue.From(found.Count > 0) : SqlValue.Null);
+            Exists(arguments, context, usesZone: false, isSilent: true));
         catalog.AddOperator("@@(jsonb, jsonpath) bool", static (arguments, context) =>
-            ToBoolean(Run([arguments[0], arguments[1]], context, usesZone: false, isSilent: true), isSilent: true));
+            ToBoolean(Run(arguments, context, usesZone: false, isSilent: true).Found, isSilent: true));
         foreach (string ending in new[] { "", "_tz" })
         {
             bool usesZone = ending.Length > 0;
             Volatility volatility = usesZone ? Volatility.Stable : Volatility.Immutable;
             catalog.Add($"jsonb_path_exists{ending}{Arguments} bool", (arguments, context) =>
-                Run(arguments, context, usesZone) is { } found ? SqlValue.From(found.Count > 0) : SqlValue.Null, volatility);
+                Exists(arguments, context, usesZone, IsSilent(arguments)), volatility);
             catalog.Add($"jsonb_path_match{ending}{Arguments} bool", (arguments, context) =>
-                ToBoolean(Run(arguments, context, usesZone), IsSilent(arguments)), volatility);
+                ToBoolean(Run(arguments, context, usesZone).Found, IsSilent(arguments)), volatility);
             catalog.Add($"jsonb_path_query_array{ending}{Arguments} jsonb", (arguments, context) =>
-                SqlValue.From(new JsonArray(Run(arguments, context, usesZone) ?? [])), volatility);
+                SqlValue.From(new JsonArray(Run(arguments, context, usesZone).Found)), volatility);
             catalog.Add($"jsonb_path_query_first{ending}{Arguments} jsonb", (arguments, context) =>
-                Run(arguments, context, usesZone) is [var first, ..] ? SqlValue.From(first) : SqlValue.Null, volatility);
+                Run(arguments, context, usesZone).Found is [var first, ..] ? SqlValue.From(first) : SqlValue.Null, volatility);
             catalog.AddRows($"jsonb_path_query{ending}{Arguments} jsonb", _ => (arguments, context) =>
-                (Run(arguments, context, usesZone) ?? []).Select(static item => new[] { SqlValue.From(item) }));
+                Run(arguments, context, usesZone).Found.Select(static item => new[] { SqlValue.From(item) }));
         }
     }
 
     private static bool IsSilent(ReadOnlySpan<SqlValue> arguments) => arguments.Length > 3 && arguments[3].Boolean;
 
-    /// <returns>Null: it failed silently.</returns>
-    private static List<JsonValue>? Run(ReadOnlySpan<SqlValue> arguments, EvaluationContext context, bool usesZone, bool isSilent = false)
+    /// <summary>A strict path is followed to its end, so that no error is missed.</summary>
+    private static SqlValue Exists(ReadOnlySpan<SqlValue> arguments, EvaluationContext context, bool usesZone, bool isSilent) =>
+        Run(arguments, context, usesZone, isSilent, countMax: arguments[1].JsonPath.IsStrict ? int.MaxValue : 1) is (var found, false)
+            ? SqlValue.From(found.Count > 0) : SqlValue.Null;
+
+    /// <returns>After a silent failure, what was found before it.</returns>
+    private static (List<JsonValue> Found, bool HasFailed) Run(
+        ReadOnlySpan<SqlValue> arguments, EvaluationContext context, bool usesZone, bool isSilent = false, int countMax = int.MaxValue)
     {
         JsonValue variables = arguments.Length > 2 ? arguments[2].Json : new JsonObject([]);
         if (variables is not JsonObject)
@@ -49,17 +54,20 @@ internal static class JsonPathFunctions
             };
         }
 
+        List<JsonValue> found = [];
         try
         {
-            return new PathEvaluator(arguments[1].JsonPath, arguments[0].Json, variables, context, usesZone).Run();
+            foreach (JsonValue item in new PathEvaluator(arguments[1].JsonPath, arguments[0].Json, variables, context, usesZone).Run().Take(countMax))
+                found.Add(item);
+            return (found, false);
         }
         catch (SqlException error) when ((isSilent || IsSilent(arguments)) && PathItems.IsAboutData(error))
         {
-            return null;
+            return (found, true);
         }
     }
 
-    private static SqlValue ToBoolean(List<JsonValue>? found, bool isSilent) => found switch
+    private static SqlValue ToBoolean(List<JsonValue> found, bool isSilent) => found switch
     {
         [JsonBoolean boolean] => SqlValue.From(boolean.Value),
         [{ TypeName: "null" }] => SqlValue.Null,

@@ -48,7 +48,9 @@ internal static class MathFunctions
         catalog.Add("to_char(numeric, text) text", static (arguments, _) =>
             SqlValue.From(NumberTemplate.Format(arguments[0].Numeric, arguments[1].Text)), Volatility.Stable);
         catalog.Add("to_number(text, text) numeric", static (arguments, _) =>
-            SqlValue.From(NumberTemplate.Parse(arguments[0].Text, arguments[1].Text)), Volatility.Stable);
+            arguments[1].Text.Length == 0
+                ? SqlValue.Null : SqlValue.From(new NumberTemplateReader(arguments[0].Text, new NumberTemplate(arguments[1].Text)).Read()),
+            Volatility.Stable);
     }
 
     private static void AddNumeric(FunctionCatalog catalog, string name, Func<SqlNumeric, SqlNumeric> function) =>

@@ -5,7 +5,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>to_char(n, 'FM9,999.00')</c> and <c>to_number</c>: the second half of chapter 9.8 of PostgreSQL's manual.</summary>
+/// <summary><c>to_char(n, 'FM9,999.00')</c>: the second half of chapter 9.8 of PostgreSQL's manual.</summary>
 /// <remarks>9 and 0 are places for digits; from the first 0 on they are filled with zeros. The sign stands right before the first digit,
 /// unless the template has a place for it.</remarks>
 internal sealed class NumberTemplate
@@ -28,8 +28,9 @@ internal sealed class NumberTemplate
     private readonly int _firstZero = int.MaxValue; // place of the first 0 before the point
     private readonly int _lastZero = -1;            // place of the last 0 behind it
     private int _fractionPlaces;
+    private bool _keepsMinus;                       // of a float that is rounded to zero
 
-    private NumberTemplate(string template)
+    public NumberTemplate(string template)
     {
         bool isBehindPoint = false;
         bool isBehindShift = false;
@@ -38,6 +39,8 @@ internal sealed class NumberTemplate
             string piece = template[at] == '"' ? Quoted(template, at)
                 : template.AsSpan(at).StartsWith(EscapedQuote) ? EscapedQuote : Find(template.AsSpan(at)) ?? template[at].ToString();
             at += piece.Length;
+            if (DescribeClash(piece, isBehindPoint) is { } clash)
+                throw new SqlException(SqlState.SyntaxError, clash);
             _isUnpadded |= piece == "FM";
             isBehindPoint |= piece is "." or "D";
             isBehindShift |= piece == "V";
@@ -57,6 +60,34 @@ internal sealed class NumberTemplate
         }
     }
 
+    public IReadOnlyList<string> Pieces => _pieces;
+
+    public int WholePlaces => _wholePlaces;
+
+    public int FractionPlaces => _fractionPlaces;
+
+    public int Shift => _shift;
+
+    public bool IsUnpadded => _isUnpadded;
+
+    /// <returns>Null: the piece may follow those before it.</returns>
+    private string? DescribeClash(string piece, bool isBehindPoint)
+    {
+        string[] rivals = piece switch
+        {
+            "S" => ["S", "MI", "PL", "SG", "PR"],
+            "MI" or "PL" or "SG" => ["S"],
+            "PR" => ["S", "MI", "PL", "SG"],
+            "9" or "0" => ["PR"],
+            "." or "D" => [".", "D", "V"],
+            "EEEE" => ["S", "MI", "PL", "SG", "PR", "RN", "rn", "V"],
+            _ => [],
+        };
+        string? rival = piece == "EEEE" && _isUnpadded ? "FM" : piece == "V" && isBehindPoint ? "."
+            : s_pieces.Contains(piece, StringComparer.OrdinalIgnoreCase) && _pieces.Contains("EEEE") ? "EEEE" : Array.Find(rivals, _pieces.Contains);
+        return rival is null ? null : $"cannot use \"{piece}\" after \"{rival}\"";
+    }
+
     private static string Quoted(string template, int at)
     {
         int end = at;
@@ -64,7 +95,7 @@ internal sealed class NumberTemplate
         return template[at..end];
     }
 
-    private static string Unquoted(string piece)
+    public static string Unquoted(string piece)
     {
         int at = 0;
         return piece[0] == '"' ? TimeTemplate.ReadQuoted(piece, ref at) : piece == EscapedQuote ? "\"" : piece;
@@ -75,7 +106,7 @@ internal sealed class NumberTemplate
         foreach (string piece in s_pieces)
         {
             if (rest.StartsWith(piece, StringComparison.OrdinalIgnoreCase))
-                return piece == "TH" ? rest[..2].ToString() : piece;
+                return piece is "TH" or "RN" && char.IsLower(rest[0]) ? piece.ToLowerInvariant() : piece;
         }
 
         return null;
@@ -84,7 +115,8 @@ internal sealed class NumberTemplate
     public static string Format(SqlNumeric value, string template) => new NumberTemplate(template).Format(value);
 
     private string Format(SqlNumeric value) =>
-        _pieces.Contains("RN") ? FormatRoman(value) : _pieces.Contains("EEEE") ? FormatScientific(value) : FormatPlain(value);
+        _pieces.Count == 0 ? "" : _pieces.Contains("RN") ? FormatRoman(value)
+        : _pieces.Contains("rn") ? FormatRoman(value).ToLowerInvariant() : _pieces.Contains("EEEE") ? FormatScientific(value) : FormatPlain(value);
 
     /// <summary>Halves of a float are rounded to even, as C's library does, and no places are shown beyond its precision.</summary>
     public static string Format(double value, int significantDigits, string template)
@@ -94,6 +126,7 @@ internal sealed class NumberTemplate
             return parsed.Format(SqlNumeric.From(value, significantDigits));
         int wholeDigits = Math.Abs(value).ToString("F0", CultureInfo.InvariantCulture).Length;
         parsed._fractionPlaces = Math.Clamp(significantDigits - wholeDigits, 0, parsed._fractionPlaces);
+        parsed._keepsMinus = double.IsNegative(value);
         int places = parsed._fractionPlaces + parsed._shift;
         // A half is exact in binary only where it is a multiple of a power of two.
         bool isHalf = places <= 15 && double.IsOddInteger(Math.ScaleB(value, places + 1));
@@ -108,7 +141,7 @@ internal sealed class NumberTemplate
         SqlNumeric rounded = value.IsFinite
             ? (value * SqlNumeric.From((long)Math.Pow(10, _shift))).Round(_fractionPlaces)
             : SqlNumeric.Zero;
-        bool isNegative = (value.IsFinite ? rounded.Sign : value.IsNaN ? 0 : value.Sign) < 0;
+        bool isNegative = _keepsMinus || (value.IsFinite ? rounded.Sign : value.IsNaN ? 0 : value.Sign) < 0;
         string digits = BigInteger.Abs(rounded.Digits).ToString(CultureInfo.InvariantCulture).PadLeft(_fractionPlaces + 1, '0');
         string whole = digits[..(digits.Length - _fractionPlaces)].TrimStart('0');
         string fraction = digits[(digits.Length - _fractionPlaces)..];
@@ -118,7 +151,7 @@ internal sealed class NumberTemplate
             (whole, fraction) = ("NaN", "");
         else if (!value.IsFinite && !value.IsNaN && _wholePlaces >= "Infinity".Length)
             (whole, fraction) = ("Infinity", "");
-        else if (whole.Length > _wholePlaces || !value.IsFinite)
+        else if (Math.Max(whole.Length, 1) > _wholePlaces || !value.IsFinite)
             (whole, fraction) = (new string('#', _wholePlaces), new string('#', _fractionPlaces));
         if (_isUnpadded)
             fraction = fraction[..Math.Clamp(_lastZero + 1, fraction.TrimEnd('0').Length, fraction.Length)];
@@ -135,13 +168,15 @@ internal sealed class NumberTemplate
         bool isBracketed = _pieces.Contains("PR");
         // What stands right before the first digit.
         string pending = isBracketed ? isNegative ? "<" : _isUnpadded ? "" : " "
-            : _pieces[0] == "S" ? isNegative ? "-" : "+"
+            : HasLeadingSign ? isNegative ? "-" : "+"
             : _pieces.Exists(piece => piece is "S" or "MI" or "SG") ? ""
             : isNegative ? "-" : _isUnpadded ? "" : " ";
+        string closing = isBracketed ? isNegative ? ">" : _isUnpadded ? "" : " " : _pieces.Contains("S") && !HasLeadingSign ? isNegative ? "-" : "+" : "";
+        int lastPlace = _pieces.FindLastIndex(IsPlace);
         int place = 0;
         int fractionPlace = 0;
         bool isBehindPoint = false;
-        foreach (string piece in _pieces)
+        foreach ((int at, string piece) in _pieces.Index())
         {
             switch (piece)
             {
@@ -172,27 +207,32 @@ internal sealed class NumberTemplate
                 case "," or "G":
                     text.Append(place > firstDigit || isBehindPoint ? "," : _isUnpadded ? "" : " ");
                     break;
-                case "S" when text.Length == 0 && place == 0:
-                    break;
-                case "TH" or "th" or "Th" or "tH":
+                case "TH" or "th":
                     text.Append(isBehindPoint ? "" : Ordinal(piece, whole, isNegative));
                     break;
                 default:
                     text.Append(FormatSign(piece, isNegative) ?? Unquoted(piece));
                     break;
             }
+
+            text.Append(at == lastPlace ? closing : "");
         }
 
-        return text.Append(pending).Append(!isBracketed ? "" : isNegative ? ">" : _isUnpadded ? "" : " ").ToString();
+        return text.ToString();
     }
+
+    private static bool IsPlace(string piece) => piece is "9" or "0" or "." or "D";
+
+    /// <summary>S stands before a place of the whole part; else the sign follows the last digit.</summary>
+    private bool HasLeadingSign => _pieces.IndexOf("S") is >= 0 and int at && _pieces.Take(at).Count(IsPlace) < _wholePlaces;
 
     private string? FormatSign(string piece, bool isNegative) => piece switch
     {
-        "S" or "SG" => isNegative ? "-" : "+",
+        "SG" => isNegative ? "-" : "+",
         "MI" => isNegative ? "-" : _isUnpadded ? "" : " ",
         "PL" => isNegative ? _isUnpadded ? "" : " " : "+",
-        "L" => _isUnpadded ? "" : " ",
-        "V" or "B" or "PR" => "",
+        "L" => " ",
+        "S" or "V" or "B" or "PR" => "",
         _ => null,
     };
 
@@ -238,38 +278,5 @@ internal sealed class NumberTemplate
         }
 
         return _isUnpadded ? text.ToString() : text.ToString().PadLeft(Width);
-    }
-
-    // ---- back
-
-    /// <summary>Digits, point and sign of the text count; where the template has a place for another sign, one is skipped.</summary>
-    public static SqlNumeric Parse(string text, string template)
-    {
-        NumberTemplate parsed = new(template);
-        if (parsed._pieces.Find(piece => piece is "RN" or "EEEE") is { } piece)
-            throw SqlException.NotSupported($"\"{piece}\" for input");
-        StringBuilder number = new();
-        bool isNegative = false;
-        int places = parsed._wholePlaces;
-        foreach (char c in text)
-        {
-            if (char.IsAsciiDigit(c) && places-- > 0)
-            {
-                number.Append(c);
-            }
-            else if (c == '.' && parsed._fractionPlaces > 0 && !number.ToString().Contains('.', StringComparison.Ordinal))
-            {
-                number.Append(c);
-                places = parsed._fractionPlaces;
-            }
-            else
-            {
-                isNegative |= c is '-' or '<';
-            }
-        }
-
-        return NumericText.TryParse(number.ToString(), out SqlNumeric value)
-            ? isNegative ? -value : value
-            : throw new SqlException(SqlState.InvalidText, $"invalid input syntax for type numeric: \"{text}\"");
     }
 }

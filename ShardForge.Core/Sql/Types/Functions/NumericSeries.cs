@@ -72,10 +72,10 @@ internal static class NumericSeries
 
     public static SqlNumeric Log(SqlNumeric @base, SqlNumeric value)
     {
-        CheckLogarithm(@base);
-        CheckLogarithm(value);
         if (@base.IsNaN || value.IsNaN)
             return SqlNumeric.NaN;
+        CheckLogarithm(@base);
+        CheckLogarithm(value);
         if (!@base.IsFinite || !value.IsFinite)
             return @base.IsFinite ? SqlNumeric.Infinity : value.IsFinite ? SqlNumeric.Zero : SqlNumeric.NaN;
         int places = ToPlaces(SignificantDigits - (WeightOfLn(value) - WeightOfLn(@base)),

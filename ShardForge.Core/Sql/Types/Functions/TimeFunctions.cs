@@ -119,45 +119,11 @@ internal static class TimeFunctions
             SqlValue.From(IntervalMath.Age(Today(context), arguments[0].Integer)), Volatility.Stable);
         catalog.Add("age(timestamptz) interval", static (arguments, context) =>
             SqlValue.From(IntervalMath.Age(Today(context), context.TimeZone.ToLocal(arguments[0].Integer))), Volatility.Stable);
-        AddOverlaps(catalog);
+        TimeOverlaps.AddTo(catalog);
     }
 
     private static long Today(EvaluationContext context) =>
         Calendar.Split(context.TimeZone.ToLocal(context.TransactionStart)).Days * Calendar.MicrosecondsPerDay;
-
-    /// <summary>Half-open spans, whose ends may come in either order.</summary>
-    private static void AddOverlaps(FunctionCatalog catalog)
-    {
-        foreach (string type in new[] { "timestamp", "timestamptz", "time" })
-        {
-            bool isTime = type == "time";
-            foreach (string first in new[] { type, "interval" })
-            {
-                foreach (string second in new[] { type, "interval" })
-                {
-                    catalog.Add($"overlaps({type}, {first}, {type}, {second}) bool", (arguments, context) => SqlValue.From(Overlap(
-                        arguments[0].Integer, EndOf(arguments[0].Integer, arguments[1], first == "interval", isTime, context),
-                        arguments[2].Integer, EndOf(arguments[2].Integer, arguments[3], second == "interval", isTime, context))),
-                        type == "timestamptz" ? Volatility.Stable : Volatility.Immutable);
-                }
-            }
-        }
-    }
-
-    /// <summary>Of a span that is given by its end or by its length.</summary>
-    private static long EndOf(long start, SqlValue end, bool isLength, bool isTime, EvaluationContext context)
-    {
-        if (!isLength)
-            return end.Integer;
-        return isTime ? Turn(start, end.Interval.Microseconds).Integer : IntervalMath.AddTo(start, end.Interval, context.TimeZone);
-    }
-
-    private static bool Overlap(long start, long end, long otherStart, long otherEnd)
-    {
-        (start, end) = (Math.Min(start, end), Math.Max(start, end));
-        (otherStart, otherEnd) = (Math.Min(otherStart, otherEnd), Math.Max(otherStart, otherEnd));
-        return start == otherStart || (start < otherStart ? otherStart < end : start < otherEnd);
-    }
 
     private static void AddTimes(FunctionCatalog catalog)
     {
@@ -178,7 +144,7 @@ internal static class TimeFunctions
     }
 
     /// <summary>A clock goes on at midnight.</summary>
-    private static SqlValue Turn(long time, long microseconds) =>
+    public static SqlValue Turn(long time, long microseconds) =>
         SqlValue.From(Calendar.Modulo(time + (microseconds % Calendar.MicrosecondsPerDay), Calendar.MicrosecondsPerDay));
 
     private static SqlValue Turn(TimeWithZone time, long microseconds) =>
@@ -241,7 +207,7 @@ internal static class TimeFunctions
         (long year, long month, long day) = (arguments[0].Integer, arguments[1].Integer, arguments[2].Integer);
         long astronomical = year < 0 ? year + 1 : year;
         bool exists = year != 0 && month is >= 1 and <= 12 && day >= 1 && day <= Calendar.DaysInMonth(astronomical, (int)month);
-        return exists
+        return exists && astronomical is >= -4713 and <= Calendar.DateYearMax
             ? Calendar.ToDays(astronomical, (int)month, (int)day)
             : throw new SqlException(SqlState.DateTimeOverflow, $"date field value out of range: {year}-{month:D2}-{day:D2}");
     }
@@ -267,10 +233,10 @@ internal static class TimeFunctions
         double seconds = arguments.Length > 6 ? arguments[6].Float : 0;
         long months = (parts[0] * 12) + parts[1];
         long days = (parts[2] * 7) + parts[3];
-        if (months != (int)months || days != (int)days || !double.IsFinite(seconds))
-            throw Calendar.OutOfRange("interval");
-        long time = (parts[4] * Calendar.MicrosecondsPerHour) + (parts[5] * Calendar.MicrosecondsPerMinute);
-        return SqlValue.From(new SqlInterval(time + (long)Math.Round(seconds * Calendar.MicrosecondsPerSecond), (int)days, (int)months));
+        Int128 time = ((Int128)parts[4] * Calendar.MicrosecondsPerHour) + (parts[5] * Calendar.MicrosecondsPerMinute)
+            + (Int128)Math.Clamp(Math.Round(seconds * Calendar.MicrosecondsPerSecond), -1e30, 1e30);
+        return months != (int)months || days != (int)days || double.IsNaN(seconds) || time != (long)time
+            ? throw Calendar.OutOfRange("interval") : SqlValue.From(new SqlInterval((long)time, (int)days, (int)months));
     }
 
     // ---- zones
@@ -308,17 +274,20 @@ internal static class TimeFunctions
 
     private static void AddTemplates(FunctionCatalog catalog)
     {
-        catalog.Add("to_char(timestamp, text) text", static (arguments, _) => Calendar.IsFinite(arguments[0].Integer)
+        catalog.Add("to_char(timestamp, text) text", static (arguments, _) => HasText(arguments)
             ? SqlValue.From(TimeTemplate.Format(arguments[0].Integer, null, arguments[1].Text))
             : SqlValue.Null, Volatility.Stable);
-        catalog.Add("to_char(timestamptz, text) text", static (arguments, context) => Calendar.IsFinite(arguments[0].Integer)
+        catalog.Add("to_char(timestamptz, text) text", static (arguments, context) => HasText(arguments)
             ? SqlValue.From(TimeTemplate.Format(arguments[0].Integer, context.TimeZone, arguments[1].Text))
             : SqlValue.Null, Volatility.Stable);
-        catalog.Add("to_char(interval, text) text", static (arguments, _) =>
-            SqlValue.From(TimeTemplate.Format(arguments[0].Interval, arguments[1].Text)), Volatility.Stable);
+        catalog.Add("to_char(interval, text) text", static (arguments, _) => arguments[1].Text.Length > 0
+            ? SqlValue.From(TimeTemplate.Format(arguments[0].Interval, arguments[1].Text))
+            : SqlValue.Null, Volatility.Stable);
         catalog.Add("to_timestamp(text, text) timestamptz", static (arguments, context) =>
             SqlValue.From(new TimeTemplateReader(arguments[0].Text, arguments[1].Text).ToUtc(context.TimeZone)), Volatility.Stable);
         catalog.Add("to_date(text, text) date", static (arguments, _) =>
             SqlValue.From(Calendar.Split(new TimeTemplateReader(arguments[0].Text, arguments[1].Text).Local).Days), Volatility.Stable);
+
+        static bool HasText(ReadOnlySpan<SqlValue> arguments) => Calendar.IsFinite(arguments[0].Integer) && arguments[1].Text.Length > 0;
     }
 }

@@ -33,13 +33,14 @@ internal static class TimeTemplate
     public static List<Piece> Split(string template)
     {
         List<Piece> pieces = [];
-        bool isUnpadded = false;
+        bool isUnpadded = false, isTranslated = false;
         for (int at = 0; at < template.Length;)
         {
             ReadOnlySpan<char> rest = template.AsSpan(at);
-            if (rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase) || rest.StartsWith("FX") || rest.StartsWith("TM"))
+            if (rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase) || rest.StartsWith("FX") || rest is ['T', 'M', ..] or ['t', 'm', ..])
             {
-                isUnpadded |= rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase) || rest.StartsWith("TM");
+                isUnpadded |= rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase);
+                isTranslated |= rest[0] is 'T' or 't';
                 at += 2;
                 continue;
             }
@@ -49,9 +50,10 @@ internal static class TimeTemplate
             {
                 at += name.Length;
                 bool hasOrdinal = at + 2 <= template.Length && template.AsSpan(at, 2).Equals("th", StringComparison.OrdinalIgnoreCase);
+                isUnpadded |= isTranslated && name.ToUpperInvariant() is "MONTH" or "DAY";
                 pieces.Add(new Piece(name, "", isUnpadded, hasOrdinal ? template.Substring(at, 2) : ""));
                 at += hasOrdinal ? 2 : 0;
-                isUnpadded = false;
+                isUnpadded = isTranslated = false;
             }
             else if (rest[0] == '"')
             {
@@ -149,8 +151,14 @@ internal static class TimeTemplate
             "YY" => Signed(years % 100, 2),
             "Y" => Signed(years % 10, 1),
             "MM" => Signed(months, 2),
-            "DD" => Signed(interval.Days, 2),
-            "DDD" => Signed((years * 360L) + (months * 30) + interval.Days, 3),
+            "Y,YYY" => string.Create(CultureInfo.InvariantCulture, $"{years / 1000},{Number(piece, years % 1000, 3)}"),
+            "RM" or "rm" => interval.Months == 0 ? ""
+                : FormatDate(piece, Calendar.ToDays(2000, months == 0 ? years > 0 ? 12 : 1 : months > 0 ? months : 13 + months, 1)),
+            "DD" => Number(piece, interval.Days, 2),
+            "W" => Number(piece, ((interval.Days - 1L) / 7) + 1, 1),
+            "WW" => Number(piece, (((interval.Months * 30L) + interval.Days - 1) / 7) + 1, 2),
+            ['I', ..] or "J" => throw SqlException.NotSupported($"\"{piece.Name}\" for an interval"),
+            "DDD" => Number(piece, (interval.Months * 30L) + interval.Days, 3),
             "HH24" => Signed(hour, 2),
             "HH" or "HH12" => Signed(hour % 12 == 0 ? 12 : hour % 12, 2),
             "MI" => Signed(time / Calendar.MicrosecondsPerMinute % 60, 2),
@@ -158,6 +166,8 @@ internal static class TimeTemplate
             "Q" => months == 0 ? "" : Signed(((months - 1) / 3) + 1, 1),
             "CC" => Signed(years / 100, 2),
             "SSSS" or "SSSSS" => (time / Calendar.MicrosecondsPerSecond).ToString(CultureInfo.InvariantCulture),
+            "MS" or "US" or ['F', 'F', _] when time % Calendar.MicrosecondsPerSecond < 0 => FormatTime(piece, 0)!.Length is var digits
+                ? Number(piece, time % Calendar.MicrosecondsPerSecond / (long)Math.Pow(10, 6 - digits), digits) : null,
             "MS" or "US" or ['F', 'F', _] or "AM" or "PM" or "am" or "pm" or "A.M." or "P.M." or "a.m." or "p.m." =>
                 FormatTime(piece, Calendar.Modulo(time, Calendar.MicrosecondsPerDay)),
             _ => null,

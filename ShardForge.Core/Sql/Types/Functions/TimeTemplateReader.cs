@@ -198,6 +198,8 @@ internal sealed class TimeTemplateReader
         if (this["J"] != 0)
             return this["J"] - JulianDayOf2000;
         long year = GetYear();
+        if (this["YYYY"] == 0 && this["CC"] == 0 && (this["IDDD"] != 0 || this["DDD"] != 0 || this["WW"] != 0))
+            throw Invalid("cannot calculate day of year without year information");
         long first = Calendar.ToDays(year, 1, 1);
         if (this["IW"] != 0 || this["IDDD"] != 0)
         {

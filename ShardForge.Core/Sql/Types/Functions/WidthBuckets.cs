@@ -44,7 +44,7 @@ internal static class WidthBuckets
         if (isAscending ? value < low : value > low)
             return 0;
         if (isAscending ? value >= high : value <= high)
-            return count + 1;
+            return count < int.MaxValue ? count + 1 : throw new SqlException(SqlState.NumberOutOfRange, "integer out of range");
         return (long)((value - low) * SqlNumeric.From(count) / (high - low)).Truncate(0).Digits + 1;
     }
 }

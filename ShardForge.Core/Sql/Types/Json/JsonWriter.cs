@@ -43,7 +43,8 @@ internal static class JsonWriter
     /// <summary>Dates have the T of ISO 8601, and offsets their minutes.</summary>
     private static string FormatText(SqlType type, SqlValue value, EvaluationContext context)
     {
-        string text = type.Format.Format(value, context.DateStyle == DateStyle.Iso ? context : context with { DateStyle = DateStyle.Iso });
+        bool isMoment = type == SqlTypes.Date || type == SqlTypes.Timestamp || type == SqlTypes.TimestampTz;
+        string text = type.Format.Format(value, !isMoment || context.DateStyle == DateStyle.Iso ? context : context with { DateStyle = DateStyle.Iso });
         if (type != SqlTypes.Timestamp && type != SqlTypes.TimestampTz)
             return text;
         text = text.Replace(' ', 'T').Replace("TBC", " BC", StringComparison.Ordinal);

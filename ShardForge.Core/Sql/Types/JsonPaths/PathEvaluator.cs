@@ -21,8 +21,22 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     /// <summary>Behind <c>.**</c> nothing that is missing is an error.</summary>
     private bool _ignoresMissing = !path.IsStrict;
 
+    /// <summary>Items are found one by one: those before an error are given, and a reader that stops early meets no later error.</summary>
     /// <exception cref="SqlException">The path does not fit the value.</exception>
-    public List<JsonValue> Run() => Evaluate(path.Body);
+    public IEnumerable<JsonValue> Run() => Stream(path.Body);
+
+    private IEnumerable<JsonValue> Stream(PathNode node) => node switch
+    {
+        PathSign sign => EvaluateOpened(sign.Operand).Select(item => PathItems.Sign(sign.Operator, item)),
+        PathStep step => Stream(step.Source).SelectMany(item => Open(step, item)).SelectMany(item =>
+        {
+            List<JsonValue> found = [];
+            _ignoresMissing = !_isStrict || HasDescendants(step.Source);
+            Take(step, item, found);
+            return found;
+        }),
+        _ => Evaluate(node),
+    };
 
     private List<JsonValue> Evaluate(PathNode node)
     {
@@ -54,10 +68,8 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     {
         bool ignoredMissing = _ignoresMissing;
         List<JsonValue> found = [];
-        foreach (JsonValue item in Evaluate(step.Source))
-            Take(step, item, opensArray: !_isStrict, found);
-        if ((_work += found.Count + 1) > WorkBeforeLooks)
-            context.Cancellation.ThrowIfCancellationRequested();
+        foreach (JsonValue item in Evaluate(step.Source).SelectMany(item => Open(step, item)))
+            Take(step, item, found);
 
         // What stands behind .** in the same row of steps is forgiven, too.
         if (step is not DescendantsStep && !HasDescendants(step.Source))
@@ -71,16 +83,14 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     private List<JsonValue> EvaluateOpened(PathNode node) =>
         _isStrict ? Evaluate(node) : [.. Evaluate(node).SelectMany(static item => item is JsonArray array ? array.Items : [item])];
 
-    private void Take(PathStep step, JsonValue item, bool opensArray, List<JsonValue> found)
-    {
-        bool isForElements = step is MemberStep or FilterStep || (step is MethodStep method && method.Name is not ("type" or "size"));
-        if (opensArray && isForElements && item is JsonArray array)
-        {
-            foreach (JsonValue element in array.Items)
-                Take(step, element, opensArray: false, found);
-            return;
-        }
+    private IReadOnlyList<JsonValue> Open(PathStep step, JsonValue item) =>
+        !_isStrict && item is JsonArray array && step is MemberStep or FilterStep or MethodStep { Name: not ("type" or "size") }
+            ? array.Items : [item];
 
+    private void Take(PathStep step, JsonValue item, List<JsonValue> found)
+    {
+        if (++_work > WorkBeforeLooks)
+            context.Cancellation.ThrowIfCancellationRequested();
         switch (step)
         {
             case MemberStep member:
@@ -228,6 +238,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         {
             foreach (JsonValue second in rights)
             {
+                _work++;
                 bool? holds = test(first, second);
                 if (holds is null && _isStrict)
                     return null;

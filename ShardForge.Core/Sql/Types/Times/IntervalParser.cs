@@ -158,16 +158,18 @@ internal ref struct IntervalParser
         int length = _rest.IndexOfAnyExcept(Texts.Letters);
         ReadOnlySpan<char> word = length < 0 ? _rest : _rest[..length];
         if (word.IsEmpty || word.Equals("ago", StringComparison.OrdinalIgnoreCase))
-            return IsBeforeTime() ? "day" : UnitOfFields();
+            return _rest.IsEmpty ? UnitOfFields() : IsBeforeTime() ? "day" : throw Invalid();
         _rest = _rest[word.Length..];
         return word.ToString().ToLowerInvariant();
     }
 
-    /// <summary>In <c>3 04:05</c> the number that stands alone counts days.</summary>
+    /// <summary>In <c>3 04:05</c> and <c>3 4 hours</c> the number that stands alone counts days.</summary>
     private readonly bool IsBeforeTime()
     {
-        int length = _rest.IndexOfAnyExcept(Texts.NumberSigns);
-        return (length < 0 ? _rest : _rest[..length]).Contains(':') || (!_rest.IsEmpty && length < 0 && UnitOfFields() == "hour");
+        StackGuard.Check();
+        IntervalParser next = this;
+        next._rest = _rest.IndexOfAnyExcept(Texts.NumberSigns) is >= 0 and int length ? _rest[length..] : [];
+        return _rest[..^next._rest.Length].Contains(':') || (next._rest.Length < _rest.Length && UnitOf(next.ReadUnit()) == Units.Hour);
     }
 
     private readonly string UnitOfFields()

@@ -1,0 +1,62 @@
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Times;
+
+namespace ShardForge.Tests.Sql.Types;
+
+/// <summary>What is called immutable is computed without a session: by the planner, in indexes and on other nodes.</summary>
+public sealed class VolatilityTests
+{
+    // Around a change of the clocks in the zone below.
+    private static readonly Dictionary<SqlType, string[]> s_samples = new()
+    {
+        [SqlTypes.Date] = ["2026-03-29", "2026-03-28"],
+        [SqlTypes.Timestamp] = ["2026-03-29 00:00", "2026-03-28 02:30", "2026-03-29 02:45"],
+        [SqlTypes.TimestampTz] = ["2026-03-29 00:00Z", "2026-03-28 23:30Z"],
+        [SqlTypes.Time] = ["02:30"],
+        [SqlTypes.TimeTz] = ["02:30+05"],
+        [SqlTypes.Interval] = ["1 day", "1 hour"],
+        [SqlTypes.Text] = ["day", "epoch", "UTC"],
+        [SqlTypes.Int4] = ["2"],
+        [SqlTypes.Float8] = ["1.5"],
+    };
+
+    private static readonly EvaluationContext s_other = new()
+    {
+        TimeZone = SqlTimeZone.Find("CET-1CEST,M3.5.0,M10.5.0/3"),
+        DateOrder = DateOrder.DayMonthYear,
+        DateStyle = DateStyle.German,
+        IntervalStyle = IntervalStyle.Iso8601,
+        TransactionStart = 1_000_000_000_000,
+    };
+
+    [Test]
+    public void Immutable_functions_give_the_same_in_every_session()
+    {
+        SqlFunction[] functions = [.. FunctionCatalog.BuiltIn.AllFunctions.Concat(FunctionCatalog.BuiltIn.AllOperators).Where(static each =>
+            each is { Kind: FunctionKind.Scalar, Volatility: Volatility.Immutable, Result.IsPseudo: false, Arguments.Count: <= 4 }
+            && each.Arguments.All(s_samples.ContainsKey))];
+
+        Assert.That(functions, Has.Length.GreaterThan(200));
+        Assert.That(functions.Where(static function => ArgumentsOf(function)
+            .Any(arguments => Call(function, arguments, EvaluationContext.Default) != Call(function, arguments, s_other))), Is.Empty);
+    }
+
+    private static IEnumerable<SqlValue[]> ArgumentsOf(SqlFunction function) => function.Arguments.Aggregate(
+        (IEnumerable<SqlValue[]>)[[]], static (lists, type) => lists.SelectMany(
+            _ => s_samples[type], (list, text) => (SqlValue[])[.. list, type.Format.Parse(text, EvaluationContext.Default)]));
+
+    private static string Call(SqlFunction function, SqlValue[] arguments, EvaluationContext context)
+    {
+        try
+        {
+            SqlValue result = function.Bind(function.Arguments)(arguments, context);
+            return result.IsNull ? "NULL" : function.Result.Format.Format(result, EvaluationContext.Default);
+        }
+        catch (SqlException error)
+        {
+            return error.SqlState;
+        }
+    }
+}
