@@ -27,6 +27,39 @@ public sealed class ThreeNodeTests
         Assert.That(await SqlAnswers.AnswerAsync(connection, "insert into users values (42, 'again')"), Is.EqualTo("ERROR 23505"));
     }
 
+    [TestCase("update accounts set balance = 70 where id = @id", 1, "71")]
+    [TestCase("update accounts set balance = 100 where id = @id", 1, "101")]
+    [TestCase("delete from accounts where id = @id", 0, "")]
+    public async Task An_update_begins_from_what_others_made_of_the_row_since_its_transaction_read_it(string other, int count, string left)
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await ExecuteAsync(cluster[0], "create table accounts (id int primary key, balance int not null)");
+        await ExecuteAsync(cluster[0], "insert into accounts select id, 100 from generate_series(1, 9) id");
+
+        // Each node reads rows that it leads and rows that others lead, and from the second on by a prepared plan.
+        for (int id = 1; id <= 9; id++)
+        {
+            await using ShardForgeConnection connection = await cluster[id % 3].Sql.OpenConnectionAsync();
+            await using DbTransaction transaction = await connection.BeginTransactionAsync();
+            await using DbCommand read = CommandOf(connection, "select balance from accounts where id = @id", id);
+            await using DbCommand add = CommandOf(connection, "update accounts set balance = balance + 1 where id = @id", id);
+            Assert.That(await read.ExecuteScalarAsync(), Is.EqualTo(100));
+            await ExecuteAsync(cluster[(id + 1) % 3], other.Replace("@id", $"{id}", StringComparison.Ordinal));
+
+            Assert.That(await add.ExecuteNonQueryAsync(), Is.EqualTo(count));
+            await transaction.CommitAsync();
+            Assert.That($"{await read.ExecuteScalarAsync()}", Is.EqualTo(left));
+        }
+    }
+
+    private static DbCommand CommandOf(DbConnection connection, string text, int id)
+    {
+        DbCommand command = connection.CreateCommand();
+        command.CommandText = text;
+        command.Parameters.Add(new ShardForgeParameter("id", id));
+        return command;
+    }
+
     private static async Task<int> ExecuteAsync(ShardForgeCluster node, string text)
     {
         await using DbCommand command = node.Sql.CreateCommand(text);

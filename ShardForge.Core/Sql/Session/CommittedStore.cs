@@ -33,6 +33,7 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 {
     // Of two transactions that insert one key, one fails in any case; the lock only makes it fail at its statement.
     private const int InsertLocksMax = 256;
+    private const int SeenRowsMax = 8;
 
     // With the moment at which they were read.
     private readonly List<(Timestamp ReadAt, byte[] Key)> _unchangedKeys = [];
@@ -40,6 +41,7 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     private readonly SnapshotReads _reads = client.Context.Reads;
     private Timestamp _readAt = transaction.Start;
     private SortedMap? _frozen;
+    private Queue<(byte[] Key, byte[] Value)>? _seen;
     private long _uncontendedCount;
     private bool _hasCatalogChanged;
     private (SharedKey Key, byte[]? Value)? _shared;        // what the statement was planned by
@@ -124,7 +126,15 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public byte[]? Peek(byte[] key) =>
         CanRenewSnapshot && Schema is null && !TryGetOwn(key, out _) && !Transaction.IsLocked(key)
-            ? client.Context.Local?.Peek(key, _readAt) : null;
+            ? client.Context.Local?.Peek(key, _readAt) ?? _seen?.FirstOrDefault(row => row.Key.AsSpan().SequenceEqual(key)).Value : null;
+
+    /// <summary>A query has fetched a row from another node. An update of it often follows, and then needs no read before its lock.</summary>
+    public void NoteSeen(byte[] key, byte[] value)
+    {
+        if ((_seen ??= new()).Count == SeenRowsMax)
+            _seen.Dequeue();
+        _seen.Enqueue((key, value));
+    }
 
     public Task UnlockAsync(byte[] key) => Transaction.UnlockAsync(key);
 

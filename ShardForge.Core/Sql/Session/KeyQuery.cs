@@ -80,8 +80,9 @@ internal sealed class KeyQuery
 
     /// <summary>The same where other nodes have to be asked.</summary>
     public async ValueTask<StatementResult?> TryRunAsync(
-        SqlSession session, IReadOnlyList<StatementParameter> parameters, TransactionWrites? own, CancellationToken cancellationToken)
+        SqlSession session, IReadOnlyList<StatementParameter> parameters, CommittedStore? store, CancellationToken cancellationToken)
     {
+        TransactionWrites? own = store?.Transaction.Writes;
         cancellationToken.ThrowIfCancellationRequested();
         StatementResult? result = TryRunNow(session, parameters, own);
         if (result is not null || !_isOneRow)
@@ -104,6 +105,8 @@ internal sealed class KeyQuery
                 version = catalogs.Version.GetNewestAsync(context, cancellationToken).AsTask();
             }
 
+            if (value is not null)
+                store?.NoteSeen(key, value);
             return catalogs.IsVersionOf(await version.ConfigureAwait(false), _plan.Catalog) ? Finish(run, row, key, value) : null;
         }
         catch (SqlException)

@@ -33,7 +33,7 @@ internal static class ShortWays
     /// <summary>The same in the open transaction, where other nodes may have to be asked.</summary>
     public static ValueTask<StatementResult?> TryRunAsync(SqlSession session, ScriptRun script) =>
         script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog(session.Engine.Catalogs)
-            ? query.TryRunAsync(session, script.Parameters, store.Transaction.Writes, script.Cancellation)
+            ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation)
             : new(TryRun(session, script.Text, script.Parameters));
 
     /// <summary>A query is about to take the ordinary way.</summary>

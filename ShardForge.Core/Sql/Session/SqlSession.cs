@@ -232,7 +232,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private async ValueTask<StatementResult> ReadAloneAsync(ScriptRun script, int index)
     {
         if (script is { Text.KeyQuery: { } query, ComputeParameters: null }
-            && await query.TryRunAsync(this, script.Parameters, own: null, script.Cancellation).ConfigureAwait(false) is { } found)
+            && await query.TryRunAsync(this, script.Parameters, store: null, script.Cancellation).ConfigureAwait(false) is { } found)
         {
             return found;
         }
