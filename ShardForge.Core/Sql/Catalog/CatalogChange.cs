@@ -24,8 +24,8 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// <summary>Puts schemas before the types and functions in an expression.</summary>
     public Func<string, string> Qualify { get; init; } = static text => text;
 
-    /// <summary>Spells the dates and times in an expression over some columns so that every session reads them as this one does.</summary>
-    public Func<string, IEnumerable<Column>, SqlType?, string> FixTimes { get; init; } = static (text, _, _) => text;
+    /// <summary>Spells the times and the names in strings of an expression so that every session reads them as this one does.</summary>
+    public Func<string, IEnumerable<Column>, SqlType?, string> FixLiterals { get; init; } = static (text, _, _) => text;
 
     public bool IsFinished { get; private set; }
 
@@ -57,7 +57,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         if (table is null)
             Forget(CatalogObjects.OidOf(old!.Id));
         else
-            table = WithOids(WithFixedTimes(WithSchemas(Check(table))));
+            table = WithOids(WithFixedLiterals(WithSchemas(Check(table))));
         foreach (int column in old is null || table is null
             ? [] : old.Columns.Select(static each => each.Id).Except(table.Columns.Select(static each => each.Id)))
             SetAccess(CatalogObjects.OidOf(old!.Id), column, grants: null);
@@ -115,14 +115,14 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     };
 
     // Those of an index are fixed when it is defined: before its entries are computed.
-    private Table WithFixedTimes(Table table) => table with
+    private Table WithFixedLiterals(Table table) => table with
     {
         Columns = [.. table.Columns.Select(column => column with
         {
-            Default = column.Default is null ? null : FixTimes(column.Default, [], column.Type),
-            Generated = column.Generated is null ? null : FixTimes(column.Generated, table.Columns, column.Type),
+            Default = column.Default is null ? null : FixLiterals(column.Default, [], column.Type),
+            Generated = column.Generated is null ? null : FixLiterals(column.Generated, table.Columns, column.Type),
         })],
-        Checks = [.. table.Checks.Select(check => check with { Condition = FixTimes(check.Condition, table.Columns, null) })],
+        Checks = [.. table.Checks.Select(check => check with { Condition = FixLiterals(check.Condition, table.Columns, null) })],
     };
 
     /// <summary>Parts that are new get their numbers; the others keep them, and a truncated table keeps its own.</summary>

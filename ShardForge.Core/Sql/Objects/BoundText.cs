@@ -10,6 +10,12 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Objects;
 
+/// <summary>What an object is about to be called.</summary>
+internal sealed record NewName(uint Oid, string Schema, string Name)
+{
+    public static NewName? Find(IReadOnlyList<NewName> names, uint oid) => names.FirstOrDefault(each => each.Oid == oid);
+}
+
 /// <summary>SQL that a definition keeps, with what its names mean.</summary>
 internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects, IReadOnlyList<UsedRelation> Relations)
 {
@@ -17,37 +23,54 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         .Select(static used => CatalogTypes.SourceOf(used.Oid))
         .Concat(Relations.Select(static used => CatalogObjects.OidOf(used.Id)));
 
-    /// <summary>The text with a schema before each name, and its times fixed, so that it means the same in every session.</summary>
-    public string Qualify() => Rename(oid: 0, "", "");
+    /// <summary>The text with a schema before each name, and its literals fixed, so that it means the same in every session.</summary>
+    public string Qualify() => Rename([]);
 
-    /// <summary>The same, with another name for one object.</summary>
+    /// <summary>The same, with other names for some objects.</summary>
     /// <remarks>A relation without an alias keeps its old name as one, since the rest of the text may say <c>users.id</c>.</remarks>
-    public string Rename(uint oid, string schema, string name)
+    public string Rename(IReadOnlyList<NewName> moved)
     {
         Dictionary<int, string> names = [];
         foreach (UsedObject used in Objects.Where(static used => used.LiteralType is null))
         {
             string prefix = (used.Oid & UserTypes.ArrayBit) == 0 ? "" : "_";
-            names[used.Position] = CatalogTypes.SourceOf(used.Oid) == oid ? Join(schema, prefix + name) : Join(used.Schema, used.Name);
+            names[used.Position] = NewName.Find(moved, CatalogTypes.SourceOf(used.Oid)) is { } now
+                ? Join(now.Schema, prefix + now.Name) : Join(used.Schema, used.Name);
         }
 
         foreach (UsedRelation used in Relations)
         {
-            string alias = used.Source.Alias is null && name != used.Name ? $" AS {Identifiers.Quote(used.Name)}" : "";
-            names[used.Source.Name.Position] = CatalogObjects.OidOf(used.Id) == oid
-                ? Join(schema, name) + alias : Join(used.Schema, used.Name);
+            NewName now = NewName.Find(moved, CatalogObjects.OidOf(used.Id)) ?? new(0, used.Schema, used.Name);
+            string alias = used.Source.Alias is null && now.Name != used.Name ? $" AS {Identifiers.Quote(used.Name)}" : "";
+            names[used.Source.Name.Position] = Join(now.Schema, now.Name) + alias;
         }
 
-        return Replace(Text, (tokens, at) => names.GetValueOrDefault(tokens[at].Position) ?? FindTime(tokens[at]));
+        return Replace(Text, (tokens, at) => names.GetValueOrDefault(tokens[at].Position) ?? FixLiteral(tokens, at, moved));
     }
 
-    /// <summary>The text with dates and times spelled so that no time zone, date style or later day changes what they mean.</summary>
-    public string FixTimes() => Replace(Text, (tokens, at) => FindTime(tokens[at]));
+    /// <summary>The text with dates, times and names in strings spelled so that no time zone, date style, search path or later day
+    /// changes what they mean.</summary>
+    public string FixLiterals() => Replace(Text, (tokens, at) => FixLiteral(tokens, at, []));
 
-    private string? FindTime(Token token) => token.Kind == TokenKind.String
-        && Objects.FirstOrDefault(used => used.Position == token.Position) is { Time: { } time, LiteralType: { } type }
-            ? ExpressionText.Write(new StringLiteral(0, type.Format.Format(time, EvaluationContext.Default)))
-            : null;
+    /// <summary>Whether a text that the catalog keeps may name a relation in a string.</summary>
+    public static bool MayNameRelation(string? text) =>
+        text is not null && text.Contains(SqlTypes.RegClass.Name, StringComparison.OrdinalIgnoreCase);
+
+    private string? FixLiteral(List<Token> tokens, int at, IReadOnlyList<NewName> moved)
+    {
+        if (tokens[at].Kind != TokenKind.String
+            || Objects.FirstOrDefault(each => each.Position == tokens[at].Position) is not { LiteralType: { } type } used)
+        {
+            return null;
+        }
+
+        if (used.Time is { } time)
+            return ExpressionText.Write(new StringLiteral(0, type.Format.Format(time, EvaluationContext.Default)));
+        if (type != SqlTypes.RegClass)
+            return null;
+        NewName now = NewName.Find(moved, used.Oid) ?? new(0, used.Schema, used.Name);
+        return ExpressionText.Write(new StringLiteral(0, Join(now.Schema, now.Name))) + (tokens[at + 1].Is("::") ? "" : $"::{type.Name}");
+    }
 
     public string ReplaceLiterals(Func<SqlType, string, string> change) => Replace(Text, (tokens, at) =>
         tokens[at].Kind == TokenKind.String && Objects.FirstOrDefault(used => used.Position == tokens[at].Position)?.LiteralType is { } type

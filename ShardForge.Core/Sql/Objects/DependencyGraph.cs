@@ -25,6 +25,8 @@ internal sealed class DependencyGraph(DefinitionContext context)
         ILookup<uint, Dependent> users = NamedObject.AllOf(_catalog).OrderBy(static each => each.Oid).SelectMany(PartsOf)
             .SelectMany(static part => part.Needs.Distinct(), static (part, needed) => (part, needed))
             .ToLookup(static edge => edge.needed, static edge => edge.part);
+        ILookup<uint, NamedObject> owned = NamedObject.AllOf(_catalog).Where(static each => each.Relation?.Sequence?.OwnerTable > 0)
+            .ToLookup(static each => CatalogObjects.OidOf(each.Relation!.Sequence!.OwnerTable));
         HashSet<uint> gone = [.. targets.Select(static target => target.Oid)];
         List<(Dependent Item, string Source)> found = [];
         Stack<(Dependent Item, string Source)> open = new(targets.SelectMany(UsersOf).Reverse());
@@ -43,7 +45,8 @@ internal sealed class DependencyGraph(DefinitionContext context)
         // What needs the array or the row type of an object comes before what needs the object itself.
         IEnumerable<(Dependent, string)> UsersOf(NamedObject source) =>
             s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
-            (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"));
+            (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"))
+            .Concat(owned[source.Oid].SelectMany(UsersOf));
     }
 
     public string Describe(NamedObject item) => item switch
@@ -107,7 +110,9 @@ internal sealed class DependencyGraph(DefinitionContext context)
             uint type = CatalogTypes.SourceOf(column.DeclaredType.Oid);
             yield return new Dependent(item, $"column {column.Name} of {name}", [column.DeclaredType.Oid, .. Needs(column.Generated)],
                 WithoutColumn(item, column.Name));
-            yield return new Dependent(item, $"default value for column {column.Name} of {name}", Needs(column.Default).Except([type]),
+            yield return new Dependent(item, $"default value for column {column.Name} of {name}",
+                column is { SequenceId: { } sequence, Identity: IdentityKind.None }
+                    ? [CatalogObjects.OidOf(sequence)] : _texts.Bind(column.Default ?? "NULL", [], column.Type).Needs.Except([type]),
                 Change(item, new SetColumnDefault(0, column.Name, Value: null)));
         }
 

@@ -11,11 +11,13 @@ namespace ShardForge.Sql.Objects;
 /// other, so that the catalog is whole after each step.</summary>
 internal sealed class ObjectDrops(DefinitionContext context)
 {
-    /// <summary>Relations alone need no graph: <see cref="DropRunner"/> knows what depends on them.</summary>
+    /// <summary>Tables and views alone need no graph: <see cref="DropRunner"/> knows what depends on them.</summary>
     public static bool IsNeeded(Drop drop, DefinitionContext context) => !context.Evaluation.ChecksNothing
-        && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Schema
-        && (drop.Kind == ObjectKind.MaterializedView || context.Catalog.Defined.All.Any()
-            || context.Catalog.Views.Any(static view => view.IsMaterialized));
+        && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
+        && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()
+            || context.Catalog.Views.Any(static view => view.IsMaterialized || BoundText.MayNameRelation(view.Text))
+            || context.Catalog.Tables.Any(static table => table.Columns.Any(static column => BoundText.MayNameRelation(column.Default))
+                || table.Checks.Any(static check => BoundText.MayNameRelation(check.Condition))));
 
     public async ValueTask RunAsync(Drop drop)
     {

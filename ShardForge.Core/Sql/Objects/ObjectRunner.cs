@@ -167,7 +167,7 @@ internal sealed class ObjectRunner(DefinitionContext context)
         if (moved is Routine { Extension: not null } member && context.Catalog.Defined.Routines[member.Oid].Name != member.Name)
             throw SqlException.NotSupported("A new name for a function of an extension");
         RequireFree(moved);
-        new StoredTexts(context).Follow(moved.Oid, moved.Schema, moved.Name);
+        new StoredTexts(context).Follow(new NewName(moved.Oid, moved.Schema, moved.Name));
         context.Change.Put(moved);
         await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
     }

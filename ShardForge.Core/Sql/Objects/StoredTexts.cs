@@ -95,9 +95,10 @@ internal sealed class StoredTexts(DefinitionContext context)
         return new BoundText(text, plan.Objects, plan.Relations);
     }
 
-    /// <summary>Gives an object its new name in all texts that name it.</summary>
-    public void Follow(uint oid, string schema, string name) =>
-        Rewrite(text => text.Needs.Contains(oid) ? text.Rename(oid, schema, name) : text.Text, static (_, value) => value);
+    /// <summary>Gives objects their new names in all texts that name them. Their own texts are among those, so the objects themselves are
+    /// changed afterwards, from what the change has by then.</summary>
+    public void Follow(params IReadOnlyList<NewName> moved) => Rewrite(
+        text => text.Needs.Any(oid => NewName.Find(moved, oid) is not null) ? text.Rename(moved) : text.Text, static (_, value) => value);
 
     /// <summary>Moves tables, views, types and routines to the new name of their schema, and all texts with them.</summary>
     public void RenameSchema(string old, string name)

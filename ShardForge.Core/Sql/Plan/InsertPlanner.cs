@@ -33,10 +33,17 @@ internal sealed class InsertPlanner(PlanContext plan)
             ? BindValues(table, ordinals, body, insert, around, values, isGiven)
             : BindQuery(table, ordinals, insert, around, values, isGiven);
         Scope defaults = new(outer: null);
-        for (int i = 0; i < values.Length; i++)
+        int[] missing = [.. Enumerable.Range(0, values.Length)
+            .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && table.Columns[i].Identity != IdentityKind.None))];
+        foreach (int i in missing)
+            values[i] = _changes.BindDefault(table.Columns[i], defaults);
+
+        // Defaults that ask sequences see what the columns before them took, as in currval('orders_id_seq').
+        if (defaults.Subqueries.Count > 0 && missing.Any(i => table.Columns[i].SequenceId is not null))
         {
-            if (!isGiven[i] || (insert.OverridesSystemValue == false && table.Columns[i].Identity != IdentityKind.None))
-                values[i] = _changes.BindDefault(table.Columns[i], defaults);
+            defaults = new Scope(outer: null);
+            foreach (int i in missing.Where(i => !table.Columns[i].IsHidden))
+                values[i] = _changes.BindAnyDefault(table.Columns[i], defaults);
         }
 
         (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
@@ -208,7 +215,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         {
             CheckIdentity(table.Columns[ordinals[i]], insert);
             isGiven[ordinals[i]] = true;
-            values[ordinals[i]] = parts.ElementAtOrDefault(i) ?? _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, position);
+            values[ordinals[i]] = parts.ElementAtOrDefault(i)
+                ?? _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, position);
         }
 
         return SubqueryBinder.Apply(query.Node, scope);

@@ -43,6 +43,7 @@ internal static class SequenceCall
         if (plan.FindTable(name) is not null
             || plan.Evaluation.Server?.Names.FindRelation(parts, plan.Evaluation) is not { Sequence: not null } entry)
             return null;
+        plan.Objects.Add(new UsedObject(entry.Oid, entry.Schema.Name, entry.Name, name.Position));
         SlotValue last = new(SqlTypes.Int8, TypeModifier.None, plan.Layout.Allocate());
         SlotValue isCalled = new(SqlTypes.Boolean, TypeModifier.None, plan.Layout.Allocate());
         SequenceNode node = new(SequenceNode.State, [new ConstantValue(SqlTypes.RegClass, SqlValue.From((long)entry.Oid))], last.Slot)

@@ -129,6 +129,12 @@ internal sealed class TypeBinder(PlanContext plan)
             SqlValue value = type.Format.Parse(literal.Value.Text, modifier, plan.Evaluation);
             if (!type.IsUserDefined && (type.Element ?? type.RangeElement ?? type).Category == TypeCategory.DateTime)
                 plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type, Time = value });
+            if (type == SqlTypes.RegClass && plan.Catalog.Objects.TryGetRelation((uint)value.Integer, out RelationEntry? named)
+                && plan.Catalog.HasSchema(named.Schema.Name))
+            {
+                plan.Objects.Add(new UsedObject(named.Oid, named.Schema.Name, named.Name, literal.Position) { LiteralType = type });
+            }
+
             return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
         }
         catch (SqlException error)

@@ -282,7 +282,8 @@ internal sealed class CatalogObjects
         foreach (CheckRule check in table.Checks)
         {
             _constraints.Add(new ConstraintEntry(OidOf(check.Oid), check.Name, entry, 'c', new Lazy<IReadOnlyList<int>>(
-                () => new StoredExpression(check.Condition, table, _image).Columns))
+                () => [.. Enumerable.Range(1, table.Columns.Count)
+                    .Where(number => ExpressionColumns.Mentions(check.Condition, table.Columns[number - 1].Name))]))
             { Check = check });
         }
 

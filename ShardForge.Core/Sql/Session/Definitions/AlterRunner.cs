@@ -7,6 +7,7 @@ using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Procedures;
 using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -90,7 +91,8 @@ internal sealed class AlterRunner(DefinitionContext context)
             case RenameTo rename:
                 if (context.Catalog.IsTaken(table.Schema, rename.NewName))
                     throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{rename.NewName}\" already exists");
-                new ViewBuilder(context).Follow(table.Id, table.Schema, rename.NewName);
+                new StoredTexts(context).Follow(new NewName(CatalogObjects.OidOf(table.Id), table.Schema, rename.NewName));
+                table = context.Change.GetCurrent(table.Id);
                 return Replace(table, table with { Name = rename.NewName });
             case SetSchema set:
                 return Move(table, set);
@@ -139,9 +141,15 @@ internal sealed class AlterRunner(DefinitionContext context)
             return table;
         if (context.Catalog.IsTaken(set.Schema, table.Name))
             throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{table.Name}\" already exists in schema \"{set.Schema}\"");
+        List<NewName> moved = [new(CatalogObjects.OidOf(table.Id), set.Schema, table.Name)];
         foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.OwnerTable == table.Id))
+        {
             context.Change.Put(sequence with { Schema = set.Schema });
-        new ViewBuilder(context).Follow(table.Id, set.Schema, table.Name);
+            moved.Add(new NewName(CatalogObjects.OidOf(sequence.Id), set.Schema, sequence.Name));
+        }
+
+        new StoredTexts(context).Follow(moved);
+        table = context.Change.GetCurrent(table.Id);
         return Replace(table, table with { Schema = set.Schema });
     }
 

@@ -29,8 +29,8 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
     {
         Owner = evaluation.Server?.User,
         Qualify = text => BoundText.Qualify(text, new PlanContext(catalog, evaluation, new ParameterTable([], names: null))),
-        FixTimes = (text, columns, type) => !text.Contains('\'', StringComparison.Ordinal) ? text
-            : new StoredTexts(new DefinitionContext(store, catalog, evaluation, cancellationToken)).Bind(text, columns, type).FixTimes(),
+        FixLiterals = (text, columns, type) => !text.Contains('\'', StringComparison.Ordinal) ? text
+            : new StoredTexts(new DefinitionContext(store, catalog, evaluation, cancellationToken)).Bind(text, columns, type).FixLiterals(),
     };
 
     public ObjectFinder Finder => new(CreatePlan());
@@ -40,7 +40,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
     /// <param name="columns">What it may name.</param>
     /// <param name="type">Of its value, where it is assigned.</param>
     public string Write(Expression expression, IEnumerable<Column> columns, SqlType? type = null) =>
-        Change.FixTimes(Change.Qualify(ExpressionText.Write(expression)), columns, type);
+        Change.FixLiterals(Change.Qualify(ExpressionText.Write(expression)), columns, type);
 
     /// <summary>The context for another change, which sees those that were finished so far.</summary>
     public async ValueTask<DefinitionContext> ReloadAsync(bool checksNothing = false)

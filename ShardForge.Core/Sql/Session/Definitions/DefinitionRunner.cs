@@ -57,7 +57,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         switch (statement)
         {
             case CreateTable create:
-                Create(create);
+                await CreateAsync(create).ConfigureAwait(false);
                 return "CREATE TABLE";
             case CreateSchema create:
                 Create(create);
@@ -94,7 +94,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         }
     }
 
-    private void Create(CreateTable create)
+    private async ValueTask CreateAsync(CreateTable create)
     {
         string schema = context.SchemaOf(create.Name);
 
@@ -106,7 +106,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         }
 
         TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId());
-        Table table = builder.Build(create);
+        Table table = builder.Build(OwnDefaults.TakeOut(create, out AlterAction[] later));
         foreach (TableIndex index in table.Indexes)
         {
             if (!index.IsHidden && context.Catalog.IsTaken(schema, index.Name))
@@ -118,6 +118,11 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         foreach (long target in table.ForeignKeys.Select(static key => key.ReferencedTable).Where(target => target != table.Id).Distinct())
             references.AnnounceTo(target);
         context.Change.Finish();
+        if (later.Length > 0)
+        {
+            await context.RunStepAsync(new Alter(0, ObjectKind.Table, create.Name with { Schema = schema }, IfExists: false, later))
+                .ConfigureAwait(false);
+        }
     }
 
     private void Create(CreateSchema create)

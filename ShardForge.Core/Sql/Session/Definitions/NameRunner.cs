@@ -2,6 +2,8 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Session.Definitions;
 
@@ -43,6 +45,8 @@ internal sealed class NameRunner(DefinitionContext context)
             return false;
         if (FindIndexOwner(alter.Name) is not { } table)
             return alter.IfExists ? true : throw PlanError(alter);
+        if (action is RenameTo to && context.Catalog.Objects.TryGetRelation(table.Schema, alter.Name.Name, out RelationEntry? renamed))
+            new StoredTexts(context).Follow(new NewName(renamed.Oid, table.Schema, to.NewName));
         table = context.Change.GetCurrent(table.Id);
         context.Change.Replace(table, table with
         {
@@ -80,8 +84,10 @@ internal sealed class NameRunner(DefinitionContext context)
         if (!context.Catalog.HasSchema(changed.Schema))
             throw new SqlException(RuntimeState.UndefinedSchema, $"schema \"{changed.Schema}\" does not exist");
         RequireFree(changed.Schema, changed.Name);
-        context.Change.Put(changed);
-        new ViewBuilder(context).Follow(view.Id, changed.Schema, changed.Name);
+        NewName name = new(CatalogObjects.OidOf(view.Id), changed.Schema, changed.Name);
+        StoredTexts texts = new(context);
+        texts.Follow(name);
+        context.Change.Put(changed with { Text = texts.Bind(view).Rename([name]) });
         return true;
     }
 
@@ -115,6 +121,7 @@ internal sealed class NameRunner(DefinitionContext context)
         if (changed.Schema != sequence.Schema && sequence.OwnerTable != 0)
             throw new SqlException(SqlState.FeatureNotSupported, "cannot move an owned sequence into another schema");
         RequireFree(changed.Schema, changed.Name);
+        new StoredTexts(context).Follow(new NewName(CatalogObjects.OidOf(sequence.Id), changed.Schema, changed.Name));
         context.Change.Put(changed);
         return true;
     }

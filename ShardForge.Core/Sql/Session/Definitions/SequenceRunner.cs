@@ -2,7 +2,9 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
@@ -94,12 +96,12 @@ internal sealed class SequenceRunner(DefinitionContext context)
         if (context.Change.OldStates.Count == 0)
             return;
         HashSet<long> left = [.. context.Change.AllSequences.Select(static sequence => sequence.Id)];
+        Sequence[] dropped = [.. context.Catalog.Sequences.Where(sequence => !left.Contains(sequence.Id))];
         foreach (Table table in context.Change.AllTables.Where(table => table.Columns.Any(IsOrphan)).ToArray())
         {
             if (table.Columns.FirstOrDefault(each => IsOrphan(each) && (!isCascade || each.Identity != IdentityKind.None)) is { } column)
             {
-                (string sequence, string user) = (context.Catalog.GetSequence(column.SequenceId!.Value).Name,
-                    $"column {column.Name} of table {table.Name}");
+                (string sequence, string user) = (DroppedOf(column)!.Name, $"column {column.Name} of table {table.Name}");
                 throw column.Identity == IdentityKind.None
                     ? Dependents.StillNeeded($"sequence {sequence}", [$"default value for {user} depends on sequence {sequence}"])
                     : new SqlException(RuntimeState.StillNeeded, $"cannot drop sequence {sequence} because {user} requires it");
@@ -107,11 +109,15 @@ internal sealed class SequenceRunner(DefinitionContext context)
 
             context.Change.Replace(table, table with
             {
-                Columns = [.. table.Columns.Select(each => IsOrphan(each) ? each with { SequenceId = null } : each)],
+                Columns = [.. table.Columns.Select(each => IsOrphan(each) ? each with { SequenceId = null, Default = null } : each)],
             });
         }
 
-        bool IsOrphan(Column column) => column.SequenceId is { } id && !left.Contains(id);
+        bool IsOrphan(Column column) => DroppedOf(column) is not null;
+
+        Sequence? DroppedOf(Column column) => dropped.FirstOrDefault(sequence => column.SequenceId == sequence.Id
+            || (BoundText.MayNameRelation(column.Default)
+                && new StoredTexts(context).Bind(column.Default!, []).Needs.Contains(CatalogObjects.OidOf(sequence.Id))));
     }
 
     private static IdentityKind KindOf(bool isAlways) => isAlways ? IdentityKind.Always : IdentityKind.ByDefault;

@@ -133,9 +133,6 @@ internal sealed class ViewBuilder(DefinitionContext context)
             : WithOptions(view, ((SetOptions)action).Options, missing: null));
     }
 
-    /// <summary>Views and routines read the relation under its new name.</summary>
-    public void Follow(long id, string schema, string name) => new StoredTexts(context).Follow(CatalogObjects.OidOf(id), schema, name);
-
     /// <summary>Views that group by the primary key of the table and show other columns of it.</summary>
     public IEnumerable<View> FindKeyUsers(long table) => context.Catalog.Views
         .Where(view => view.Sources.Contains(table) && new StoredTexts(context).FindGroupedByKey(view).Contains(table));

@@ -15,6 +15,8 @@ internal static class DependencyRelations
 
     private sealed record Edge(NamedObject From, NamedObject To);
 
+    private sealed record DefaultEdge(ColumnEntry From, uint Sequence);
+
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
         ["pg_depend"] = new SystemRows<Edge>(Read)
@@ -31,28 +33,49 @@ internal static class DependencyRelations
     /// <summary>A default needs its sequence. Where the sequence in turn belongs to the table, pg_dump sets the default last.</summary>
     public static IReadOnlyDictionary<string, SystemRows> OfDefaults { get; } = new Dictionary<string, SystemRows>
     {
-        ["pg_depend"] = new SystemRows<ColumnEntry>(static server =>
-            server.Objects.UserColumns.Where(static column => column is { Default: not null, Column.SequenceId: not null }))
+        ["pg_depend"] = new SystemRows<DefaultEdge>(ReadDefaults)
         {
             IsKept = true,
             ["classid"] = static _ => Number(DefaultClass),
-            ["objid"] = static column => Number(column.ExpressionOid),
+            ["objid"] = static edge => Number(edge.From.ExpressionOid),
             ["refclassid"] = static _ => Number(ObjectRelations.ClassOid),
-            ["refobjid"] = static column => Number(CatalogObjects.OidOf(column.Column!.SequenceId!.Value)),
+            ["refobjid"] = static edge => Number(edge.Sequence),
             ["deptype"] = static _ => Letter('n'),
         },
     };
 
+    // Finding dependencies reads no rows, so it needs no store.
+    private static DefinitionContext ContextOf(ServerView server) =>
+        new(store: null!, server.Catalog, server.Session.Context, CancellationToken.None);
+
+    private static IEnumerable<DefaultEdge> ReadDefaults(ServerView server)
+    {
+        StoredTexts texts = new(ContextOf(server));
+        foreach (ColumnEntry column in server.Objects.UserColumns.Where(static column => column.Default is not null))
+        {
+            IEnumerable<uint> needs = column.Column!.SequenceId is { } id ? [CatalogObjects.OidOf(id)]
+                : BoundText.MayNameRelation(column.Default) ? texts.Bind(column.Default!, []).Needs.Distinct() : [];
+            foreach (uint oid in needs)
+            {
+                if (server.Objects.TryGetRelation(oid, out RelationEntry? needed) && needed.Sequence is not null)
+                    yield return new DefaultEdge(column, oid);
+            }
+        }
+    }
+
     private static IEnumerable<Edge> Read(ServerView server)
     {
-        // Finding dependencies reads no rows, so it needs no store.
-        DependencyGraph graph = new(new DefinitionContext(store: null!, server.Catalog, server.Session.Context, CancellationToken.None));
+        DependencyGraph graph = new(ContextOf(server));
         ILookup<uint, NamedObject> objects = NamedObject.AllOf(server.Catalog).ToLookup(static item => item.Oid);
         foreach (NamedObject item in objects.SelectMany(static same => same))
         {
             IEnumerable<uint> needs = graph.PartsOf(item).Where(static part => !IsCreatedLater(part)).SelectMany(static part => part.Needs);
             foreach (NamedObject needed in needs.Select(CatalogTypes.SourceOf).Except([item.Oid]).SelectMany(oid => objects[oid]))
-                yield return new Edge(item, needed);
+            {
+                // A table comes before its own sequences.
+                if (needed.Relation?.Sequence is not { } sequence || CatalogObjects.OidOf(sequence.OwnerTable) != item.Oid)
+                    yield return new Edge(item, needed);
+            }
         }
     }
 

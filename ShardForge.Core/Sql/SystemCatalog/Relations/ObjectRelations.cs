@@ -1,7 +1,9 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
+
 using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
@@ -35,7 +37,8 @@ internal static class ObjectRelations
             ["relam"] = static relation => Number(
                 relation.Index is { } index ? index.IsHash ? HashMethod : BtreeMethod : relation.Table is not null || relation.Kind == 'r'
                     ? HeapMethod : 0),
-            ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options) is { Count: > 0 } options
+            ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options)
+                ?.Where(static option => !option.StartsWith("toast.", StringComparison.Ordinal)).ToArray() is [_, ..] options
                 ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
             ["relfilenode"] = static relation => Number(relation.Kind == 'v' ? 0 : relation.Oid),
             ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
@@ -99,7 +102,7 @@ internal static class ObjectRelations
             ["indpred"] = static index => Text(index.Index!.Condition),
             ["indexprs"] = static index => Text(
                 string.Join(", ", index.Index!.Columns.Select(static part => part.Expression).OfType<string>()) is [_, ..] list
-                    ? $"ROW({list})" : null),
+                    ? $"{DefinitionText.List}({list})" : null),
             ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
             ["indimmediate"] = static index => Flag(!index.Index!.IsDeferrable),
             ["indisvalid"] = static _ => Flag(true),

@@ -160,9 +160,10 @@ internal static class UserTypeRelations
     public static string DescribeDefault(string text, SqlType type, EvaluationContext context)
     {
         PlanContext plan = CreatePlan(context);
-        BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), new Scope(outer: null));
-        return new ExpressionPrinter(new ScopeTable("", []), isPretty: false, context)
-            .Print(value.Type == SqlTypes.Unknown ? plan.Types.CastImplicitly(value, type.Base) : value);
+        Scope scope = new(outer: null);
+        BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
+        return new ExpressionPrinter(new ScopeTable("", []), isPretty: false, context) { Steps = scope.Subqueries }
+            .Print(value.Type == SqlTypes.Unknown ? plan.Types.CastImplicitly(value, type.Base) : value, text);
     }
 
     /// <returns>Null: no domain has a check with that oid.</returns>
@@ -173,7 +174,7 @@ internal static class UserTypeRelations
     private static string Describe(Check check, bool isPretty, EvaluationContext context)
     {
         BoundExpression condition = DomainBinder.BindCondition(CreatePlan(context), check.Rule.Condition, check.Domain.Type.Base);
-        string text = new ExpressionPrinter(new ScopeTable("", []), isPretty, context).Print(condition);
+        string text = new ExpressionPrinter(new ScopeTable("", []), isPretty, context).Print(condition, check.Rule.Condition);
         return $"({text}){(check.Rule.IsValidated ? "" : " NOT VALID")}";
     }
 

@@ -8,6 +8,9 @@ namespace ShardForge.Sql.SystemCatalog.Texts;
 /// <summary>Definitions as the statements that would make them: <c>pg_get_indexdef</c> and its kin.</summary>
 internal static class DefinitionText
 {
+    /// <summary>The expressions of an index are shown as the arguments of a call with this name.</summary>
+    public const string List = "expressions";
+
     /// <summary>With its schema.</summary>
     public static string NameOf(RelationEntry relation) => $"{Identifiers.Quote(relation.Schema.Name)}.{Identifiers.Quote(relation.Name)}";
 
@@ -50,19 +53,12 @@ internal static class DefinitionText
     /// <summary><paramref name="text"/>: a condition, or a default as <see cref="ColumnEntry.Default"/> has it.</summary>
     public static string OfExpression(string text, RelationEntry relation, bool isPretty, EvaluationContext context)
     {
-        // The expressions of an index are kept as the fields of a row.
-        if (SqlParser.ParseExpression(text) is RowConstructor list)
-            return string.Join(", ", list.Fields.Select(field => OfExpression(ExpressionText.Write(field), relation, isPretty, context)));
-        if (SqlParser.ParseExpression(text) is FunctionCall { Name.Name: "nextval", Arguments: [{ Value: var sequence }] })
+        if (SqlParser.ParseExpression(text) is FunctionCall { Name: { Schema: null, Name: List } } list)
         {
-            while (sequence is CastExpression cast)
-                sequence = cast.Operand;
-            string name = sequence is NumberLiteral oid
-                ? SqlTypes.RegClass.Format.Format(SqlTypes.Oid.Format.Parse(oid.Text, context), context)
-                : ((StringLiteral)sequence).Value;
-            return $"nextval('{name.Replace("'", "''", StringComparison.Ordinal)}'::regclass)";
+            return string.Join(", ",
+                list.Arguments.Select(each => OfExpression(ExpressionText.Write(each.Value), relation, isPretty, context)));
         }
 
-        return new StoredExpression(text, relation.Table, context.Server!.Catalog).Write(isPretty, context);
+        return StoredExpression.Write(text, relation.Table, context.Server!.Catalog, isPretty, context);
     }
 }

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
@@ -14,12 +15,30 @@ namespace ShardForge.Sql.SystemCatalog.Texts;
 /// </code></remarks>
 internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, EvaluationContext context)
 {
-    public string Print(BoundExpression expression) => expression switch
+    /// <summary>The calls that were bound as steps before the expression.</summary>
+    public IReadOnlyList<Subquery> Steps { get; init; } = [];
+
+    /// <summary>An expression with a part that the printer does not know is given as it is stored, which means the same.</summary>
+    public string Print(BoundExpression expression, string stored)
+    {
+        try
+        {
+            return Print(expression);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
+        {
+            return $"({stored})";
+        }
+    }
+
+    private string Print(BoundExpression expression) => expression switch
     {
         ConstantValue constant => PrintConstant(constant),
+        SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step => step.Query.Node is SequenceNode
+            ? $"{step.Query.Columns[0].Name}({PrintAll(step.Arguments!)})" : throw SqlException.NotSupported("The text of this call"),
         SlotValue when names.Columns.Count == 0 => "VALUE",
         DomainValue value => value.DeclaredType.Parent is null
-            ? Print(value.Operands[0]) : $"({Print(value.Operands[0])})::{value.DeclaredType.NameIn(context)}",
+            ? Print(value.Operands[0]) : PrintCast(value.Operands[0], value.DeclaredType.NameIn(context)),
         RoutineValue call => $"{Dependents.NameOf(call.Routine.Schema, call.Routine.Name, context)}({PrintAll(call.Arguments)})",
         FunctionValue { Function.Schema: { } schema } call =>
             $"{Dependents.NameOf(schema, call.Function.Name, context)}({PrintAll(call.Operands)})",
@@ -27,19 +46,17 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         RowValue row => $"ROW({PrintAll(row.Operands)})",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value),
-        CastValue cast => $"{Enclose(cast.Operand, isSimple: IsName(cast.Operand))}::"
-            + (cast.Type.Oid < CatalogObjects.FirstUserOid ? TypeModifier.Format(cast.Type, cast.Modifier) : cast.Type.NameIn(context)),
-        FunctionValue { Function.Name: var name } call when !char.IsLetter(name[0]) && name[0] != '_' => PrintOperator(name, call.Operands),
+        CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
+        FunctionValue call when SymbolOf(call) is { } symbol => PrintOperator(symbol, call.Operands),
         FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
         FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
         LogicValue { IsAnd: false } choice when ListOf(choice) is { } list => list,
-        LogicValue logic => Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(operand => PrintOperand(operand,
-            isSimple: operand is not LogicValue { IsAnd: false })))),
-        NotValue not => Bracket($"NOT {PrintOperand(not.Operands[0], isSimple: false)}"),
-        NullTestValue test => Bracket($"{Print(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
+        LogicValue logic => Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(each => PrintCondition(each, logic)))),
+        NotValue not => Bracket($"NOT {PrintCondition(not.Operands[0], not)}"),
+        NullTestValue test => Bracket($"{PrintOperand(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
         ArrayComparisonValue any => Bracket(
-            $"{Print(any.Operands[0])} {any.Comparison.Name} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
+            $"{PrintOperand(any.Operands[0])} {any.Comparison.Name} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
         ExtremeValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
         ArrayValue array => $"ARRAY[{PrintAll(array.Operands)}]",
@@ -51,24 +68,46 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
 
     private string Bracket(string text) => isPretty ? text : $"({text})";
 
-    private static bool IsName(BoundExpression expression) => expression is SlotValue or ConstantValue or FunctionValue;
+    private static string? SymbolOf(BoundExpression expression) =>
+        expression is FunctionValue { Function.Name: var name } && !char.IsLetter(name[0]) && name[0] != '_' ? name : null;
 
-    /// <summary>What a cast applies to.</summary>
-    private string Enclose(BoundExpression operand, bool isSimple) => isPretty && isSimple ? Print(operand) : $"({Print(operand)})";
-
-    private string PrintOperand(BoundExpression operand, bool isSimple) =>
-        isPretty && !isSimple && operand is LogicValue or NotValue ? $"({Print(operand)})" : Print(operand);
-
-    private string PrintOperator(string symbol, IReadOnlyList<BoundExpression> operands)
+    /// <summary>Nothing that stands beside it can take a part of it away.</summary>
+    private static bool IsClosed(BoundExpression expression) => expression switch
     {
-        string[] texts = [.. operands.Select(operand =>
-            isPretty && operand is FunctionValue { Function.Name: var inner } && !char.IsLetter(inner[0]) && !Binds(inner, symbol)
-                ? $"({Print(operand)})" : Print(operand))];
-        return Bracket(texts.Length == 1 ? $"{symbol} {texts[0]}" : $"{texts[0]} {symbol} {texts[1]}");
-    }
+        DomainValue { DeclaredType.Parent: null } => IsClosed(expression.Operands[0]),
+        LogicValue or NotValue or NullTestValue or ArrayComparisonValue => false,
+        _ => SymbolOf(expression) is null,
+    };
 
-    /// <summary>The inner operator is stronger, so nobody needs brackets to see what belongs together.</summary>
-    private static bool Binds(string inner, string outer) => inner is "*" or "/" or "%" && outer is "+" or "-";
+    /// <summary>In the plain form, whatever is not closed brings its own brackets.</summary>
+    private string PrintOperand(BoundExpression operand, bool isClear = false) =>
+        isPretty && !isClear && !IsClosed(operand) ? $"({Print(operand)})" : Print(operand);
+
+    private string PrintCast(BoundExpression operand, string type) =>
+        $"{(isPretty ? PrintOperand(operand) : $"({Print(operand)})")}::{type}";
+
+    private string PrintCondition(BoundExpression operand, BoundExpression around) => PrintOperand(operand, isClear: operand switch
+    {
+        LogicValue { IsAnd: false } choice => around is LogicValue { IsAnd: false } && ListOf(choice) is null,
+        LogicValue or NotValue => around is LogicValue,
+        _ => operand is not ArrayComparisonValue,
+    });
+
+    private string PrintOperator(string symbol, IReadOnlyList<BoundExpression> operands) => Bracket(operands is [var left, var right]
+        ? $"{PrintOperand(left, isClear: StrengthOf(left) >= StrengthOf(symbol))} {symbol} "
+            + PrintOperand(right, isClear: StrengthOf(right) > StrengthOf(symbol))
+        : $"{symbol} {PrintOperand(operands[0])}");
+
+    /// <summary>Only the order of arithmetic is taken as known; null, which compares with nothing, stands for all others.</summary>
+    private static int? StrengthOf(string? symbol) => symbol switch { "+" or "-" => 1, "*" or "/" or "%" => 2, _ => null };
+
+    private static int? StrengthOf(BoundExpression operand) => operand.Operands.Count == 2 ? StrengthOf(SymbolOf(operand)) : null;
+
+    /// <summary>Without a length, <c>character</c> and <c>bit</c> would be read as having the length 1.</summary>
+    private string NameOf(SqlType type, int modifier) =>
+        modifier < 0 && (type.Element ?? type) is var single && (single == SqlTypes.Char || single == SqlTypes.Bit)
+            ? (single == SqlTypes.Bit ? "\"bit\"" : single.Name) + (single == type ? "" : "[]")
+            : type.Oid < CatalogObjects.FirstUserOid ? TypeModifier.Format(type, modifier) : type.NameIn(context);
 
     /// <summary><c>a in (1, 2)</c>, which is kept as a choice of equalities.</summary>
     private string? ListOf(LogicValue choice)
@@ -83,13 +122,12 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             values.Add(right);
         }
 
-        return Bracket($"{Print(value)} = ANY (ARRAY[{PrintAll(values)}])");
+        return Bracket($"{PrintOperand(value)} = ANY (ARRAY[{PrintAll(values)}])");
     }
 
     private string PrintConstant(ConstantValue constant)
     {
-        // char without a length is another type than char(1), and has another name.
-        string type = constant.Type == SqlTypes.Char && constant.Modifier < 0 ? constant.Type.Name : constant.Type.NameIn(context);
+        string type = NameOf(constant.Type, TypeModifier.None);
         if (constant.Value.IsNull)
             return $"NULL::{type}";
         string text = constant.Type.Format.Format(constant.Value, context);

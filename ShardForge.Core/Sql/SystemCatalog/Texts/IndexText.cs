@@ -64,7 +64,7 @@ internal static class IndexText
     {
         try
         {
-            return new StoredExpression(expression, table, table.Catalog ?? CatalogImage.Empty).Write(isPretty, context);
+            return StoredExpression.Write(expression, table, table.Catalog ?? CatalogImage.Empty, isPretty, context);
         }
         catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
         {

@@ -1,0 +1,29 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+
+namespace ShardForge.Sql.Session.Definitions;
+
+/// <summary>Defaults of a new table that name the table or one of its sequences, as <c>'O-' || currval('orders_id_seq')</c> does. They
+/// can only be bound when those exist.</summary>
+internal static class OwnDefaults
+{
+    /// <returns>The statement without them. <paramref name="later"/> sets them.</returns>
+    public static CreateTable TakeOut(CreateTable create, out AlterAction[] later)
+    {
+        later = [.. create.Columns.SelectMany(column => column.Constraints.OfType<DefaultConstraint>().Where(IsOwn)
+            .Select(own => new SetColumnDefault(own.Position, column.Name, own.Value)))];
+        return later.Length == 0 ? create : create with
+        {
+            Columns = [.. create.Columns.Select(column =>
+                column with { Constraints = [.. column.Constraints.Where(each => each is not DefaultConstraint own || !IsOwn(own))] })],
+        };
+
+        bool IsOwn(DefaultConstraint rule) => Lexer.Read(ExpressionText.Write(rule.Value), null, out _)
+            .Exists(token => token.Kind == TokenKind.String && IsOwnName(token.Text.Split('.')[^1].Trim('"')));
+
+        bool IsOwnName(string name) => name.Equals(create.Name.Name, StringComparison.OrdinalIgnoreCase)
+            || (name.StartsWith($"{create.Name.Name}_", StringComparison.OrdinalIgnoreCase)
+                && name.EndsWith("_seq", StringComparison.OrdinalIgnoreCase));
+    }
+}
