@@ -123,7 +123,8 @@ public sealed class ConcurrencyTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection reader = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection writer = await node.Sql.OpenConnectionAsync();
-        await SqlAnswers.AnswerAsync(writer, "create table t (id int primary key, name text unique, a int); insert into t values (1, 'one', 0)");
+        await SqlAnswers.AnswerAsync(writer,
+            "create table t (id int primary key, name text unique, a int); insert into t values (1, 'one', 0)");
         await SqlAnswers.AnswerAsync(reader, "begin isolation level repeatable read; select a from t");
         await SqlAnswers.AnswerAsync(writer, change);
 

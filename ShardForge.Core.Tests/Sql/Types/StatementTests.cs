@@ -9,7 +9,8 @@ public sealed class StatementTests
 {
     [Test]
     public async Task Functions_give_what_PostgreSQL_gives(
-        [Values("Strings.txt", "Maths.txt", "Dates.txt", "Windows.txt", "Json.txt", "Arrays.txt", "Ranges.txt", "Patterns.txt", "Corners.txt")]
+        [Values("Strings.txt", "Maths.txt", "Dates.txt", "Windows.txt", "Json.txt", "Arrays.txt", "Ranges.txt", "Patterns.txt",
+            "Corners.txt")]
         string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

@@ -22,7 +22,7 @@ internal sealed class StatementRun : IAsyncDisposable
         new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 0 };
 
     /// <summary>For constants that are computed while a statement is planned: a long call gives up, and is left to the run.</summary>
-    public static StatementRun ForPlanning { get; } = For(EvaluationContext.Default with { Cancellation = new(canceled: true) });
+    public static StatementRun ForPlanning { get; } = For(EvaluationContext.Default.EndedBy(new CancellationToken(canceled: true)));
 
     /// <summary>For what depends on the session, and not on rows.</summary>
     public static StatementRun For(EvaluationContext context) => new() { Parameters = [], Context = context, Store = null!, Width = 0 };
@@ -33,7 +33,7 @@ internal sealed class StatementRun : IAsyncDisposable
     public required EvaluationContext Context { get; init; }
 
     /// <summary>What functions are given: the same with the statement's cancellation.</summary>
-    public EvaluationContext CallContext => field ??= Cancellation.CanBeCanceled ? Context with { Cancellation = Cancellation } : Context;
+    public EvaluationContext CallContext => field ??= Cancellation.CanBeCanceled ? Context.EndedBy(Cancellation) : Context;
 
     public required IRowStore Store { get; init; }
 

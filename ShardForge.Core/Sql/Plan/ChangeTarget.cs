@@ -139,7 +139,8 @@ internal sealed class ChangeTarget
     {
         if (names is not null)
             RequireStoredColumns();
-        if (_view is not null && (names ?? Names).Columns.FirstOrDefault(static each => each.IsNamed && each.Original is null) is { } computed)
+        if (_view is not null
+            && (names ?? Names).Columns.FirstOrDefault(static each => each.IsNamed && each.Original is null) is { } computed)
             throw SqlException.NotSupported($"Reading the computed column \"{computed.Name}\" of a view that is changed");
         _inner?.RequireStoredColumns();
     }

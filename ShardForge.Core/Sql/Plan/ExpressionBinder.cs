@@ -187,7 +187,8 @@ internal sealed class ExpressionBinder
         if (operation.Left is RowConstructor left && operation.Right is RowConstructor right)
             return BindRowComparison(operation, left, right, scope);
         if (operation is { Left: RowConstructor row, Right: ScalarQuery query })
-            return CompareRows(operation.Operator, new RowBinder(_plan).BindFields(row, scope), _plan.Subqueries.BindRow(query.Query, scope));
+            return CompareRows(operation.Operator, new RowBinder(_plan).BindFields(row, scope),
+                _plan.Subqueries.BindRow(query.Query, scope));
         return Operate(operation.Operator, Bind(operation.Left, scope), Bind(operation.Right, scope));
     }
 
@@ -299,7 +300,8 @@ internal sealed class ExpressionBinder
         else
         {
             within = SharedOperand.Bind(Bind(list.Operand, scope), operand =>
-                new LogicValue(isAnd: false, [.. BindList(list, operand.Type, scope).Select(value => Equal(operand, value, list.Position))]));
+                new LogicValue(isAnd: false,
+                    [.. BindList(list, operand.Type, scope).Select(value => Equal(operand, value, list.Position))]));
         }
 
         return list.IsNegated ? new NotValue(within) : within;

@@ -137,7 +137,8 @@ internal sealed class FromBinder(PlanContext plan)
         plan.Subqueries.OfConditions.MoveFrom(scope);
         if (join.Kind != JoinKind.Full && merged.Values.Count > 0)
         {
-            (List<JoinItem> present, List<BoundExpression> own) = join.Kind == JoinKind.Right ? (right, rightConditions) : (left, leftConditions);
+            (List<JoinItem> present, List<BoundExpression> own) = join.Kind == JoinKind.Right
+                ? (right, rightConditions) : (left, leftConditions);
             ExtendedItem extended = new(JoinedItem.Of([.. present], [.. own]), merged.Computed, merged.Values);
             own.Clear();
             present.Clear();

@@ -91,7 +91,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         place < insert.Columns.Count && insert.Columns[place].Path is not ColumnReference and var path ? path : null;
 
     /// <summary>The parts of one column are given their values one after the other, beginning with NULL.</summary>
-    /// <returns>For each target that is a part, the column so far: the last one of a column has the whole. Null for other targets.</returns>
+    /// <returns>For each target that is a part, the column so far: the last one of a column has the whole. Null for other
+    /// targets.</returns>
     private BoundExpression?[] BindParts(Table table, int[] ordinals, Insert insert, Func<int, BoundExpression> bindValue, Scope scope)
     {
         BoundExpression?[] wholes = new BoundExpression?[insert.Columns.Count];

@@ -68,7 +68,8 @@ internal sealed class PlanContext
     /// <summary>Statements in WITH that change rows. They run whether somebody reads their rows or not.</summary>
     public List<PlanNode> Changes { get; } = [];
 
-    /// <summary>The statement reads a table between its writes to it, so these wait for its end as those of <see cref="Changes"/> do.</summary>
+    /// <summary>The statement reads a table between its writes to it, so these wait for its end as those of
+    /// <see cref="Changes"/> do.</summary>
     public bool HoldsWritesBack { get; private set; }
 
     /// <summary>The inner queries and calls of the scope run between the writes of the statement, and must not see them.</summary>
@@ -77,7 +78,8 @@ internal sealed class PlanContext
 
     // The target itself is among the relations once.
     private bool MayReadTarget =>
-        Relations.Count(read => Targets.Contains(read.Id)) > 1 || Relations.Exists(read => Catalog.TryGetView(read.Schema, read.Name, out _));
+        Relations.Count(read => Targets.Contains(read.Id)) > 1
+            || Relations.Exists(read => Catalog.TryGetView(read.Schema, read.Name, out _));
 
     /// <summary>Ids of the tables whose rows are written or locked.</summary>
     public List<long> Targets { get; } = [];
@@ -108,7 +110,8 @@ internal sealed class PlanContext
     /// <summary>The query of the cursor that is declared; null: none is.</summary>
     public Query? CursorQuery { get; init; }
 
-    /// <summary>The table whose primary key follows the columns of <see cref="CursorQuery"/>; null: its rows are not those of one table.</summary>
+    /// <summary>The table whose primary key follows the columns of <see cref="CursorQuery"/>; null: its rows are not those of
+    /// one table.</summary>
     public Table? CursorTable { get; set; }
 
     /// <summary>The view whose text is being bound; null: that of the statement.</summary>

@@ -46,7 +46,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
     public IReadOnlyList<long> Targets { get; private init; } = [];
 
     /// <summary>Of a statement that reads or changes rows; others are not planned.</summary>
-    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters) =>
+    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation,
+        ParameterTable parameters) =>
         CreateToRun(statement, new PlanContext(catalog, evaluation, parameters));
 
     public static StatementPlan CreateToRun(Statement statement, PlanContext plan)

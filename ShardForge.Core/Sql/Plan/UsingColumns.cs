@@ -11,7 +11,8 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
 {
     private readonly List<ScopeColumn> _computed = [], _widened = [];
 
-    /// <summary>New columns, computed as <see cref="Values"/>: in a full join, where either side may be missing, and for another type.</summary>
+    /// <summary>New columns, computed as <see cref="Values"/>: in a full join, where either side may be missing, and for another
+    /// type.</summary>
     public ScopeTable Computed => field ??= new ScopeTable("", _computed);
 
     public List<BoundExpression> Values { get; } = [];

@@ -128,7 +128,8 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         CanRenewSnapshot && Schema is null && !TryGetOwn(key, out _) && !Transaction.IsLocked(key)
             ? client.Context.Local?.Peek(key, _readAt) ?? _seen?.FirstOrDefault(row => row.Key.AsSpan().SequenceEqual(key)).Value : null;
 
-    /// <summary>A query has fetched a row from another node. An update of it often follows, and then needs no read before its lock.</summary>
+    /// <summary>A query has fetched a row from another node. An update of it often follows, and then needs no read before its
+    /// lock.</summary>
     public void NoteSeen(byte[] key, byte[] value)
     {
         if ((_seen ??= new()).Count == SeenRowsMax)

@@ -38,7 +38,8 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
     /// <summary>By table id; null: no statement has asked yet.</summary>
     public Dictionary<long, TableStatistics?>? Statistics { get; set; }
 
-    /// <summary>By sequence id, of those that were used and that the user may read; null until the statement reads <c>pg_sequences</c>.</summary>
+    /// <summary>By sequence id, of those that were used and that the user may read; null until the statement reads
+    /// <c>pg_sequences</c>.</summary>
     public Dictionary<long, long>? LastValues { get; set; }
 
     public CatalogObjects Objects => Catalog.Objects;

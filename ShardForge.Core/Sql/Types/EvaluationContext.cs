@@ -62,7 +62,12 @@ internal sealed record EvaluationContext
     public string? TemporarySchema { get; init; }
 
     /// <summary>For functions of which one call can take long. They ask only after some work, so a short call ends in any case.</summary>
-    public CancellationToken Cancellation { get; init; }
+    /// <remarks>Not a property: that would be offered to everything that has a session, whose own context is never cancelled.</remarks>
+    public CancellationToken GetCancellation() => Cancellation;
+
+    public EvaluationContext EndedBy(CancellationToken cancellationToken) => this with { Cancellation = cancellationToken };
+
+    private CancellationToken Cancellation { get; init; }
 
     /// <summary>The routines that are running; null: none.</summary>
     public CallFrame? Frame { get; init; }

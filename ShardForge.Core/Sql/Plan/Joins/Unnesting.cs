@@ -23,7 +23,8 @@ internal static class Unnesting
                 continue;
             BoundExpression[] outer = [.. ties.Select(static tie => tie.Value)];
             // IS NULL marks the rows without a partner, and also holds for a composite value whose fields are all NULL.
-            if ((isNegated && outer is [{ Type.IsRow: true }, ..]) || outer.Any(VolatilityCheck.IsVolatile) || queries.NeededBy(outer).Count > 0
+            if ((isNegated && outer is [{ Type.IsRow: true }, ..]) || outer.Any(VolatilityCheck.IsVolatile)
+                || queries.NeededBy(outer).Count > 0
                 || !SlotFinder.All(outer).Any(read => items.Exists(item => item.Owns(read))))
                 continue;
             DerivedItem keys = CreateItem(plan, inner, [.. ties.Select(static tie => tie.Column)]);

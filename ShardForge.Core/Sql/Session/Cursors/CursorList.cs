@@ -56,7 +56,13 @@ internal sealed class CursorList(SessionTransaction transaction)
         (List<Types.SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, cancellationToken).ConfigureAwait(false);
         return fetch.IsMove
             ? new StatementResult { Tag = "MOVE", ChangedCount = count }
-            : new StatementResult { Tag = "FETCH", Columns = cursor.Columns, HasRows = true, Rows = rows.ConvertAll(cursor.Show).ToBatches() };
+            : new StatementResult
+            {
+                Tag = "FETCH",
+                Columns = cursor.Columns,
+                HasRows = true,
+                Rows = rows.ConvertAll(cursor.Show).ToBatches(),
+            };
     }
 
     /// <summary><paramref name="name"/>: null: all.</summary>

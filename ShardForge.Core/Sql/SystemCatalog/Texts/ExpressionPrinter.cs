@@ -52,7 +52,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
         FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
         LogicValue { IsAnd: false } choice when ListOf(choice) is { } list => list,
-        LogicValue logic => Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(each => PrintCondition(each, logic)))),
+        LogicValue logic =>
+            Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(each => PrintCondition(each, logic)))),
         NotValue not => Bracket($"NOT {PrintCondition(not.Operands[0], not)}"),
         NullTestValue test => Bracket($"{PrintOperand(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
         ArrayComparisonValue any => Bracket(

@@ -198,7 +198,8 @@ internal static class ArrayFunctions
             SqlArray array = RequireSearchable(arguments[0].Array);
             SqlValue removed = arguments[1];
             SqlValue[] kept = Array.FindAll(array.Elements, element => IndexOf(types[0], [element], removed, isNullEqual: true) < 0);
-            return SqlValue.From(kept.Length == 0 ? SqlArray.Empty(array.ElementType) : array with { Lengths = [kept.Length], Elements = kept });
+            return SqlValue.From(kept.Length == 0
+                ? SqlArray.Empty(array.ElementType) : array with { Lengths = [kept.Length], Elements = kept });
         }, isStrict: false);
         catalog.AddBound("array_replace(anycompatiblearray, anycompatible, anycompatible) anycompatiblearray",
             static types => (arguments, _) =>

@@ -43,10 +43,12 @@ internal static class ComparisonFunctions
     private static void AddTimes(FunctionCatalog table)
     {
         AddBoth(table, SqlTypes.Date, SqlTypes.Timestamp,
-            static (left, right, _) => IsBeyondTimestamps(left) ? OrderOfFarDate(right) : Casts.ToTimestamp(left.Integer).CompareTo(right.Integer),
+            static (left, right, _) =>
+                IsBeyondTimestamps(left) ? OrderOfFarDate(right) : Casts.ToTimestamp(left.Integer).CompareTo(right.Integer),
             Volatility.Immutable);
         AddBoth(table, SqlTypes.Date, SqlTypes.TimestampTz, static (left, right, context) =>
-            IsBeyondTimestamps(left) ? OrderOfFarDate(right) : context.TimeZone.ToUtc(Casts.ToTimestamp(left.Integer)).CompareTo(right.Integer),
+            IsBeyondTimestamps(left)
+                ? OrderOfFarDate(right) : context.TimeZone.ToUtc(Casts.ToTimestamp(left.Integer)).CompareTo(right.Integer),
             Volatility.Stable);
         AddBoth(table, SqlTypes.Timestamp, SqlTypes.TimestampTz, static (left, right, context) =>
             context.TimeZone.ToUtc(left.Integer).CompareTo(right.Integer), Volatility.Stable);

@@ -57,7 +57,8 @@ internal static class JsonPathFunctions
         List<JsonValue> found = [];
         try
         {
-            foreach (JsonValue item in new PathEvaluator(arguments[1].JsonPath, arguments[0].Json, variables, context, usesZone).Run().Take(countMax))
+            foreach (JsonValue item in new PathEvaluator(arguments[1].JsonPath, arguments[0].Json, variables, context, usesZone).Run()
+                .Take(countMax))
                 found.Add(item);
             return (found, false);
         }

@@ -84,7 +84,8 @@ internal sealed class NumberTemplate
             _ => [],
         };
         string? rival = piece == "EEEE" && _isUnpadded ? "FM" : piece == "V" && isBehindPoint ? "."
-            : s_pieces.Contains(piece, StringComparer.OrdinalIgnoreCase) && _pieces.Contains("EEEE") ? "EEEE" : Array.Find(rivals, _pieces.Contains);
+            : s_pieces.Contains(piece, StringComparer.OrdinalIgnoreCase) && _pieces.Contains("EEEE")
+                ? "EEEE" : Array.Find(rivals, _pieces.Contains);
         return rival is null ? null : $"cannot use \"{piece}\" after \"{rival}\"";
     }
 
@@ -116,7 +117,8 @@ internal sealed class NumberTemplate
 
     private string Format(SqlNumeric value) =>
         _pieces.Count == 0 ? "" : _pieces.Contains("RN") ? FormatRoman(value)
-        : _pieces.Contains("rn") ? FormatRoman(value).ToLowerInvariant() : _pieces.Contains("EEEE") ? FormatScientific(value) : FormatPlain(value);
+        : _pieces.Contains("rn") ? FormatRoman(value).ToLowerInvariant()
+        : _pieces.Contains("EEEE") ? FormatScientific(value) : FormatPlain(value);
 
     /// <summary>Halves of a float are rounded to even, as C's library does, and no places are shown beyond its precision.</summary>
     public static string Format(double value, int significantDigits, string template)
@@ -171,7 +173,8 @@ internal sealed class NumberTemplate
             : HasLeadingSign ? isNegative ? "-" : "+"
             : _pieces.Exists(piece => piece is "S" or "MI" or "SG") ? ""
             : isNegative ? "-" : _isUnpadded ? "" : " ";
-        string closing = isBracketed ? isNegative ? ">" : _isUnpadded ? "" : " " : _pieces.Contains("S") && !HasLeadingSign ? isNegative ? "-" : "+" : "";
+        string closing = isBracketed ? (isNegative ? ">" : _isUnpadded ? "" : " ")
+            : _pieces.Contains("S") && !HasLeadingSign ? (isNegative ? "-" : "+") : "";
         int lastPlace = _pieces.FindLastIndex(IsPlace);
         int place = 0;
         int fractionPlace = 0;

@@ -33,21 +33,21 @@ internal static class PatternFunctions
         foreach (string type in new[] { "text", "bpchar", "name" })
         {
             catalog.AddOperator($"{symbol}({type}, text) bool",
-                (arguments, context) => SqlValue.From(matches(arguments[0].Text, arguments[1].Text, context.Cancellation)));
+                (arguments, context) => SqlValue.From(matches(arguments[0].Text, arguments[1].Text, context.GetCancellation())));
             catalog.AddOperator($"!{symbol}({type}, text) bool",
-                (arguments, context) => SqlValue.From(!matches(arguments[0].Text, arguments[1].Text, context.Cancellation)));
+                (arguments, context) => SqlValue.From(!matches(arguments[0].Text, arguments[1].Text, context.GetCancellation())));
         }
     }
 
     private static SqlValue Substring(string text, string pattern, EvaluationContext context) =>
-        RegularExpression.Compile(pattern, "").Matches(text, start: 0, context.Cancellation).FirstOrDefault() is { } match
+        RegularExpression.Compile(pattern, "").Matches(text, start: 0, context.GetCancellation()).FirstOrDefault() is { } match
             ? ValueOf(match, match.Groups.Length > 1 ? 1 : 0) : SqlValue.Null;
 
     private static SqlValue ValueOf(PatternMatch match, int group) => match.TextOf(group) is { } text ? SqlValue.From(text) : SqlValue.Null;
 
     /// <summary>Of the pattern in the second argument, in the text of the first.</summary>
     private static IEnumerable<PatternMatch> Find(ReadOnlySpan<SqlValue> arguments, string flags, int start, EvaluationContext context) =>
-        RegularExpression.Compile(arguments[1].Text, flags).Matches(arguments[0].Text, start, context.Cancellation);
+        RegularExpression.Compile(arguments[1].Text, flags).Matches(arguments[0].Text, start, context.GetCancellation());
 
     private static string FlagsOf(ReadOnlySpan<SqlValue> arguments, int index) => index < arguments.Length ? arguments[index].Text : "";
 
@@ -58,7 +58,8 @@ internal static class PatternFunctions
     private static void AddSearches(FunctionCatalog catalog)
     {
         catalog.Add("regexp_like(text, text, text?) bool", static (arguments, context) =>
-            SqlValue.From(RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 2)).IsMatch(arguments[0].Text, context.Cancellation)));
+            SqlValue.From(RegularExpression.Compile(arguments[1].Text, FlagsOf(arguments, 2))
+                .IsMatch(arguments[0].Text, context.GetCancellation())));
         catalog.Add("regexp_match(text, text, text?) text[]", static (arguments, context) =>
             Find(arguments, FlagsOf(arguments, 2), start: 0, context).FirstOrDefault() is { } match ? GroupsOf(match) : SqlValue.Null);
         catalog.AddRows("regexp_matches(text, text, text?) text[]", static _ => static (arguments, context) =>

@@ -17,7 +17,8 @@ internal static class TimeOverlaps
     }
 
     private static void Add(FunctionCatalog catalog, SqlType type, bool hasFirstLength, bool hasSecondLength) => catalog.AddNullable(
-        $"overlaps({type.Name}, {(hasFirstLength ? "interval" : type.Name)}, {type.Name}, {(hasSecondLength ? "interval" : type.Name)}) bool",
+        $"overlaps({type.Name}, {(hasFirstLength ? "interval" : type.Name)}, "
+            + $"{type.Name}, {(hasSecondLength ? "interval" : type.Name)}) bool",
         (arguments, context) => Overlap(type.Format.Compare,
             (arguments[0], hasFirstLength ? EndOf(type, arguments[0], arguments[1], context) : arguments[1]),
             (arguments[2], hasSecondLength ? EndOf(type, arguments[2], arguments[3], context) : arguments[3])),
@@ -26,7 +27,8 @@ internal static class TimeOverlaps
     private static SqlValue EndOf(SqlType type, SqlValue start, SqlValue length, EvaluationContext context) =>
         start.IsNull || length.IsNull ? SqlValue.Null
         : type == SqlTypes.Time ? TimeFunctions.Turn(start.Integer, length.Interval.Microseconds)
-        : SqlValue.From(IntervalMath.AddTo(start.Integer, length.Interval, type == SqlTypes.Timestamp ? SqlTimeZone.Utc : context.TimeZone));
+        : SqlValue.From(IntervalMath.AddTo(start.Integer, length.Interval,
+            type == SqlTypes.Timestamp ? SqlTimeZone.Utc : context.TimeZone));
 
     private static SqlValue Overlap(Comparison<SqlValue> compare, (SqlValue Start, SqlValue End) one, (SqlValue Start, SqlValue End) other)
     {

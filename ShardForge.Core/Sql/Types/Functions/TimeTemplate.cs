@@ -37,7 +37,8 @@ internal static class TimeTemplate
         for (int at = 0; at < template.Length;)
         {
             ReadOnlySpan<char> rest = template.AsSpan(at);
-            if (rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase) || rest.StartsWith("FX") || rest is ['T', 'M', ..] or ['t', 'm', ..])
+            if (rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase) || rest.StartsWith("FX")
+                || rest is ['T', 'M', ..] or ['t', 'm', ..])
             {
                 isUnpadded |= rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase);
                 isTranslated |= rest[0] is 'T' or 't';

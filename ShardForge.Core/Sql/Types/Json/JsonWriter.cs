@@ -44,7 +44,8 @@ internal static class JsonWriter
     private static string FormatText(SqlType type, SqlValue value, EvaluationContext context)
     {
         bool isMoment = type == SqlTypes.Date || type == SqlTypes.Timestamp || type == SqlTypes.TimestampTz;
-        string text = type.Format.Format(value, !isMoment || context.DateStyle == DateStyle.Iso ? context : context with { DateStyle = DateStyle.Iso });
+        string text = type.Format.Format(value,
+            !isMoment || context.DateStyle == DateStyle.Iso ? context : context with { DateStyle = DateStyle.Iso });
         if (type != SqlTypes.Timestamp && type != SqlTypes.TimestampTz)
             return text;
         text = text.Replace(' ', 'T').Replace("TBC", " BC", StringComparison.Ordinal);

@@ -90,7 +90,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     private void Take(PathStep step, JsonValue item, List<JsonValue> found)
     {
         if (++_work > WorkBeforeLooks)
-            context.Cancellation.ThrowIfCancellationRequested();
+            context.GetCancellation().ThrowIfCancellationRequested();
         switch (step)
         {
             case MemberStep member:
@@ -223,7 +223,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
             default:
                 PathLikeRegex like = (PathLikeRegex)predicate;
                 return TestPairs(like.Operand, new PathLiteral(JsonValue.Null), (item, _) => item is JsonString text
-                    ? RegularExpression.Compile(like.Pattern, like.Options).IsMatch(text.Value, context.Cancellation) : null);
+                    ? RegularExpression.Compile(like.Pattern, like.Options).IsMatch(text.Value, context.GetCancellation()) : null);
         }
     }
 

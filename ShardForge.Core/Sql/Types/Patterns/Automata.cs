@@ -12,7 +12,8 @@ internal enum ScanKind
     BackwardAnywhere,
 }
 
-/// <summary>The automata for the parts of one regular expression, made when first needed, within one budget. Safe for concurrent use.</summary>
+/// <summary>The automata for the parts of one regular expression, made when first needed, within one budget. Safe for concurrent
+/// use.</summary>
 internal sealed class Automata
 {
     // Some 5 MB of each at most. Everyday expressions have a few dozen.

@@ -20,7 +20,8 @@ internal sealed class Automaton
 
     public Automaton(Automata all, PatternNode pattern, ScanKind kind)
     {
-        (_all, _isBackward, _beginsAnywhere) = (all, kind is ScanKind.Backward or ScanKind.BackwardAnywhere, kind >= ScanKind.ForwardAnywhere);
+        (_all, _isBackward, _beginsAnywhere) =
+            (all, kind is ScanKind.Backward or ScanKind.BackwardAnywhere, kind >= ScanKind.ForwardAnywhere);
         _steps = new PatternSteps(all, pattern, _isBackward);
     }
 
@@ -76,7 +77,8 @@ internal sealed class Automaton
     {
         bool isOther = character is { IsAscii: false };
         int code = character?.Value ?? NoCharacter;
-        if ((isOther ? situation.Others?[code % OtherSlots] is { } move && move.Code == code ? move.To : null : situation.Next?[code]) is { } known)
+        if ((isOther ? (situation.Others?[code % OtherSlots] is { } move && move.Code == code ? move.To : null) : situation.Next?[code])
+            is { } known)
             return known;
         Situation next = Compute(search, situation, character, at, out bool holdsHereOnly);
         if (holdsHereOnly || situation.Next is null || next.Next is null)

@@ -34,7 +34,8 @@ internal sealed class CharacterSet(bool ignoresCase)
     };
 
     // Blanks that forbid a break of the line are none for the C library.
-    private static bool IsSpace(Rune character) => Rune.IsWhiteSpace(character) && character.Value is not (0x85 or 0xA0 or 0x2007 or 0x202F);
+    private static bool IsSpace(Rune character) =>
+        Rune.IsWhiteSpace(character) && character.Value is not (0x85 or 0xA0 or 0x2007 or 0x202F);
 
     private static bool IsPrintable(Rune character) =>
         Rune.GetUnicodeCategory(character) is not (UnicodeCategory.Control or UnicodeCategory.OtherNotAssigned);

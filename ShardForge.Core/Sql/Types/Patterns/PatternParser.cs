@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using ShardForge.Sql.Language;
 using static ShardForge.Sql.Types.Patterns.CharacterReader;
@@ -10,6 +11,8 @@ namespace ShardForge.Sql.Types.Patterns;
 internal sealed class PatternParser
 {
     private const int GroupsMax = 1_000, RepeatsMax = 255;
+
+    private static readonly SearchValues<char> s_options = SearchValues.Create("bceimnpqstwx");
 
     private readonly CharacterReader _reader;
     private readonly List<GroupPattern?> _groups = [];      // null: not closed yet
@@ -73,7 +76,7 @@ internal sealed class PatternParser
         if (rest is not ['(', '?', var first, ..] || !char.IsAsciiLetter(first))
             return;
         int end = rest.IndexOf(')');
-        if (end < 0 || rest[2..end].IndexOfAnyExcept("bceimnpqstwx") >= 0)
+        if (end < 0 || rest[2..end].ContainsAnyExcept(s_options))
             throw Invalid("invalid embedded option");
         SetOptions(rest[2..end]);
         _reader.At += end + 1;
@@ -156,7 +159,8 @@ internal sealed class PatternParser
         int min = Count(numbers[0]), max = numbers[^1].Length == 0 ? RepeatPattern.Unbounded : Count(numbers[^1]);
         return min <= max ? (min, max, numbers.Length == 1) : throw BadCount();
 
-        int Count(string text) => int.TryParse(_skipsBlanks ? text.Trim() : text, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
+        int Count(string text) =>
+            int.TryParse(_skipsBlanks ? text.Trim() : text, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
             && count <= RepeatsMax ? count : throw BadCount();
 
         static SqlException BadCount() => Invalid("invalid repetition count(s)");

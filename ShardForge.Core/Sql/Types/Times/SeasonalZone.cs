@@ -47,7 +47,8 @@ internal sealed partial class SeasonalZone
         """, RegexOptions.IgnorePatternWhitespace | RegexOptions.ExplicitCapture | RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
     private static partial Regex Syntax();
 
-    /// <summary><c>M3.5.0</c>: the last Sunday of March; <c>J60</c>: March 1 in any year; <c>59</c>: so many days after January 1.</summary>
+    /// <summary><c>M3.5.0</c>: the last Sunday of March; <c>J60</c>: March 1 in any year; <c>59</c>: so many days after
+    /// January 1.</summary>
     private sealed record Change(char Kind, int[] Numbers, int SecondOfDay)
     {
         public static Change Of(string text)

@@ -110,7 +110,8 @@ internal sealed class SqlTimeZone
 
     /// <returns>Seconds east of UTC.</returns>
     public int OffsetAt(long timestamp) => _region is null
-        ? Seasons?.At(timestamp).SecondsEast ?? _secondsEast : (int)_region.GetUtcOffset(ToDateTime(timestamp, DateTimeKind.Utc)).TotalSeconds;
+        ? Seasons?.At(timestamp).SecondsEast ?? _secondsEast
+        : (int)_region.GetUtcOffset(ToDateTime(timestamp, DateTimeKind.Utc)).TotalSeconds;
 
     public long ToLocal(long timestamp) =>
         Calendar.IsFinite(timestamp) ? timestamp + (OffsetAt(timestamp) * Calendar.MicrosecondsPerSecond) : timestamp;
