@@ -19,7 +19,7 @@ internal sealed record NewName(uint Oid, string Schema, string Name)
 /// <summary>SQL that a definition keeps, with what its names mean.</summary>
 internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects, IReadOnlyList<UsedRelation> Relations)
 {
-    public IEnumerable<uint> Needs => Objects.Where(static used => used.Time is null)
+    public IEnumerable<uint> Needs => Objects.Where(static used => used.Time is null || used.LiteralType!.IsUserDefined)
         .Select(static used => CatalogTypes.SourceOf(used.Oid))
         .Concat(Relations.Select(static used => CatalogObjects.OidOf(used.Id)));
 

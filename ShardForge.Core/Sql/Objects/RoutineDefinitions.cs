@@ -51,6 +51,8 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         DefinitionContext after = await context.ReloadAsync().ConfigureAwait(false);
         if (context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(routine, isPolymorphic ? null : inputs, after);
+        if (old is null && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any())
+            StoredTexts.Verify(context, after);
     }
 
     private static void CheckBody(Routine routine, SqlType[]? inputs, DefinitionContext after)

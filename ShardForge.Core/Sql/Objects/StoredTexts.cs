@@ -81,6 +81,9 @@ internal sealed class StoredTexts(DefinitionContext context)
     /// <summary>Of texts that could not be bound to their end. One such text must not keep unrelated objects from being dropped.</summary>
     private List<SqlException> Faults { get; } = [];
 
+    /// <summary>How often the texts call each routine.</summary>
+    private Dictionary<uint, int> Calls { get; } = [];
+
     private BoundText Collect(string text, PlanContext plan, Action bind)
     {
         try
@@ -130,16 +133,34 @@ internal sealed class StoredTexts(DefinitionContext context)
     public static async ValueTask FinishAndVerifyAsync(DefinitionContext context)
     {
         context.Change.Finish();
-        List<SqlException> faults = FindFaults(await context.ReloadAsync().ConfigureAwait(false));
-        if (faults.Count > 0 && faults.Count > FindFaults(context).Count)
-            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = faults[^1].Message };
+        Verify(context, await context.ReloadAsync().ConfigureAwait(false));
     }
 
-    private static List<SqlException> FindFaults(DefinitionContext context)
+    /// <summary>Texts name functions, not their argument types. Another function of the name must not take their calls, or the entries of
+    /// an index would no longer be those of its rows.</summary>
+    public static void Verify(DefinitionContext before, DefinitionContext after)
+    {
+        (StoredTexts old, StoredTexts now) = (BindAll(before), BindAll(after));
+        string? detail = now.Faults.Count > old.Faults.Count ? now.Faults[^1].Message : old.Calls
+            .Where(each => now.Calls.GetValueOrDefault(each.Key) < each.Value)
+            .Select(each => before.Catalog.Defined.Routines[each.Key].Describe(before.Catalog, before.Evaluation))
+            .Select(static called => $"A call of {called} would go to another function. Cast its arguments first.").FirstOrDefault();
+        if (detail is not null)
+            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = detail };
+    }
+
+    private static StoredTexts BindAll(DefinitionContext context)
     {
         StoredTexts texts = new(context);
-        texts.Rewrite(static text => text.Text, static (_, value) => value);
-        return texts.Faults;
+        texts.Rewrite(Count, static (_, value) => value);
+        return texts;
+
+        string Count(BoundText text)
+        {
+            foreach (UsedObject call in text.Objects.Where(used => context.Catalog.Defined.Routines.ContainsKey(used.Oid)))
+                texts.Calls[call.Oid] = texts.Calls.GetValueOrDefault(call.Oid) + 1;
+            return text.Text;
+        }
     }
 
     /// <summary>A function in an index may name anything in its body, and nothing records that. The index must stay computable, or its

@@ -121,25 +121,36 @@ internal sealed class TypeBinder(PlanContext plan)
     {
         if (literal.Value.IsNull)
             return new ConstantValue(type, SqlValue.Null, modifier);
-        if (type.IsUserDefined)
-            plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type });
         HasReadClock |= type.Category == TypeCategory.DateTime && literal.Value.Text.AsSpan().ContainsAny(s_clockWords);
         try
         {
             SqlValue value = type.Format.Parse(literal.Value.Text, modifier, plan.Evaluation);
-            if (!type.IsUserDefined && (type.Element ?? type.RangeElement ?? type).Category == TypeCategory.DateTime)
-                plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type, Time = value });
-            if (type == SqlTypes.RegClass && plan.Catalog.Objects.TryGetRelation((uint)value.Integer, out RelationEntry? named)
-                && plan.Catalog.HasSchema(named.Schema.Name))
-            {
-                plan.Objects.Add(new UsedObject(named.Oid, named.Schema.Name, named.Name, literal.Position) { LiteralType = type });
-            }
-
+            NoteLiteral(literal, type, value);
             return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
         }
         catch (SqlException error)
         {
             throw error.At(position);
+        }
+    }
+
+    /// <summary>For definitions that keep the text: what the string needs, and what another session would read differently.</summary>
+    private void NoteLiteral(ConstantValue literal, SqlType type, SqlValue value)
+    {
+        // How far the minus of an interval reaches depends on IntervalStyle.
+        bool isTime = type.IsUserDefined
+            ? type.Contains(SqlTypes.Date.Oid) || type.Contains(SqlTypes.Timestamp.Oid) || type.Contains(SqlTypes.TimestampTz.Oid)
+            : (type.Element ?? type.RangeElement ?? type).Category == TypeCategory.DateTime
+                || (type == SqlTypes.Interval && literal.Value.Text.AsSpan().TrimStart() is ['-', ..]);
+        if (isTime || type.IsUserDefined)
+        {
+            plan.Objects.Add(
+                new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type, Time = isTime ? value : null });
+        }
+        else if (type == SqlTypes.RegClass && plan.Catalog.Objects.TryGetRelation((uint)value.Integer, out RelationEntry? named)
+            && plan.Catalog.HasSchema(named.Schema.Name))
+        {
+            plan.Objects.Add(new UsedObject(named.Oid, named.Schema.Name, named.Name, literal.Position) { LiteralType = type });
         }
     }
 

@@ -9,6 +9,6 @@ internal sealed record UsedObject(uint Oid, string Schema, string Name, int Posi
     /// <summary>Set if the text has no name there, but a string that was read as a value of this type.</summary>
     public SqlType? LiteralType { get; init; }
 
-    /// <summary>Set if that type is a built-in one of dates or times: what the string meant in this session, at this moment.</summary>
+    /// <summary>Set if that type holds dates or times: what the string meant in this session, at this moment.</summary>
     public SqlValue? Time { get; init; }
 }

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Numerics;
 using System.Security.Cryptography;
 using System.Text;
@@ -17,6 +18,28 @@ internal static class ByteFunctions
         AddPlaces(catalog);
         AddEncodings(catalog);
         AddHashes(catalog);
+        AddBinaryForms(catalog);
+    }
+
+    /// <summary>A value as the wire carries it. Recipes for UUIDs and hashes take the bytes of numbers from there.</summary>
+    private static void AddBinaryForms(FunctionCatalog catalog)
+    {
+        (string Name, SqlType Type)[] functions =
+        [
+            ("boolsend", SqlTypes.Boolean), ("int2send", SqlTypes.Int2), ("int4send", SqlTypes.Int4), ("int8send", SqlTypes.Int8),
+            ("float4send", SqlTypes.Float4), ("float8send", SqlTypes.Float8), ("numeric_send", SqlTypes.Numeric),
+            ("uuid_send", SqlTypes.Uuid), ("date_send", SqlTypes.Date),
+            ("timestamp_send", SqlTypes.Timestamp), ("timestamptz_send", SqlTypes.TimestampTz),
+        ];
+        foreach ((string name, SqlType type) in functions)
+        {
+            catalog.Add($"{name}({type.Name}) bytea", (arguments, _) =>
+            {
+                ArrayBufferWriter<byte> bytes = new();
+                type.Format.Write(arguments[0], bytes);
+                return SqlValue.From(bytes.WrittenSpan.ToArray());
+            });
+        }
     }
 
     // ---- whole strings and parts

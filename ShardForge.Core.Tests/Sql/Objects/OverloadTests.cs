@@ -1,0 +1,32 @@
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.Execution;
+
+namespace ShardForge.Tests.Sql.Objects;
+
+/// <summary>A call in a definition keeps its function when others of the name appear.</summary>
+public sealed class OverloadTests
+{
+    private const string Better = "create function size(int) returns text language sql immutable return 'small'";
+
+    [TestCase("create index on t (size(a))", Better, "ERROR 0A000")]
+    [TestCase("create view v as select size(a) from t", Better, "ERROR 0A000")]
+    [TestCase("alter table t add check (size(a) = 'big')", "alter function other rename to size", "ERROR 0A000")]
+    [TestCase("create index on t (size(a::bigint))", Better, "done")]
+    [TestCase("create index on t (size(a))", "create function size(text) returns int language sql return 1", "done")]
+    public async Task A_function_that_would_take_over_a_call_is_refused(string definition, string change, string answer)
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using ShardForgeConnection connection = await cluster[0].Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, """
+            create function size(bigint) returns text language sql immutable return 'big';
+            create function other(int) returns text language sql immutable return 'other';
+            create table t (a int);
+            insert into t values (1)
+            """);
+        Assert.That(await SqlAnswers.AnswerAsync(connection, definition), Is.EqualTo("done"));
+
+        Assert.That(await SqlAnswers.AnswerAsync(connection, change), Is.EqualTo(answer));
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "select a from t where size(a::bigint) = 'big'"), Is.EqualTo("a integer\n1"));
+    }
+}
