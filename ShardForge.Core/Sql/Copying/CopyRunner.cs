@@ -54,6 +54,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         Column[] columns = FindColumns(table);
         string[] names = Array.ConvertAll(columns, static column => column.Name);
         CopyLoader loader = new(copy, table, columns, _options, plan);
+        session.Transaction.RequireWritable("COPY FROM", plan.Catalog, plan.Targets);
         await store.Writer(session).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
         RowParser parser = _options.IsBinary
             ? new BinaryRowParser(table.Name, columns)
@@ -89,6 +90,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         if (source is not Query select || !select.OnlyReads())
         {
             // A statement that locks rows may have to begin again, so it ends before the client gets a row.
+            session.Transaction.RequireWritable(query.Tag, plan.Catalog, query.Targets);
             await store.Writer(session).EnterAsync(query.Targets, cancellationToken).ConfigureAwait(false);
             batches = (await batches.ToListAsync(cancellationToken).ConfigureAwait(false)).ToAsyncEnumerable();
         }
