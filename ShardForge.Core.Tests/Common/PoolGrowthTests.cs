@@ -59,6 +59,22 @@ internal sealed class PoolGrowthTests
     }
 
     [Test]
+    public void A_pool_that_computes_gets_a_few_threads_later_and_nobody_is_warned()
+    {
+        PoolGrowth growth = new(usualThreads: 2);
+        for (int look = 1; look < PoolGrowth.ComputingLooksMin; look++)
+            Assert.That(growth.Look(isStuck: true, threads: 2, computes: look % 3 != 0) || growth.IsWorthTelling, Is.False, $"look {look}");
+        Assert.That(growth.Look(isStuck: true, threads: 2, computes: true), Is.True);
+        for (int look = 0; look < 100; look++)
+        {
+            growth.Look(isStuck: true, growth.MinimumThreads, computes: true);
+            Assert.That(growth.IsWorthTelling, Is.False);
+        }
+
+        Assert.That(growth.MinimumThreads, Is.EqualTo(2 + PoolGrowth.ComputingThreadsMax));
+    }
+
+    [Test]
     public void A_host_with_more_threads_than_the_bound_loses_none()
     {
         PoolGrowth growth = new(usualThreads: 3000);

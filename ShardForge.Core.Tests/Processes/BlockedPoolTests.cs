@@ -8,20 +8,30 @@ internal sealed class BlockedPoolTests
 {
     // The runtime alone adds some eight threads a second to a pool that is blocked: far too few for these before the calls' time is over.
     [Test]
-    public Task Writes_succeed_though_their_callers_block_every_thread_of_the_pool() => RunAsync("blocking", callerCount: 600);
+    public Task Writes_succeed_though_their_callers_block_every_thread_of_the_pool() => RunAsync("blocking", 600);
 
     // To a pool that is busy it adds one in a second or less.
     [Test]
     public Task Writes_succeed_though_readers_keep_every_thread_of_the_pool() => RunAsync("reading", Environment.ProcessorCount + 30);
 
-    private static async Task RunAsync(string session, int callerCount)
+    [Test]
+    public Task Writes_succeed_though_the_host_computes_on_every_thread_of_the_pool() =>
+        RunAsync("computing", Environment.ProcessorCount + 12);
+
+    // The pool cannot grow there.
+    [TestCase("select count(*) from t where {0} = ''")]
+    [TestCase("create index on t (({0}))")]
+    public Task Writes_succeed_beside_a_statement_whose_rows_each_take_long(string statement) => RunAsync(
+        "statement", statement.Replace("{0}", "md5(repeat('x', case when id > 1100 then 2000000 + id end))", StringComparison.Ordinal));
+
+    private static async Task RunAsync(string session, object task)
     {
         string directory = Directory.CreateTempSubdirectory("shardforge-blocked-").FullName;
         try
         {
             ProcessStartInfo start = new(NodeProcess.DotnetPath()) { RedirectStandardError = true, UseShellExecute = false };
             string host = Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll");
-            foreach (string argument in new[] { "exec", host, session, directory, $"{callerCount}" })
+            foreach (string argument in new[] { "exec", host, session, directory, $"{task}" })
                 start.ArgumentList.Add(argument);
             using Process process = Process.Start(start) ?? throw new InvalidOperationException("The process was not started.");
             using CancellationTokenSource limit = new(TimeSpan.FromSeconds(120));

@@ -3,7 +3,7 @@ using System.Diagnostics;
 namespace ShardForge.Common;
 
 /// <summary>
-/// Keeps the process' thread pool moving while callers block its threads, or keep them in loops of reads that never have to wait: writes,
+/// Keeps the process' thread pool moving while callers block its threads, or keep them busy with reads or with work of their own: writes,
 /// heartbeats and the answers that callers wait for need a thread as well.
 /// </summary>
 /// <remarks>
@@ -79,18 +79,14 @@ internal sealed class PoolWatch : IDisposable
             if (SpareDescriptors.AreShort)
                 continue;       // a pool that wants a thread and gets none ends the process, so this is no moment to ask for more
 
-            bool isStuck = false;
-            if (probe.IsWaiting)
-            {
-                // Where this thread comes late, or the process computes, threads wait for processors: more of them would only wait as well.
-                // But a thread that reads and reads awaits each read, and its program takes that for giving the thread up.
-                TimeSpan passed = Stopwatch.GetElapsedTime(lookedAt);
-                isStuck = ThreadPool.CompletedWorkItemCount == endedCount && (s_hasRead || (passed < s_shortPause * 2
-                    && Environment.CpuUsage.TotalTime - processorTime < passed * Environment.ProcessorCount * 0.5));
-            }
-
+            // Where this thread comes late, or the process computes, threads wait for processors. But a thread that reads and reads awaits
+            // each read, and its program takes that for giving the thread up.
+            bool isStuck = probe.IsWaiting && ThreadPool.CompletedWorkItemCount == endedCount;
+            TimeSpan passed = Stopwatch.GetElapsedTime(lookedAt);
+            bool computes = isStuck && !s_hasRead && (passed >= s_shortPause * 2
+                || Environment.CpuUsage.TotalTime - processorTime >= passed * Environment.ProcessorCount * 0.5);
             int threads = ThreadPool.ThreadCount;
-            if (growth.Look(isStuck, threads))
+            if (growth.Look(isStuck, threads, computes))
                 minimum = ChangeMinimum(minimum, growth.MinimumThreads);
             if (growth.IsWorthTelling)
                 Tell(threads);

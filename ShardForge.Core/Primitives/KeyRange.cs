@@ -58,6 +58,9 @@ public readonly struct KeyRange : IEquatable<KeyRange>
     public bool Contains(ReadOnlySpan<byte> key) =>
         key.SequenceCompareTo(Start.Span) >= 0 && (!_bounded || key.SequenceCompareTo(End.Span) < 0);
 
+    /// <summary>The range with another start and the same end.</summary>
+    internal KeyRange BeginningAt(ReadOnlyMemory<byte> startInclusive) => new(startInclusive, End, _bounded);
+
     /// <summary>As <see cref="Contains"/>, for keys of all name spaces: the range holds only those of the one in which it starts.</summary>
     internal bool ContainsOfNamespace(ReadOnlySpan<byte> key) =>
         Contains(key) && NamespaceKey.NamespaceOf(key) == NamespaceKey.NamespaceOf(Start.Span);

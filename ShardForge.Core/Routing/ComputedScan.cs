@@ -102,18 +102,18 @@ internal sealed class ComputedScan(Router router, ScanSettings settings, Timesta
         }
 
         if ((response.Entries is [{ Key: [] } only] ? program.Decode(only.Value) : response.Computed) is { } computed)
-            return Page.Completed(computed, response.HasMore ? [part with { Rest = From(part.Rest, response.Value!) }] : []);
+            return Page.Completed(computed, response.HasMore ? [part with { Rest = part.Rest.BeginningAt(response.Value!) }] : []);
         IScanResult result = program.Begin();
+        TurnClock turn = default;
         for (int i = 0; i < response.Entries.Count; i++)
         {
+            await new PoolTurn(waits: turn.IsOver());
             if (i > 0 && result.IsFull)
-                return Page.Completed(result, [part with { Rest = From(part.Rest, response.Entries[i].Key) }]);
+                return Page.Completed(result, [part with { Rest = part.Rest.BeginningAt(response.Entries[i].Key) }]);
             result.Add(response.Entries[i].Key, response.Entries[i].Value);
         }
 
-        return Page.Completed(result, response.HasMore ? [part with { Rest = From(part.Rest, [.. response.Entries[^1].Key, 0]) }] : []);
+        return Page.Completed(
+            result, response.HasMore ? [part with { Rest = MergedScan.Behind(part.Rest, response.Entries[^1].Key, reverse: false) }] : []);
     }
-
-    private static KeyRange From(KeyRange range, byte[] start) =>
-        range.HasEnd ? KeyRange.Between(start, range.End) : KeyRange.From(start);
 }

@@ -101,13 +101,8 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
     }
 
     /// <summary>What is left of a range once a scan has shown a key.</summary>
-    public static KeyRange Behind(KeyRange range, byte[] key, bool reverse)
-    {
-        if (reverse)
-            return KeyRange.Between(range.Start, key);
-        byte[] start = [.. key, 0];
-        return range.HasEnd ? KeyRange.Between(start, range.End) : KeyRange.From(start);
-    }
+    public static KeyRange Behind(KeyRange range, byte[] key, bool reverse) =>
+        reverse ? KeyRange.Between(range.Start, key) : range.BeginningAt((byte[])[.. key, 0]);
 
     private void Enqueue(PriorityQueue<ShardCursor, byte[]> order, List<ShardCursor> cursors)
     {

@@ -15,10 +15,14 @@ internal static class BatchCommit
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(50));
 
     /// <exception cref="OutcomeUnknownException">It may or may not have happened.</exception>
-    public static async ValueTask RunAsync(TransactionContext context, KeyWrite[] writes, TimeSpan limit,
-        CancellationToken cancellationToken)
+    public static ValueTask RunAsync(TransactionContext context, KeyWrite[] writes, TimeSpan limit, CancellationToken cancellationToken) =>
+        RunAsync(context, writes, limit, isPatient: false, cancellationToken);
+
+    /// <summary><paramref name="isPatient"/>: see <see cref="TransactionOptions.IsPatient"/>.</summary>
+    public static async ValueTask RunAsync(
+        TransactionContext context, KeyWrite[] writes, TimeSpan limit, bool isPatient, CancellationToken cancellationToken)
     {
-        using Deadline deadline = context.StartCall(limit, cancellationToken);
+        using Deadline deadline = context.StartCallOf(isPatient, limit, cancellationToken);
         try
         {
             ShardMap map = await context.Router.GetMapAsync(deadline).ConfigureAwait(false);
@@ -38,12 +42,12 @@ internal static class BatchCommit
                 catch (SpansShardsException)
                 {
                     // Split meanwhile; the same id, so that what an attempt may have left is found.
-                    await RunOverShardsAsync(context, request, writes, deadline, cancellationToken).ConfigureAwait(false);
+                    await RunOverShardsAsync(context, request, writes, isPatient, deadline, cancellationToken).ConfigureAwait(false);
                     return;
                 }
             }
 
-            await RunOverShardsAsync(context, sent: null, writes, deadline, cancellationToken).ConfigureAwait(false);
+            await RunOverShardsAsync(context, sent: null, writes, isPatient, deadline, cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException error)
         {
@@ -56,8 +60,8 @@ internal static class BatchCommit
     }
 
     // With what was sent to one shard before, and may have been written there.
-    private static async ValueTask RunOverShardsAsync(
-        TransactionContext context, WriteRequest? sent, KeyWrite[] writes, Deadline deadline, CancellationToken cancellationToken)
+    private static async ValueTask RunOverShardsAsync(TransactionContext context, WriteRequest? sent, KeyWrite[] writes, bool isPatient,
+        Deadline deadline, CancellationToken cancellationToken)
     {
         OperationId id = sent?.Id ?? context.NextId();
         Timestamp? known = sent?.KnownTimestamp;
@@ -82,7 +86,7 @@ internal static class BatchCommit
         for (int attempt = 1; ; attempt++)
         {
             ShardCommit commit = new(context,
-                new CommitSpec { Id = id, Age = age, Known = known ?? age, Writes = writes, IsInDoubt = isInDoubt });
+                new CommitSpec { Id = id, Age = age, Known = known ?? age, Writes = writes, IsInDoubt = isInDoubt, IsPatient = isPatient });
             bool isWritten = false;
             try
             {

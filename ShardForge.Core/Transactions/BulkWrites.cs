@@ -26,6 +26,9 @@ internal sealed class BulkWrites(TransactionContext context)
     /// <summary>The same in bytes. What is below some 100 KiB costs the garbage collector far less.</summary>
     public int PartBytesMax { get; init; } = LargePartBytes;
 
+    /// <summary>See <see cref="TransactionOptions.IsPatient"/>.</summary>
+    public bool IsPatient { get; init; }
+
     /// <summary>Keys of the parts that are acknowledged.</summary>
     public long Written => Interlocked.Read(ref _written);
 
@@ -78,12 +81,12 @@ internal sealed class BulkWrites(TransactionContext context)
 
     private async Task WriteAsync(Part part, CancellationToken cancellationToken)
     {
-        using Deadline deadline = context.StartDeadline(cancellationToken);
+        using Deadline deadline = context.StartCallOf(IsPatient, TimeSpan.MaxValue, cancellationToken);
         CallGate calls = context.Gates.Of(part.Bytes);
         await calls.EnterAsync(part.Bytes, deadline).ConfigureAwait(false);
         try
         {
-            await BatchCommit.RunAsync(context, part.TakeWrites(), deadline.Remaining, cancellationToken).ConfigureAwait(false);
+            await BatchCommit.RunAsync(context, part.TakeWrites(), deadline.Remaining, IsPatient, cancellationToken).ConfigureAwait(false);
             Interlocked.Add(ref _written, part.Count);
         }
         finally

@@ -14,6 +14,10 @@ try
         return await BlockingSession.RunAsync(args);
     if (args[0] == "reading")
         return await ReadingSession.RunAsync(args);
+    if (args[0] == "computing")
+        return await ComputingSession.RunLoopsAsync(args);
+    if (args[0] == "statement")
+        return await ComputingSession.RunStatementAsync(args);
     if (args[0] == "descriptors")
         return await DescriptorSession.RunAsync(args);
 

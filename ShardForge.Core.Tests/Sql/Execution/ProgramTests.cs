@@ -7,6 +7,7 @@ using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
@@ -51,6 +52,25 @@ public sealed class ProgramTests
         Assert.That((partial[2].Integer, partial[3].Numeric.ToString()), Is.EqualTo((3L, "27")));
         for (int length = 0; length < program.Encoded!.Length; length++)
             Assert.That(ProgramCodec.TryDecode(program.Encoded[..length], CancellationToken.None), Is.Null);
+    }
+
+    [Test]
+    public async Task Pages_that_take_many_turns_give_the_same_rows_while_others_write([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ShardCount = 3 });
+        await using ShardForgeConnection reader = await cluster[0].OpenAsync(
+            "create table t (id int primary key, a int); insert into t select i, i from generate_series(1, 4000) i");
+        await reader.RunAsync("begin isolation level repeatable read");
+        const string Query = "select id, a, (select sum(a) from t where id < 3900 and {0}) from t where id % 5 > 0 and {0}";
+        string[] quick = (await reader.RunAsync(Query.Replace("{0}", "md5(id::text) <> ''", StringComparison.Ordinal))).Split(' ');
+        Task<string> slow = reader.RunAsync(
+            Query.Replace("{0}", "md5(repeat('x', case id % 100 when 1 then 2000000 else 1 end)) <> ''", StringComparison.Ordinal));
+        for (int i = 0; !slow.IsCompleted; i++)
+            await cluster[0].RunAsync($"update t set a = -a where id in ({1500 + i}, {2500 + i}, {3500 + i})");
+
+        // Another node ends a page by its time.
+        Assert.That((await slow).Split(' '), nodes == 1 ? Is.EqualTo(quick) : Is.EquivalentTo(quick));
+        Assert.That(quick, Has.Length.EqualTo(3200).And.All.EndWith("|7603050"));
     }
 
     [Test]

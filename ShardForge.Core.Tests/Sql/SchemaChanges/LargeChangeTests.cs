@@ -1,5 +1,8 @@
 using ShardForge.Sql;
+using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Storage;
 using ShardForge.Tests.Cluster.Chaos;
+using ShardForge.Tests.Replication;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
@@ -67,6 +70,27 @@ public sealed class LargeChangeTests
             s_small with { Limits = s_small.Limits with { StatementBytesMax = 1024 * 1024 } });
         await node.RunAsync("create table t as select repeat('x', 1100) || i % 1500 as b from generate_series(0, 1500) i");
         Assert.That(await node.RunAsync("alter table t add primary key (b)").StateAsync(), Is.EqualTo("23505"));
+    }
+
+    [Test]
+    public async Task An_index_waits_for_a_slow_shard_as_long_as_other_statements_do()
+    {
+        TimeSpan timeout = TimeSpan.FromSeconds(3);
+        HookedEngineFactory engines = new(StorageEngines.InMemory());
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(s_small with { StorageEngine = engines, OperationTimeout = timeout });
+        await node.RunAsync($"create table t (id, a, b) as {Rows}(1, 1500) i");
+        Task? stall = null;
+        node.Changes().OnPhase = phase =>
+        {
+            if (phase == RebuildPhase.Loading)
+                stall = Task.Delay(timeout * 1.2);
+            return Task.CompletedTask;
+        };
+        engines.BeforeWrite = () => stall is null ? default : new ValueTask(stall);
+        await node.RunAsync("create unique index on t (b)");
+        Assert.That(stall?.IsCompleted, Is.True);
+        await node.AssertIndexesAgreeAsync();
     }
 
     [TestCase("default", "select", "25P04")]

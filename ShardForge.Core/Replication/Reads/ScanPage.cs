@@ -1,11 +1,14 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using ShardForge.Common;
 using ShardForge.Mvcc;
 
 namespace ShardForge.Replication.Reads;
 
 /// <summary>A page of a scan while it is filled, up to its bounds.</summary>
-internal sealed class ScanPage(ScanRequest request)
+/// <remarks>A program may take long over each entry. Where it <paramref name="takesTurns"/>, its page pauses and is filled on from
+/// <see cref="Rest"/>, so that where a page ends depends on the data alone.</remarks>
+internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
 {
     // A program keeps little of what it reads.
     private const int ProgramPageTimes = 8;
@@ -13,6 +16,7 @@ internal sealed class ScanPage(ScanRequest request)
     private readonly ArrayBufferWriter<byte>? _expiries = request.Content == ScanContent.ValuesAndExpiries ? new() : null;
     private readonly IScanResult? _computed = request.Program?.Begin();
     private readonly long _bytesMax = request.Program is null ? request.BytesMax : (long)ProgramPageTimes * request.BytesMax;
+    private TurnClock _turn;
     private long _bytes;
     private int _count;
     private byte[]? _next;
@@ -20,6 +24,12 @@ internal sealed class ScanPage(ScanRequest request)
     private List<KeyValuePair<byte[], byte[]>> Entries { get; } = [];
 
     public bool IsEmpty => _count == 0;
+
+    /// <summary>What is still to be read into it.</summary>
+    public KeyRange Rest { get; private set; } = request.Range;
+
+    /// <summary>It is not full, but has had the thread for long enough. Whoever fills it on takes this back.</summary>
+    public bool IsPaused { get; set; }
 
     private bool HasMore { get; set; }
 
@@ -52,16 +62,18 @@ internal sealed class ScanPage(ScanRequest request)
                 return;
             }
 
+            if (_turn.IsOver() && TryPauseBefore(cursor.Key))
+                return;
             _bytes += value.Length;
             computed.Add([], value);
         }
     }
 
-    /// <summary>Adds what a cursor stands on. False: the page is full, and there is more.</summary>
+    /// <summary>Adds what a cursor stands on. False: the page is full or paused, and there is more.</summary>
     public bool TryAdd(MvccCursor cursor) =>
         TryAdd(cursor.Key, cursor.Value, new() { Commit = cursor.Timestamp, Expiry = cursor.Expiry, IsDeleted = cursor.IsDeleted });
 
-    /// <summary>False: it is full, and there is more.</summary>
+    /// <summary>False: it is full or paused, and there is more.</summary>
     public bool TryAdd(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, StoredVersion version)
     {
         if (request.Content == ScanContent.None)
@@ -74,6 +86,8 @@ internal sealed class ScanPage(ScanRequest request)
             return false;
         }
 
+        if (_computed is not null && _turn.IsOver() && TryPauseBefore(key))
+            return false;
         _count++;
         _bytes += entryBytes;
         if (_computed is not null)
@@ -101,4 +115,11 @@ internal sealed class ScanPage(ScanRequest request)
         HasMore = HasMore,
         Value = _next ?? _expiries?.WrittenSpan.ToArray(),
     };
+
+    private bool TryPauseBefore(ReadOnlySpan<byte> key)
+    {
+        if (takesTurns)
+            (Rest, IsPaused) = (Rest.BeginningAt(key.ToArray()), true);
+        return IsPaused;
+    }
 }

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
@@ -33,7 +34,19 @@ internal sealed class ScanReads(
             ShardResponse? early = Rules.R07ReadsAfterTheWait ? null : ReadPage(shape, request);
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false) && Rules.R09WaitersMoveOn)
                 return NotLeader();
-            return early ?? ReadPage(shape, request);
+            if (early is not null)
+                return early;
+
+            // All versions of the range up to the timestamp are here by now, whatever becomes of the leadership during a pause.
+            ScanPage page = new(request, takesTurns: true);
+            while (true)
+            {
+                ShardResponse response = ReadOn(shape, request, page);
+                if (!page.IsPaused || response.Status != ShardStatus.Ok)
+                    return response;
+                await PoolTurn.Wait();
+                page.IsPaused = false;
+            }
         }
         catch (OperationCanceledException error)
         {
@@ -104,7 +117,9 @@ internal sealed class ScanReads(
     }
 
     /// <summary>Reads a page of what is here, without a wait.</summary>
-    public ShardResponse ReadPage(ShardShape shape, ScanRequest request)
+    public ShardResponse ReadPage(ShardShape shape, ScanRequest request) => ReadOn(shape, request, new ScanPage(request));
+
+    private ShardResponse ReadOn(ShardShape shape, ScanRequest request, ScanPage page)
     {
         if (!TryEnterEngine(out EngineHandle? engine))
             return NotLeader();
@@ -121,16 +136,15 @@ internal sealed class ScanReads(
                     return gone;
             }
 
-            ScanPage page = new(request);
             using MvccCursor cursor = new(
-                engine.Engine, request.Range, request.ReadAt, request.Reverse, snapshot, request.After is null ? vacant.Ranges : null,
+                engine.Engine, page.Rest, request.ReadAt, request.Reverse, snapshot, request.After is null ? vacant.Ranges : null,
                 passesCacheBy: request.Content == ScanContent.Versions || request.Program?.PassesCacheBy == true)
             {
                 After = request.After,
             };
             if (locked.Count > 0)
             {
-                LockCursor lockCursor = new(engine.Engine, locked, request.Range, request.Reverse, request.ReadAt, snapshot);
+                LockCursor lockCursor = new(engine.Engine, locked, page.Rest, request.Reverse, request.ReadAt, snapshot);
                 if (!MergeLocks(shape, page, cursor, lockCursor, request))
                 {
                     return !page.IsEmpty

@@ -8,14 +8,8 @@ namespace ShardForge.Sql.Execution;
 /// <summary>One execution of a plan: what its steps share, apart from the plan itself, which others run at the same time.</summary>
 internal sealed class StatementRun : IAsyncDisposable
 {
-    private const int RowsBetweenLooks = 64;
-
-    private static readonly TimeSpan s_turn = TimeSpan.FromMilliseconds(10), s_sharedTurn = TimeSpan.FromMilliseconds(1);
-
     private Dictionary<object, object>? _results;
-    private int _rowsSinceLook;
-    private long? _turnBegun;
-    private bool _isLong;
+    private TurnClock _turn = new(unwatchedSteps: 64);
 
     /// <summary>For what depends on nothing.</summary>
     public static StatementRun ForConstants { get; } =
@@ -127,17 +121,7 @@ internal sealed class StatementRun : IAsyncDisposable
     public PoolTurn YieldIfDue(int rows = 16)
     {
         Cancellation.ThrowIfCancellationRequested();
-        if ((_rowsSinceLook += rows) < RowsBetweenLooks)
-            return default;
-        _rowsSinceLook = 0;
-        long now = TimeProvider.System.GetTimestamp();
-        TimeSpan passed = TimeProvider.System.GetElapsedTime(_turnBegun ??= now, now);
-
-        // Each step of another caller's commit waits for a turn of every long statement.
-        if (passed < s_turn && !(_isLong && passed >= s_sharedTurn && ThreadPool.PendingWorkItemCount > 0))
-            return default;
-        (_isLong, _turnBegun) = (true, null);
-        return PoolTurn.Wait();
+        return new PoolTurn(waits: _turn.IsOver(rows));
     }
 
     /// <summary>Ends what was begun and not read to its end.</summary>

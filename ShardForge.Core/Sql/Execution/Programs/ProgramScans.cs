@@ -25,6 +25,7 @@ internal static class ProgramScans
         await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, mayCompute ? s_first : s_all, run.Cancellation)
             .ConfigureAwait(false))
         {
+            await run.YieldIfDue(1);
             page.Add(key, value);
             if (mayCompute && ++count == FirstRows)
                 rest = store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation);

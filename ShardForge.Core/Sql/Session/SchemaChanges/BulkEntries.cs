@@ -19,6 +19,7 @@ internal static class BulkEntries
     {
         BulkWrites writes = new(context)
         {
+            IsPatient = true,
             PartsInFlightMax = 16,
             PartKeysMax = 1_000,
             PartBytesMax = Math.Min(128 * 1024, context.Limits.TransactionBytesMax / 4),

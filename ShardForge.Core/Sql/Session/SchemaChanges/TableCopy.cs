@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
@@ -20,6 +21,7 @@ internal sealed class TableCopy(
     private readonly StoreClient _client = context.Schema.Service.Client;
     private readonly CancellationToken _cancellation = context.Cancellation;
     private EntryBuffer _entries = new();
+    private TurnClock _turn;
     private bool _mayHaveEntries;
 
     private bool IsFull => isBulk && _entries.Bytes >= Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax);
@@ -131,6 +133,7 @@ internal sealed class TableCopy(
         SqlValue[][] rows = new SqlValue[stored.Count][];
         for (int i = 0; i < rows.Length; i++)
         {
+            await new PoolTurn(waits: _turn.IsOver());
             _cancellation.ThrowIfCancellationRequested();
             rows[i] = await conversion.ConvertAsync(stored[i]).ConfigureAwait(false);
             conversion.AddEntries(rows[i], _entries);

@@ -1,0 +1,72 @@
+using System.Data.Common;
+using System.Globalization;
+
+namespace ShardForge.Tests.Processes;
+
+/// <summary>Work that never has to wait is on every thread of the pool, while somebody writes.</summary>
+/// <remarks>The arguments: the word that chose the session, the data directory, and what to do. The result is 0; a write that fails ends
+/// the process with its error.</remarks>
+internal static class ComputingSession
+{
+    private static readonly TimeSpan s_workMax = TimeSpan.FromSeconds(40);
+
+    /// <summary>So many loops of the host's own.</summary>
+    public static Task<int> RunLoopsAsync(string[] args) => RunAsync(args[1], (_, ending) => Task.WhenAll(
+        Enumerable.Range(0, int.Parse(args[2], CultureInfo.InvariantCulture)).Select(_ => Task.Factory.StartNew(
+            () =>
+            {
+                while (!ending.IsCancellationRequested)
+                    Thread.SpinWait(1_000);
+            },
+            CancellationToken.None, TaskCreationOptions.PreferFairness, TaskScheduler.Default))));
+
+    /// <summary>A statement over the table t, in a pool that cannot grow.</summary>
+    public static Task<int> RunStatementAsync(string[] args) => RunAsync(args[1], async (node, ending) =>
+    {
+        ThreadPool.GetMaxThreads(out _, out int completionPorts);
+        if (!ThreadPool.SetMaxThreads(Environment.ProcessorCount, completionPorts))
+            throw new InvalidOperationException("The pool could not be bounded.");
+        await using DbCommand command = node.Sql.CreateCommand(args[2]);
+        command.CommandTimeout = 0;
+        try
+        {
+            await command.ExecuteNonQueryAsync(ending);
+        }
+        catch (DbException error) when (error.SqlState == "57014")
+        {
+            // The writes are done.
+        }
+    });
+
+    private static async Task<int> RunAsync(string directory, Func<ShardForgeCluster, CancellationToken, Task> work)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { DataDirectory = directory, OperationTimeout = TimeSpan.FromSeconds(30) });
+        await using (DbCommand fill = node.Sql.CreateCommand(
+            "create table t (id int primary key); insert into t select generate_series(1, 20000)"))
+        {
+            await fill.ExecuteNonQueryAsync();
+        }
+
+        // A timer would need a thread of the pool.
+        using CancellationTokenSource ending = new();
+        new Thread(() =>
+        {
+            Thread.Sleep(s_workMax);
+            ending.Cancel();
+        })
+        { IsBackground = true }.Start();
+
+        Task working = work(node, ending.Token);
+        for (int i = 0; i < 5; i++)
+        {
+            await Task.Delay(TimeSpan.FromMilliseconds(100));
+            await node.PutAsync($"written/{i}", "meanwhile");
+        }
+
+        bool wasBeside = !ending.IsCancellationRequested && !working.IsCompleted;
+        await ending.CancelAsync();
+        await working;
+        return wasBeside ? 0 : throw new InvalidOperationException("The writes got a thread only when the work had ended.");
+    }
+}
