@@ -27,6 +27,9 @@ internal static class ProgramCodec
     private const byte Version = 1, Entries = 0, Rows = 1, Top = 2, Groups = 3;
     private const int WidthMax = 65_536;
 
+    // It is sent for each page: with a list of values that is longer than this, the entries are the shorter way.
+    private const int BytesMax = 256 * 1024;
+
     /// <summary>The program with the given stage; null: a part of it is known to this node alone.</summary>
     public static byte[]? TryEncode(RowProgram program, RowStage? stage)
     {
@@ -57,7 +60,7 @@ internal static class ProgramCodec
 
         writer.Int32(program.Decoder.TransactionPlace);
         parts.Write(program.Filter);
-        return TryWrite(writer, parts, stage) && parts.IsWhole ? bytes.WrittenSpan.ToArray() : null;
+        return TryWrite(writer, parts, stage) && parts.IsWhole && bytes.WrittenCount <= BytesMax ? bytes.WrittenSpan.ToArray() : null;
     }
 
     private static bool TryWrite(ShardWriter writer, ExpressionCodec parts, RowStage? stage)

@@ -35,57 +35,27 @@ internal sealed class WindowPartition
 
     private SqlValue[] Aggregate(Func<Accumulator> create)
     {
-        if (_call.Frame is { End: FrameBoundKind.UnboundedFollowing, Exclusion: FrameExclusion.None } && IsExactInAnyOrder)
-            return AggregateBackwards(create());
         SqlValue[] results = new SqlValue[_rows.Count];
-        Accumulator accumulator = create();
-        (int first, int end) known = (0, 0);
+        FrameAggregate moving = new(create, (accumulator, row) => Add(accumulator, _rows[row]));
         for (int i = 0; i < results.Length; i++)
         {
+            _run.Cancellation.ThrowIfCancellationRequested();
             (int first, int end) = _frames.FrameOf(i);
-
-            if (i > 0 && (first, end) == known && !_frames.HasExclusion)
-            {
-                results[i] = results[i - 1];
-                continue;
-            }
-
-            // A frame that only grows goes on from the one before.
-            if (first != known.first || end < known.end || _frames.HasExclusion)
-            {
-                accumulator = create();
-                known = (first, first);
-            }
-
-            for (int row = known.end; row < end; row++)
-            {
-                if (!_frames.IsExcluded(i, row))
-                    Add(accumulator, _rows[row]);
-            }
-
-            known = (first, Math.Max(end, known.end));
-            results[i] = accumulator.GetResult();
+            results[i] = _frames.HasExclusion ? AggregateIncluded(create(), i, first, end) : moving.Over(first, end);
         }
 
         return results;
     }
 
-    private bool IsExactInAnyOrder => _call.Function.Name is "count" or "sum" or "avg" or "bool_and" or "bool_or"
-        && _call.Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8);
-
-    /// <summary>A frame that reaches to the end of the partition only grows when the rows are visited from the back.</summary>
-    private SqlValue[] AggregateBackwards(Accumulator accumulator)
+    private SqlValue AggregateIncluded(Accumulator accumulator, int index, int first, int end)
     {
-        SqlValue[] results = new SqlValue[_rows.Count];
-        int known = results.Length;
-        for (int i = results.Length - 1; i >= 0; i--)
+        for (int row = first; row < end; row++)
         {
-            for (int first = _frames.FrameOf(i).First; known > first;)
-                Add(accumulator, _rows[--known]);
-            results[i] = accumulator.GetResult();
+            if (!_frames.IsExcluded(index, row))
+                Add(accumulator, _rows[row]);
         }
 
-        return results;
+        return accumulator.GetResult();
     }
 
     private void Add(Accumulator accumulator, SqlValue[] row)
@@ -170,8 +140,7 @@ internal sealed class WindowPartition
             return row >= first && row < end ? Argument(0, (int)row) : SqlValue.Null;
         }
 
-        IEnumerable<int> rows = Enumerable.Range(first, end - first);
-        foreach (int row in isLast ? rows.Reverse() : rows)
+        for (int row = isLast ? end - 1 : first; row >= first && row < end; row += isLast ? -1 : 1)
         {
             if (!_frames.IsExcluded(index, row) && --number == 0)
                 return Argument(0, row);

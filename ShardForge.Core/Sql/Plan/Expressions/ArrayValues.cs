@@ -1,6 +1,8 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Costs;
+using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -76,8 +78,20 @@ internal sealed class ArrayElementValue(BoundExpression array, IReadOnlyList<Bou
 internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression array, ResolvedFunction comparison, bool isAll)
     : BoundExpression(SqlTypes.Boolean)
 {
+    // A set pays for itself over many rows only.
+    private const int HashedValuesMin = 32, SearchesBeforeHashing = 8;
+
     private readonly FunctionBody _compare = comparison.Function.Bind(comparison.Arguments);
     private readonly bool _isAll = isAll;
+
+    // The constant or parameter that the array is, or is cast from; null: it may differ from row to row, or no hash helps.
+    private readonly BoundExpression? _fixed = comparison.Function.Name == (isAll ? "<>" : "=") && left.Type.Format.HasOrder
+        && array.Type.Element is { IsRow: false } element && ColumnCondition.HaveSameKeys(left.Type, element) && PureExpressions.Is(array)
+        && (array is CastValue cast ? cast.Operand : array) is { Type.IsArray: true } source and (ConstantValue or ParameterValue)
+            ? source : null;
+
+    // By the array itself: a plan is run with many at once, and keeps none of them alive.
+    private ConditionalWeakTable<SqlArray, Searched> SearchedArrays => field ??= [];
 
     public bool IsAll => _isAll;
 
@@ -94,8 +108,21 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        SqlValue value = Operands[0].Evaluate(row, run), elements = Operands[1].Evaluate(row, run);
+        SqlValue value = Operands[0].Evaluate(row, run);
+        if (FindSet(row, run)?.Contains(value) is { } isIn)
+            return isIn.IsNull ? isIn : SqlValue.From(isIn.Boolean != _isAll);
+        SqlValue elements = Operands[1].Evaluate(row, run);
         return elements.IsNull ? SqlValue.Null : Compare(value, elements.Array.Elements, run);
+    }
+
+    private ValueSet? FindSet(SqlValue[] row, StatementRun run)
+    {
+        if (_fixed?.Evaluate(row, run) is not { IsNull: false, Array: { Elements.Length: >= HashedValuesMin } source })
+            return null;
+        Searched searched = SearchedArrays.GetValue(source, static _ => new Searched());
+        if (searched.Set is null && ++searched.Times > SearchesBeforeHashing)
+            searched.Set = new ValueSet(Operands[0].Type.Format, Operands[1].Evaluate(row, run).Array.Elements);
+        return searched.Set;
     }
 
     /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
@@ -116,4 +143,12 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     protected override bool HasSameData(BoundExpression other) =>
         ((ArrayComparisonValue)other).Comparison == Comparison && ((ArrayComparisonValue)other)._isAll == _isAll;
+
+    /// <remarks>Threads that race here lose a count, or make the same set twice.</remarks>
+    private sealed class Searched
+    {
+        public int Times { get; set; }
+
+        public ValueSet? Set { get; set; }
+    }
 }

@@ -6,12 +6,17 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// <summary>AND and OR over any number of operands, with three values: true, false and unknown.</summary>
 internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> operands) : BoundExpression(SqlTypes.Boolean)
 {
+    private readonly Lazy<ValueSet?>? _list = isAnd || operands.Count < ValueSet.ValuesMin
+        ? null : new(() => ValueSet.Of(operands), LazyThreadSafetyMode.PublicationOnly);
+
     public bool IsAnd { get; } = isAnd;
 
     public override IReadOnlyList<BoundExpression> Operands => operands;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        if (_list?.Value is { } list)
+            return list.Contains(operands[0].Operands[0].Evaluate(row, run));
         bool hasNull = false;
         for (int i = 0; i < operands.Count; i++)
         {

@@ -36,7 +36,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         plan.Estimates.Matter |= paths.Length > 1 && !best.IsOneRow;
 
         // What the key says need not be looked at again.
-        TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered).Select(ListedValue.Hash)])
+        TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
         {
             IsReverse = best.IsReverse,
             KeySlot = item.KeySlot,

@@ -4,7 +4,14 @@ namespace ShardForge.Sql.Types.Catalog;
 /// when.</summary>
 internal abstract class Accumulator
 {
+    /// <summary>Whether <see cref="Append"/> gives exactly what adding the rows would. Not so with floats, which round at each step.
+    /// </summary>
+    public virtual bool CanAppend => false;
+
     public abstract void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context);
+
+    /// <summary>Takes in the rows of another one of the same aggregate, as if they came now. That one stays as it is.</summary>
+    public virtual void Append(Accumulator later) => throw new NotSupportedException();
 
     public abstract SqlValue GetResult();
 }

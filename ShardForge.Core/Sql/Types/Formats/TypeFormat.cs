@@ -8,6 +8,9 @@ namespace ShardForge.Sql.Types.Formats;
 /// <remarks>NULL never gets here. Binary forms are big-endian.</remarks>
 internal abstract class TypeFormat
 {
+    // Numbers that are made of two halves would share few hashes if these were only added.
+    private const int HighHalfFactor = unchecked((int)0x9E37_79B1);
+
     public abstract SqlValue Parse(string text, EvaluationContext context);
 
     /// <summary>For the one type whose text means something else with another modifier: <c>interval '5' day</c>.</summary>
@@ -29,7 +32,7 @@ internal abstract class TypeFormat
     public virtual int Compare(SqlValue left, SqlValue right) => left.Integer.CompareTo(right.Integer);
 
     /// <summary>Equal for values that <see cref="Compare"/> finds equal.</summary>
-    public virtual int Hash(SqlValue value) => value.Integer.GetHashCode();
+    public virtual int Hash(SqlValue value) => unchecked((int)value.Integer + ((int)(value.Integer >> 32) * HighHalfFactor));
 
     protected static SqlException InvalidText(string typeName, string text) =>
         new(SqlState.InvalidText, $"invalid input syntax for type {typeName}: \"{text}\"");

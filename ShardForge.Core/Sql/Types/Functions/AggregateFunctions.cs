@@ -47,10 +47,12 @@ internal static class AggregateFunctions
 
         catalog.AddAggregate("sum(interval) interval", static _ => static () => new Fold<SqlInterval>(SqlInterval.Zero,
             static (sum, arguments, _) =>
-                IntervalMath.Add(sum, arguments[0].Interval), static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(sum)));
+                IntervalMath.Add(sum, arguments[0].Interval), static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(sum))
+        { Combine = IntervalMath.Add });
         catalog.AddAggregate("avg(interval) interval", static _ => static () => new Fold<SqlInterval>(SqlInterval.Zero,
             static (sum, arguments, _) => IntervalMath.Add(sum, arguments[0].Interval),
-            static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(IntervalMath.Divide(sum, count))));
+            static (sum, count) => count == 0 ? SqlValue.Null : SqlValue.From(IntervalMath.Divide(sum, count)))
+        { Combine = IntervalMath.Add });
     }
 
     // ---- the smallest and the greatest
@@ -88,7 +90,8 @@ internal static class AggregateFunctions
 
     private static void AddInteger(FunctionCatalog catalog, string signature, long start, Func<long, long, long> combine) =>
         catalog.AddAggregate(signature, _ => () => new Fold<long>(start, (all, arguments, _) => combine(all, arguments[0].Integer),
-            static (all, count) => count == 0 ? SqlValue.Null : SqlValue.From(all)));
+            static (all, count) => count == 0 ? SqlValue.Null : SqlValue.From(all))
+        { Combine = combine });
 
     // ---- all values
 
@@ -186,12 +189,23 @@ internal sealed class Fold<TState>(TState start, Fold<TState>.Step add, Func<TSt
     /// <summary>False: rows whose first argument is NULL do not count.</summary>
     public bool TakesNulls { get; init; }
 
+    /// <summary>Makes the state of the rows of two; null: there is no exact way. For states that are not changed in place.</summary>
+    public Func<TState, TState, TState>? Combine { get; init; }
+
+    public override bool CanAppend => Combine is not null;
+
     public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
         if (!TakesNulls && arguments[0].IsNull)
             return;
         _count++;
         _state = _add(_state, arguments, context);
+    }
+
+    public override void Append(Accumulator later)
+    {
+        Fold<TState> other = (Fold<TState>)later;
+        (_state, _count) = (Combine!(_state, other._state), _count + other._count);
     }
 
     public override SqlValue GetResult() => _finish(_state, _count);

@@ -274,7 +274,7 @@ internal static class JsonFunctions
 
     private static IReadOnlyList<JsonValue> ItemsOf(JsonValue value) => value is JsonArray array ? array.Items : [value];
 
-    private static JsonValue Remove(JsonValue value, string[] keys) => value switch
+    private static JsonValue Remove(JsonValue value, HashSet<string> keys) => value switch
     {
         JsonObject members => new JsonObject(members.Members.Where(member => !keys.Contains(member.Key))),
         JsonArray array => new JsonArray([.. array.Items.Where(item => item is not JsonString text || !keys.Contains(text.Value))]),

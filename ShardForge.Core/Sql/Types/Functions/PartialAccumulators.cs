@@ -13,7 +13,11 @@ internal abstract class PartialAccumulator : Accumulator
     /// <summary>The rest of its state.</summary>
     public virtual SqlValue Partial => SqlValue.Null;
 
+    public override bool CanAppend => true;
+
     public abstract void Merge(long count, SqlValue partial);
+
+    public override void Append(Accumulator later) => Merge(((PartialAccumulator)later).Count, ((PartialAccumulator)later).Partial);
 }
 
 /// <summary><c>count(*)</c> and <c>count(value)</c>.</summary>

@@ -27,7 +27,8 @@ internal static class StatisticFunctions
                 {
                     SqlNumeric value = isInteger ? SqlNumeric.From(arguments[0].Integer) : arguments[0].Numeric;
                     return new Moments(moments.Sum + value, moments.Squares + (value * value));
-                }, (moments, count) => Finish(moments, count, isSample, isRoot)));
+                }, (moments, count) => Finish(moments, count, isSample, isRoot))
+                    { Combine = static (first, second) => new Moments(first.Sum + second.Sum, first.Squares + second.Squares) });
             }
 
             foreach (string type in new[] { "float4", "float8" })

@@ -174,28 +174,33 @@ internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
 /// <summary>Keys are sorted by length first, then by bytes: that is the order in which PostgreSQL shows them.</summary>
 internal sealed class JsonObject : JsonValue
 {
-    private readonly SortedList<string, JsonValue> _members;
+    private readonly KeyValuePair<string, JsonValue>[] _members;
 
     /// <summary><paramref name="members"/>: of a key that comes twice, the last one counts.</summary>
     public JsonObject(IEnumerable<KeyValuePair<string, JsonValue>> members)
     {
-        _members = new SortedList<string, JsonValue>(KeyOrder.Instance);
-        foreach ((string key, JsonValue value) in members)
-            _members[key] = value;
-        Depth = DepthAround(_members.Values);
+        _members = [.. members];
+        if (!AreAscending(_members))
+            _members = Sort(_members);
+        Depth = DepthAround(_members.Select(static member => member.Value));
     }
 
     protected override int Depth { get; }
 
     public IEnumerable<KeyValuePair<string, JsonValue>> Members => _members;
 
-    public int Count => _members.Count;
+    public int Count => _members.Length;
 
     public override string TypeName => "object";
 
     protected override int Rank => 5;
 
-    public bool TryGet(string key, [NotNullWhen(true)] out JsonValue? value) => _members.TryGetValue(key, out value);
+    public bool TryGet(string key, [NotNullWhen(true)] out JsonValue? value)
+    {
+        int at = _members.AsSpan().BinarySearch(new Place(key));
+        value = at < 0 ? null : _members[at].Value;
+        return value is not null;
+    }
 
     protected override int CompareSame(JsonValue other)
     {
@@ -203,9 +208,9 @@ internal sealed class JsonObject : JsonValue
         int order = Count.CompareTo(second.Count);
         for (int i = 0; order == 0 && i < Count; i++)
         {
-            order = Texts.Compare(_members.GetKeyAtIndex(i), second._members.GetKeyAtIndex(i));
+            order = Texts.Compare(_members[i].Key, second._members[i].Key);
             if (order == 0)
-                order = _members.GetValueAtIndex(i).CompareTo(second._members.GetValueAtIndex(i));
+                order = _members[i].Value.CompareTo(second._members[i].Value);
         }
 
         return order;
@@ -228,14 +233,32 @@ internal sealed class JsonObject : JsonValue
         text.Append('}');
     }
 
-    private sealed class KeyOrder : IComparer<string>
+    private static bool AreAscending(KeyValuePair<string, JsonValue>[] members)
     {
-        public static readonly KeyOrder Instance = new();
-
-        public int Compare(string? x, string? y)
+        for (int i = 1; i < members.Length; i++)
         {
-            int order = System.Text.Encoding.UTF8.GetByteCount(x!).CompareTo(System.Text.Encoding.UTF8.GetByteCount(y!));
-            return order != 0 ? order : Texts.Compare(x!, y!);
+            if (new Place(members[i - 1].Key).CompareTo(members[i]) >= 0)
+                return false;
         }
+
+        return true;
+    }
+
+    private static KeyValuePair<string, JsonValue>[] Sort(KeyValuePair<string, JsonValue>[] members)
+    {
+        (Place Key, int Number)[] order = [.. members.Select(static (member, i) => (new Place(member.Key), i))];
+        order.AsSpan().Sort(members.AsSpan(), static (x, y) => x.Key.Compare(y.Key) is not 0 and int first ? first : x.Number - y.Number);
+        return [.. members.Where((member, i) => i + 1 == members.Length || members[i + 1].Key != member.Key)];
+    }
+
+    /// <summary>Of a key among others.</summary>
+    private readonly struct Place(string key) : IComparable<KeyValuePair<string, JsonValue>>
+    {
+        private readonly string _key = key;
+        private readonly int _bytes = Encoding.UTF8.GetByteCount(key);
+
+        public int Compare(Place other) => _bytes != other._bytes ? _bytes - other._bytes : Texts.Compare(_key, other._key);
+
+        public int CompareTo(KeyValuePair<string, JsonValue> other) => Compare(new Place(other.Key));
     }
 }

@@ -1,0 +1,57 @@
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+
+namespace ShardForge.Sql.Execution.Windows;
+
+/// <summary>An aggregate over a frame that moves on through a partition. However wide the frame, a row is added twice at most.</summary>
+/// <remarks><code>
+/// rows      first ........ middle ........ end
+///           └─ a tail ────┘└─ the newest ─┘          a tail for each row before the middle: from that row up to the middle
+/// </code>
+/// When the first row passes the middle, the middle moves to the end and the tails are made anew, from the back. A narrow frame, and one
+/// of an aggregate without <see cref="Accumulator.CanAppend"/>, is added up again when its first row moves.
+/// <paramref name="add"/>: gives an accumulator a row, by its number.</remarks>
+internal sealed class FrameAggregate(Func<Accumulator> create, Action<Accumulator, int> add)
+{
+    private const int NarrowRowsMax = 8;
+
+    // The shortest first.
+    private readonly List<Accumulator> _tails = [];
+    private Accumulator _newest = create();
+    private int _first, _middle, _end;
+    private SqlValue? _result;
+
+    public SqlValue Over(int first, int end)
+    {
+        if (_result is { } same && (first, end) == (_first, _end))
+            return same;
+        if (first > _middle || first < _first || end < _end)
+            Restart(first, end);
+        for (_first = first; _end < end; _end++)
+            add(_newest, _end);
+        Accumulator all = _newest;
+        if (first < _middle)
+        {
+            all = create();
+            all.Append(_tails[_middle - first - 1]);
+            all.Append(_newest);
+        }
+
+        return (_result = all.GetResult()).Value;
+    }
+
+    private void Restart(int first, int end)
+    {
+        _tails.Clear();
+        _newest = create();
+        _middle = _end = _newest.CanAppend && end - first > NarrowRowsMax ? end : first;
+        for (int row = _middle - 1; row >= first; row--)
+        {
+            Accumulator tail = create();
+            add(tail, row);
+            if (_tails.Count > 0)
+                tail.Append(_tails[^1]);
+            _tails.Add(tail);
+        }
+    }
+}
