@@ -39,10 +39,27 @@ public sealed partial class PlanTests
     [TestCase("select * from a where id = 5 or s = 's7' or s like 's299%'")]
     [TestCase("select * from a where (s, id) > ('s5', 5) order by s, id limit 3")]
     [TestCase("select min(s), max(s) from a")]
+    [TestCase("select * from a where s is null")]
+    [TestCase("select * from a where s is null or s = 's7' order by id limit 3")]
+    [TestCase("select * from a where s ~ '^s299+[0-5]'")]
+    [TestCase("select * from a where (s = 's7') = true")]
     public async Task Selective_query_reads_few_rows(string query)
     {
         string plan = await AskAsync($"explain analyze {query}");
         Assert.That(plan, Does.Contain("actual").And.Not.Match(@"Seq Scan on.*actual|actual.* rows=\d{3}"));
+    }
+
+    [TestCase("select * from a where $1 is null or s = $1")]
+    [TestCase("select * from a where (id = $2 or $2 is null) and ($1 = '' or s = $1) order by k limit 5")]
+    [TestCase("select count(*) from a where s = coalesce($1, s)")]
+    [TestCase("select * from a where s like $1 || '%' order by id")]
+    [TestCase("select id from a union all select id from b order by id desc limit 5")]
+    [TestCase("select * from (select s from a union all select $1 union all select s from a where k > 1) u order by s limit 5")]
+    public async Task Prepared_query_reads_few_rows_where_its_values_allow_that(string query)
+    {
+        string plan = await AskAsync($"prepare p (text, int) as {query}", "explain analyze execute p ('s299', null)");
+        Assert.That(plan, Does.Contain("actual").And.Not.Match(@"actual.* rows=\d{3}"));
+        Assert.That(FullScans().Count(plan), plan.Contains("Merge Append", StringComparison.Ordinal) ? Is.LessThan(3) : Is.Zero, plan);
     }
 
     [TestCase("select (select sum(n) from b where b.k = a.k) from a")]

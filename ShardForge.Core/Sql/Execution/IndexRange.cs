@@ -10,9 +10,16 @@ namespace ShardForge.Sql.Execution;
 /// <remarks><paramref name="ArrayOfValues"/>: null: <paramref name="Values"/> are all.</remarks>
 internal sealed record KeyCondition(IReadOnlyList<BoundExpression> Values, BoundExpression? ArrayOfValues)
 {
+    /// <summary>IS NULL. Even a unique index may have many such entries.</summary>
+    public static KeyCondition Null { get; } = new([], null) { IsNull = true };
+
+    public bool IsNull { get; private init; }
+
     /// <summary>NULL is equal to nothing.</summary>
     public List<SqlValue> Evaluate(SqlValue[] seed, StatementRun run)
     {
+        if (IsNull)
+            return [SqlValue.Null];
         List<SqlValue> found = new(Values.Count);
         foreach (BoundExpression value in Values)
             found.Add(value.Evaluate(seed, run));
@@ -34,7 +41,9 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
     private static ArrayBufferWriter<byte>? s_prefix;
 
     /// <summary>Every column is given: no range is left, but keys.</summary>
-    public bool IsExact => Conditions.Count == Index.Columns.Count;
+    public bool IsExact => Conditions.Count == Index.Columns.Count && !HasNull;
+
+    public bool HasNull { get; } = Conditions.Any(static condition => condition.IsNull);
 
     /// <summary>Each condition has one value.</summary>
     public bool IsSingle

@@ -137,7 +137,7 @@ internal sealed class TableScanNode : PlanNode
         int count = _range.Conditions.Count;
         SlotRange slots = Layout.SlotsOf(prefix, count);
         return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys
-            ? new PlacedRange(keys, slots) { Prefixes = Layout.PrefixesOf(count) } : null;
+            ? new PlacedRange(keys, slots) { Prefixes = _range.HasNull ? null : Layout.PrefixesOf(count) } : null;
     }
 
     /// <summary>It reads one range, and computes nothing but <see cref="PureExpressions"/>.</summary>

@@ -157,8 +157,11 @@ internal sealed class QueryPlanner(PlanContext plan)
             keys.Add(SortKeyBinder.Bind(item, value));
         }
 
-        Access sorted = keys.Count == 0 ? query.Access : query.Access.Then(new SortNode(query.Node, keys));
-        return query with { Node = (BindLimit(syntax, around)?.Apply(sorted, keys) ?? sorted).Node };
+        RowLimit? limit = BindLimit(syntax, around);
+        Access sorted = keys.Count == 0 ? query.Access
+            : limit is not null && query.Narrow(plan, [], new RowGoal(keys, limit.Rows), static _ => null).Access is { IsOrdered: true } first
+                ? first : query.Access.Then(new SortNode(query.Node, keys));
+        return query with { Node = (limit?.Apply(sorted, keys) ?? sorted).Node };
     }
 
     public RowLimit? BindLimit(Query syntax, Scope around)

@@ -47,8 +47,8 @@ internal sealed class PreparedStatements
             throw Missing(name);
     }
 
-    /// <summary>A run of the statement in the place of EXECUTE.</summary>
-    public ScriptRun Open(SqlSession session, Execute execute, CancellationToken cancellationToken)
+    /// <summary>A run of the statement in the place of EXECUTE. <paramref name="explain"/>: around that; null: none.</summary>
+    public ScriptRun Open(SqlSession session, Execute execute, Explain? explain, CancellationToken cancellationToken)
     {
         PreparedStatement prepared = Find(execute.Name) ?? throw Missing(execute.Name);
         if (!prepared.IsFromSql && !prepared.IsPlanned)
@@ -61,7 +61,9 @@ internal sealed class PreparedStatements
             };
         }
 
-        return new ScriptRun(session, prepared.Text, [], cancellationToken)
+        PreparedText text = explain is null || prepared.Text.Statements is not [var only] ? prepared.Text
+            : new([only with { Statement = explain with { Statement = only.Statement } }], prepared.Text.ParameterNames);
+        return new ScriptRun(session, text, [], cancellationToken)
         {
             ComputeParameters = (catalog, evaluation) => Compute(execute, prepared, catalog, evaluation),
         };

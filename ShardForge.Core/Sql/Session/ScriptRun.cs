@@ -93,8 +93,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
         if (SessionStatements.CanRun(statement))
             return SessionStatements.RunAsync(session, statement, Cancellation);
         ScriptRun run = this;
-        if (statement is Execute execute)
-            (run, index) = (_executed = session.Prepared.Open(session, execute, Cancellation), 0);
+        if (((statement as Explain)?.Statement ?? statement) is Execute execute)
+            (run, index) = (_executed = session.Prepared.Open(session, execute, statement as Explain, Cancellation), 0);
         if (statement is Do block)
             return RunBlockAsync(block);
 

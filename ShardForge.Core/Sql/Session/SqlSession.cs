@@ -323,13 +323,13 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         EvaluationContext evaluation = CreateContext(catalog);
         Statement statement = script.Text.Statements[index].Statement;
         Engine.TemporarySchemas.Watch(catalog);
+        script.SetParameters(catalog, evaluation);
         if (statement is Explain explain)
         {
             return await new ExplainRunner(explain).RunAsync(this, script, store, catalog, evaluation, cancellationToken)
                 .ConfigureAwait(false);
         }
 
-        script.SetParameters(catalog, evaluation);
         if (statement is Copy copy)
         {
             return await new CopyRunner(copy, this, script, store, new PlanContext(catalog, evaluation, script.CreateParameters()))

@@ -20,6 +20,42 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     /// <summary>If any index gives the order, the result is ordered, whatever that costs: the caller compares it with a sort.</summary>
     public Access Choose(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
+        Access always = ChooseScans(conditions, order);
+        if (always.Node is TableScanNode { IsKeyLookup: true } || conditions.Any(VolatilityCheck.IsVolatile))
+            return always;
+
+        // The cheapest of the ways that depend on a parameter is asked for first. The estimates stay those of the way that is always open.
+        PlanNode node = always.Node;
+        foreach ((BoundExpression unless, Access way) in FindOptionalWays(conditions, always, order)
+            .Where(each => each.Way.Cost < always.Cost).OrderByDescending(static each => each.Way.Cost))
+        {
+            node = new ChoiceNode(unless, node, way.Node);
+        }
+
+        return node == always.Node ? always : always.Then(node);
+    }
+
+    private IEnumerable<(BoundExpression Unless, Access Way)> FindOptionalWays(
+        IReadOnlyList<BoundExpression> conditions, Access always, IReadOnlyList<SortKey> order)
+    {
+        foreach (BoundExpression condition in conditions)
+        {
+            if (new ImpliedBounds(plan, item).FindOptional(condition) is not var (unless, implied))
+                continue;
+            BoundExpression[] all = [.. conditions, .. implied];
+            Access way = ChooseScans(all, []);
+            if (always.IsOrdered)
+            {
+                Access sorted = way.Then(new SortNode(way.Node, order), CostModel.Sort(way.Rows, way.Rows));
+                way = ChooseIndex(all, order) is { IsOrdered: true } ordered && ordered.Cost <= sorted.Cost ? ordered : sorted;
+            }
+
+            yield return (unless, way);
+        }
+    }
+
+    private Access ChooseScans(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
         Access best = ChooseIndex(conditions, order);
         foreach (BoundExpression choice in conditions.Where(condition => order.Count == 0 && condition is LogicValue { IsAnd: false }))
             best = TryUnion(choice, conditions, best) ?? best;
@@ -58,7 +94,10 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         double fraction = _selectivity.Of(path.Used);
         bool isCertain = _rows >= TableSampler.QuickRowsMax && plan.Estimates.Of(item.Table).AnalyzedAt > 0 && index.Condition is null
             && path.Used.TrueForAll(static condition => condition.Operands is [_, ConstantValue]);
-        if (!isCertain && (path.Used.Count > 0 || index.Condition is not null))
+
+        // How many NULLs a column has depends on no parameter, and often they are most of its rows.
+        bool isOfNulls = path.Range.HasNull && path.Used.TrueForAll(static condition => condition is NullTestValue);
+        if (!isCertain && !isOfNulls && (path.Used.Count > 0 || index.Condition is not null))
             fraction = Math.Min(fraction, DoubtfulFractionMax);
         return (path.PrefixCount * (path.IsInOneShard ? CostModel.ScanOfOneShard : CostModel.ScanOfAllShards))
             + (rows * fraction * (index.IsPrimary ? 1 : 1 + CostModel.KeyRead));

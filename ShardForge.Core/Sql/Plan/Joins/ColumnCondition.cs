@@ -18,12 +18,15 @@ internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equ
                     : IsKey(right, left, left.Type) ? FromComparison(condition, symbol, left, isReversed: true) : null;
             case ArrayComparisonValue { IsMembership: true, Operands: [var left, var array] } when IsKey(left, array, array.Type.Element!):
                 return new ColumnCondition(condition, new KeyCondition([], array), null, null);
+            case NullTestValue { IsNegated: false, Operands: [{ Type.IsRow: false } tested] }
+                when match.IsColumn(position, tested) && !match.IsNotNull(position):
+                return new ColumnCondition(condition, KeyCondition.Null, null, null);
             case LogicValue { IsAnd: false }:
                 // a = 1 or a = 2, which is also what IN stands for.
                 List<BoundExpression> values = [];
                 foreach (BoundExpression operand in condition.Operands)
                 {
-                    if (Find(item, match, position, operand) is not { Equal: { ArrayOfValues: null } equal })
+                    if (Find(item, match, position, operand) is not { Equal: { ArrayOfValues: null, IsNull: false } equal })
                         return null;
                     values.AddRange(equal.Values);
                 }
@@ -34,7 +37,7 @@ internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equ
         }
 
         bool IsKey(BoundExpression column, BoundExpression value, SqlType type) =>
-            match.IsColumn(position, column) && IsFree(item, value) && HaveSameKeys(match.Layout.Columns[position].Type, type);
+            match.IsColumn(position, column) && item.IsFree(value) && HaveSameKeys(match.Layout.Columns[position].Type, type);
     }
 
     private static ColumnCondition FromComparison(BoundExpression source, string symbol, BoundExpression value, bool isReversed)
@@ -44,10 +47,6 @@ internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equ
             : symbol[0] == (isReversed ? '<' : '>') ? new ColumnCondition(source, null, bound, null)
             : new ColumnCondition(source, null, null, bound);
     }
-
-    /// <summary>Known before a row of the table is read.</summary>
-    private static bool IsFree(TableItem item, BoundExpression expression) =>
-        !SlotFinder.Any(expression, item.Owns) && !VolatilityCheck.IsVolatile(expression);
 
     /// <summary>Equal values of both types have the same bytes in a key, and the order is that of the comparison.</summary>
     public static bool HaveSameKeys(SqlType column, SqlType value) => column == value || (IsInteger(column) && IsInteger(value))

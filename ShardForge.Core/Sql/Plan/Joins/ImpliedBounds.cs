@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
@@ -16,16 +17,41 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
     {
         SlotValue => [IsEqual(condition, value: true)],
         NotValue { Operands: [SlotValue column] } => [IsEqual(column, value: false)],
+        FunctionValue { Function.Name: "=", Operands: [FunctionValue test, ConstantValue { Value: { IsNull: false, Boolean: true } }] }
+            when test.Type == SqlTypes.Boolean => [test, .. Of(test)],
         LogicValue { IsAnd: false, Operands: [var beyond, LogicValue { IsAnd: true, Operands: [var tie, ..] }] } => OfKeyset(beyond, tie),
         _ => Comparison.Of(condition, item.Owns) switch
         {
-            { Symbol: "~~" or "^@" or "starts_with" } match when match.Value.Type == SqlTypes.Text && match.Column.Type == SqlTypes.Text =>
-                OfPrefix(match),
+            { Value: ConstantValue } match when IsMatch(match) => OfPrefix(match),
             { Symbol: "=" or "<" or "<=" or ">" or ">=" } times when IsTime(times.Column.Type) && IsTime(times.Value.Type)
                 && times.Column.Type != times.Value.Type => OfTimes(times),
             _ => [],
         },
     };
+
+    /// <summary>What follows from a condition unless a test holds that needs no row; null: it is of no such form.</summary>
+    /// <remarks><code>
+    /// $1 is null or a = $1       a = $1              unless $1 is null
+    /// a = coalesce($1, a)        a = $1              unless $1 is null
+    /// a like $1                  a between two texts unless the pattern may begin with anything
+    /// </code></remarks>
+    public (BoundExpression Unless, IReadOnlyList<BoundExpression> Implied)? FindOptional(BoundExpression condition)
+    {
+        if (condition is LogicValue { IsAnd: false } && condition.Operands.ToLookup(item.IsFree) is { Count: 2 } parts)
+        {
+            return (new LogicValue(isAnd: false, [.. parts[true]]),
+                parts[false].ToArray() is var rest && rest is [var only] ? Conjunction.Split(only) : [new LogicValue(isAnd: false, rest)]);
+        }
+
+        return Comparison.Of(condition, item.Owns) switch
+        {
+            { Symbol: "=", Value: CoalesceValue { Operands: [var given, _] } } equal when item.IsFree(given) && !given.Type.IsRow =>
+                (new NullTestValue(given, isNegated: false), [Operate(equal.Column, "=", given)]),
+            { Value: not ConstantValue } match when IsMatch(match) =>
+                (new NullTestValue(new PatternBound(match.Symbol, match.Value, isEnd: false), isNegated: false), OfPrefix(match)),
+            _ => null,
+        };
+    }
 
     /// <summary><c>a &gt; x or (a = x and …)</c>, which is also what <c>(a, b) &gt; (x, y)</c> stands for.</summary>
     private IEnumerable<BoundExpression> OfKeyset(BoundExpression beyond, BoundExpression tie) =>
@@ -33,21 +59,16 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
         && bound.Column.Matches(equal.Column) && bound.Value.Matches(equal.Value)
             ? [Operate(bound.Column, bound.Symbol + "=", bound.Value)] : [];
 
-    private IEnumerable<BoundExpression> OfPrefix(Comparison match)
-    {
-        if (match.Value is not ConstantValue { Value.IsNull: false } pattern)
-            return [];
-        string prefix = pattern.Value.Text;
-        if (match.Symbol == "~~" && prefix.AsSpan().IndexOfAny('%', '_', '\\') is >= 0 and int end)
-            prefix = prefix[..end];
+    private bool IsMatch(Comparison match) =>
+        PatternBound.IsMatch(match.Symbol) && match.Value.Type == SqlTypes.Text && match.Column.Type == SqlTypes.Text
+        && item.IsFree(match.Value);
 
-        // The last character must have a successor that is a character by itself.
-        prefix = prefix[..(prefix.AsSpan().LastIndexOfAnyInRange('\u0001', '\uD7FE') + 1)];
-        return prefix.Length == 0 ? [] :
-        [
-            Operate(match.Column, ">=", new ConstantValue(SqlTypes.Text, SqlValue.From(prefix))),
-            Operate(match.Column, "<", new ConstantValue(SqlTypes.Text, SqlValue.From(prefix[..^1] + (char)(prefix[^1] + 1)))),
-        ];
+    private BoundExpression[] OfPrefix(Comparison match)
+    {
+        BoundExpression Bound(bool isEnd) => new PatternBound(match.Symbol, match.Value, isEnd) is var bound && match.Value is ConstantValue
+            ? new ConstantValue(SqlTypes.Text, bound.Evaluate([], StatementRun.ForConstants)) : bound;
+        return Bound(isEnd: false) is not ConstantValue { Value.IsNull: true } and var start
+            ? [Operate(match.Column, ">=", start), Operate(match.Column, "<", Bound(isEnd: true))] : [];
     }
 
     /// <summary>A conversion to the column's type may cut off the time of day or meet a change of clocks; a day of slack

@@ -67,16 +67,17 @@ internal sealed class IndexPath
     public bool IsUseful => Range.Index.IsHash ? Range.IsExact
         : Range.Index.IsPrimary || Used.Count > 0 || IsOrdered || Range.Index.Condition is not null;
 
-    private static bool IsSingle(KeyCondition condition) => condition is { Values.Count: 1, ArrayOfValues: null };
+    private static bool IsSingle(KeyCondition condition) => condition is { IsNull: true } or { Values.Count: 1, ArrayOfValues: null };
 
-    private static double CountOf(KeyCondition condition) => condition.ArrayOfValues is null ? condition.Values.Count : ArrayLengthDefault;
+    private static double CountOf(KeyCondition condition) =>
+        condition.IsNull ? 1 : condition.ArrayOfValues is null ? condition.Values.Count : ArrayLengthDefault;
 
-    /// <summary>Entries of an index that is not unique end in the primary key, so they are ordered by that, too.</summary>
+    /// <summary>Entries that are not unique by their columns end in the primary key, so they are ordered by that, too.</summary>
     /// <returns>Whether the scan must go backwards; null: neither direction gives the order.</returns>
     private bool? FindDirection(IReadOnlyList<SortKey> order)
     {
         List<(IndexMatch Match, int At)> columns = [.. ColumnsOf(_match)];
-        if (!Range.Index.IsUnique)
+        if (!Range.Index.IsUnique || Range.HasNull)
             columns.AddRange(ColumnsOf(new IndexMatch(_item, _item.Table.PrimaryKey)));
         bool? isReverse = null;
         int next = _equal.Count;

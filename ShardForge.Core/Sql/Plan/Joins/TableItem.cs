@@ -44,6 +44,9 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
     /// <summary>A table that was nearly empty a moment ago is probably being filled.</summary>
     public double CountRows(PlanContext plan) => Math.Max(plan.Estimates.Of(Table).Rows, 10);
 
+    /// <summary>Known before a row of the table is read.</summary>
+    public bool IsFree(BoundExpression expression) => !SlotFinder.Any(expression, Owns) && !VolatilityCheck.IsVolatile(expression);
+
     public Column? FindColumn(int slot) => Table.Columns.ElementAtOrDefault(Names.FindSlot(slot));
 
     public override ColumnEstimate? Describe(PlanContext plan, int slot)

@@ -11,6 +11,9 @@ namespace ShardForge.Sql.Plan.Sources;
 internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryPlan left, QueryPlan right, SlotValue[] columns)
     : QuerySource
 {
+    // A side of so few rows is sorted, so that the other one need not be read to its end.
+    private const double SortedRowsMax = 1_000;
+
     private readonly int[] _slots = Array.ConvertAll(columns, static column => column.Slot);
 
     public override Access Whole => field ??= Narrow([], RowGoal.All);
@@ -19,7 +22,9 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
 
     public override Access Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
-        (Access first, Access second) = (PlanSide(left, conditions), PlanSide(right, conditions));
+        if (operation is { Kind: SetOperationKind.Union, IsAll: true } && TryMerge(conditions, goal) is { } merged)
+            return merged;
+        (Access first, Access second) = (PlanSide(left, conditions, RowGoal.All), PlanSide(right, conditions, RowGoal.All));
         PlanNode node = (operation.Kind, operation.IsAll) switch
         {
             (SetOperationKind.Union, true) => new AppendNode([first.Node, second.Node]),
@@ -30,11 +35,34 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
         return first.Then(node, second.Cost, rows) with { Setup = first.Setup + second.Setup };
     }
 
-    private Access PlanSide(QueryPlan side, IReadOnlyList<BoundExpression> conditions)
+    /// <summary>For a reader who wants the first rows in an order that indexes give.</summary>
+    private Access? TryMerge(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    {
+        if (goal.Order.Count == 0 || double.IsInfinity(goal.Rows) || left.HasSideEffects || right.HasSideEffects)
+            return null;
+        Access[] sides = [PlanSide(left, conditions, goal), PlanSide(right, conditions, goal)];
+        if (!Array.Exists(sides, static side => side.IsOrdered)
+            || Array.Exists(sides, static side => !side.IsOrdered && side.Rows > SortedRowsMax))
+        {
+            return null;
+        }
+
+        (Access first, Access second) = (InOrder(sides[0]), InOrder(sides[1]));
+        return first.Then(new MergeAppendNode(first.Node, second.Node, goal.Order), second.Cost, first.Rows + second.Rows) with
+        {
+            Setup = first.Setup + second.Setup,
+            IsOrdered = true,
+        };
+
+        Access InOrder(Access side) =>
+            side.IsOrdered ? side : side.Then(new SortNode(side.Node, goal.Order), CostModel.Sort(side.Rows, side.Rows));
+    }
+
+    private Access PlanSide(QueryPlan side, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         BoundExpression[] values = [.. side.Columns.Select(static column => column.Value)];
         (Access access, List<BoundExpression> rest) =
-            side.Narrow(plan, conditions, RowGoal.All, slot => values.ElementAtOrDefault(Array.IndexOf(_slots, slot)));
+            side.Narrow(plan, conditions, goal, slot => values.ElementAtOrDefault(Array.IndexOf(_slots, slot)));
         return access.Then(new ProjectNode(access.Node, values, _slots)).Filter(rest, Selectivity.Unknown);
     }
 }

@@ -1,0 +1,58 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution;
+
+/// <summary>The rows of two steps that both come in one order, in that order. Reads no more of them than its own reader takes.</summary>
+internal sealed class MergeAppendNode(PlanNode first, PlanNode second, IReadOnlyList<SortKey> order) : PlanNode
+{
+    public override IReadOnlyList<PlanNode> Inputs => [first, second];
+
+    public override string Describe() => "Merge Append";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        Side left = new(first.ReadAsync(run, seed)), right = new(second.ReadAsync(run, seed));
+        await using ConfiguredAsyncDisposable endingLeft = left.Batches.ConfigureAwait(false);
+        await using ConfiguredAsyncDisposable endingRight = right.Batches.ConfigureAwait(false);
+        while (true)
+        {
+            bool hasLeft = await left.FillAsync().ConfigureAwait(false), hasRight = await right.FillAsync().ConfigureAwait(false);
+            if (!hasLeft && !hasRight)
+                yield break;
+            List<SqlValue[]> merged = [];
+            while (left.Rows.Count > 0 == hasLeft && right.Rows.Count > 0 == hasRight)
+                merged.Add((!hasRight || (hasLeft && Compare(left.Rows.Peek(), right.Rows.Peek(), run) <= 0) ? left : right).Rows.Dequeue());
+            yield return merged;
+        }
+    }
+
+    private int Compare(SqlValue[] left, SqlValue[] right, StatementRun run)
+    {
+        int result = 0;
+        for (int i = 0; result == 0 && i < order.Count; i++)
+            result = order[i].Compare(order[i].Value.Evaluate(left, run), order[i].Value.Evaluate(right, run));
+        return result;
+    }
+
+    private sealed class Side(IAsyncEnumerable<List<SqlValue[]>> batches)
+    {
+        private bool _hasEnded;
+
+        public IAsyncEnumerator<List<SqlValue[]>> Batches { get; } = batches.GetAsyncEnumerator();
+
+        public Queue<SqlValue[]> Rows { get; private set; } = [];
+
+        /// <returns>False: it has no more rows.</returns>
+        public async ValueTask<bool> FillAsync()
+        {
+            while (Rows.Count == 0 && !_hasEnded)
+            {
+                _hasEnded = !await Batches.MoveNextAsync().ConfigureAwait(false);
+                Rows = _hasEnded ? Rows : new(Batches.Current);
+            }
+
+            return Rows.Count > 0;
+        }
+    }
+}

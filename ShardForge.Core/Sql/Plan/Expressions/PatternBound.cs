@@ -1,0 +1,39 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan.Expressions;
+
+/// <summary>The first text that may match a pattern, or the first behind all of them; NULL where it may begin with anything.</summary>
+/// <remarks><paramref name="symbol"/>: of the operator; see <see cref="IsMatch"/>.</remarks>
+internal sealed class PatternBound(string symbol, BoundExpression pattern, bool isEnd) : BoundExpression(SqlTypes.Text)
+{
+    public override IReadOnlyList<BoundExpression> Operands { get; } = [pattern];
+
+    public static bool IsMatch(string symbol) => symbol is "~~" or "~" or "^@" or "starts_with";
+
+    public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
+    {
+        SqlValue value = Operands[0].Evaluate(row, run);
+        ReadOnlySpan<char> prefix = value.IsNull ? "" : PrefixOf(value.Text);
+
+        // The last character must have a successor that is a character by itself.
+        prefix = prefix[..(prefix.LastIndexOfAnyInRange('\u0001', '\uD7FE') + 1)];
+        return prefix.IsEmpty ? SqlValue.Null : SqlValue.From(isEnd ? $"{prefix[..^1]}{(char)(prefix[^1] + 1)}" : prefix.ToString());
+    }
+
+    private ReadOnlySpan<char> PrefixOf(ReadOnlySpan<char> text) => symbol switch
+    {
+        "~~" => text.IndexOfAny('%', '_', '\\') is >= 0 and int end ? text[..end] : text,
+        "~" => text is ['^', .. var rest] && !rest.Contains('|') && !rest.Contains("(?", StringComparison.Ordinal) ? PlainStart(rest) : "",
+        _ => text,
+    };
+
+    // What comes before a repetition need not be there.
+    private static ReadOnlySpan<char> PlainStart(ReadOnlySpan<char> expression) => expression.IndexOfAny(@"\.[()^$+*?{") switch
+    {
+        < 0 => expression,
+        var end => expression[..(expression[end] is '*' or '?' or '{' ? Math.Max(end - 1, 0) : end)],
+    };
+
+    protected override bool HasSameData(BoundExpression other) => other == this;
+}
