@@ -118,6 +118,9 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
 {
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    /// <summary>The rows of the offset come too, for a step above that skips them.</summary>
+    public bool GivesSkipped { get; init; }
+
     public override string Describe() => "Limit";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -126,6 +129,8 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
         long left = Count(limit, seed, run, SqlState.InvalidLimit, "LIMIT") ?? long.MaxValue;
         if (left == 0)
             yield break;
+        if (GivesSkipped)
+            (left, skipped) = (CountWanted(limit, offset, run, seed), 0);
         SqlValue[]? last = null;
         await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
         {

@@ -11,6 +11,8 @@ namespace ShardForge.Sql.Plan;
 /// writer.</summary>
 internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> tables)
 {
+    public bool IsEmpty => tables.Count == 0;
+
     public static LockedRows Bind(IReadOnlyList<RowLock> locks, List<JoinItem> items, PlanContext plan, bool isMerged)
     {
         List<(TableItem Item, RowLock Lock)> locked = [];

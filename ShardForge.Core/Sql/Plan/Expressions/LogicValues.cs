@@ -68,6 +68,9 @@ internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, 
     private readonly bool? _expected = expected;
     private readonly bool _isNegated = isNegated;
 
+    /// <summary>The one value for which it holds; null: that is NULL, or there are two.</summary>
+    public bool? Only => _isNegated ? null : _expected;
+
     public override IReadOnlyList<BoundExpression> Operands { get; } = [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)

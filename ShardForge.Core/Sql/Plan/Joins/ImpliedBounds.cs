@@ -17,6 +17,7 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
     {
         SlotValue => [IsEqual(condition, value: true)],
         NotValue { Operands: [SlotValue column] } => [IsEqual(column, value: false)],
+        BooleanTestValue { Only: { } only, Operands: [SlotValue column] } => [IsEqual(column, only)],
         FunctionValue { Function.Name: "=", Operands: [FunctionValue test, ConstantValue { Value: { IsNull: false, Boolean: true } }] }
             when test.Type == SqlTypes.Boolean => [test, .. Of(test)],
         LogicValue { IsAnd: false, Operands: [var beyond, LogicValue { IsAnd: true, Operands: [var tie, ..] }] } => OfKeyset(beyond, tie),

@@ -41,7 +41,7 @@ internal sealed class IndexPath
         if (Used.Count > Covered.Count && (match.IsNotNull(_equal.Count) || !index.Columns[_equal.Count].IsNullsFirst))
             Covered = Used;
         Range = new IndexRange(index, _equal, from?.Low, to?.High);
-        if (order.Count > 0 && !IsOneRow && _equal.TrueForAll(IsSingle) && FindDirection(order) is { } isReverse)
+        if (order.Count > 0 && !IsOneRow && FindDirection(order) is { } isReverse)
             (IsOrdered, IsReverse) = (true, isReverse);
         IsOrdered |= order.Count > 0 && IsOneRow;
     }
@@ -80,9 +80,12 @@ internal sealed class IndexPath
         if (!Range.Index.IsUnique || Range.HasNull)
             columns.AddRange(ColumnsOf(new IndexMatch(_item, _item.Table.PrimaryKey)));
         bool? isReverse = null;
-        int next = _equal.Count;
+        int next = 0;
         foreach (SortKey key in order)
         {
+            // Several values of a column are read in the order of the index.
+            while (next < _equal.Count && IsSingle(_equal[next]))
+                next++;
             if (columns.Take(next).Any(column => IsKey(column, key)))
                 continue;
 

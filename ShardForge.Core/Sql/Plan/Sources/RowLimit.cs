@@ -17,6 +17,10 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
     /// <summary>How many rows it is expected to read.</summary>
     public double Rows => (Estimate(Limit) ?? double.PositiveInfinity) + (Estimate(Offset) ?? 0);
 
+    /// <summary>It has a count, which steps below it may compute as well.</summary>
+    public bool IsFixed =>
+        !WithTies && Limit is not null && !VolatilityCheck.IsVolatile(Limit) && (Offset is null || !VolatilityCheck.IsVolatile(Offset));
+
     private static double? Estimate(BoundExpression? count) => count switch
     {
         null or ConstantValue { Value.IsNull: true } => null,
@@ -26,9 +30,7 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
 
     public Access Apply(Access input, IReadOnlyList<SortKey> order)
     {
-        bool isFixed = !WithTies && Limit is not null && !VolatilityCheck.IsVolatile(Limit)
-            && (Offset is null || !VolatilityCheck.IsVolatile(Offset));
-        LimitNode node = new(isFixed ? Tell(input.Node) : input.Node, Limit, Offset, WithTies ? order : []);
+        LimitNode node = new(IsFixed ? Tell(input.Node) : input.Node, Limit, Offset, WithTies ? order : []);
         Access limited = input.Then(node, rows: Math.Min(input.Rows, Rows));
         return Queries.Count == 0 ? limited : limited.After(new SubqueryNode(new SingleRowNode(), Queries));
     }

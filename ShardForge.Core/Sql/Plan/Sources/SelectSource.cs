@@ -101,6 +101,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             : IsDistinct ? new RowGoal(order) : new RowGoal(order, Limit?.Rows ?? goal.Rows);
         BoundExpression[] all = [.. conditions, .. pushed];
         Access access = JoinPlanner.Plan(plan, items, all, wanted);
+        access = TryFirstRows(all, access, order, Limit?.Rows ?? goal.Rows) ?? access;
         SubquerySet pending = new(queries);
         if (output.IsGrouped)
             access = Group(TryExtremes(all, access) ?? access, pending);
@@ -156,8 +157,32 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         PlanNode input = output.Aggregates.ApplyInner(access.Node);
         PlanNode node = output.Groups is { Sets: not null } sets
             ? new GroupingSetsNode(input, sets, output.Aggregates.Calls)
+            : access.IsOrdered ? new OrderedAggregateNode(input, values, output.Aggregates.Calls)
             : new AggregateNode(input, output.Groups?.Values, output.Aggregates.Calls);
         return access.Then(node, access.Rows * CostModel.HashProbe, _selectivity.CountGroups(values, access.Rows));
+    }
+
+    private Access? TryFirstRows(BoundExpression[] all, Access whole, IReadOnlyList<SortKey> order, double wanted)
+    {
+        if (whole.IsOrdered || order.Count == 0 || IsVolatile || output.Windows.Calls.Count > 0 || !output.Functions.IsEmpty
+            || !_groupedFunctions.IsEmpty)
+        {
+            return null;
+        }
+
+        FirstRows first = new(plan, items, all, whole);
+        if (output.IsGrouped)
+        {
+            // Each group's rows have to come together.
+            return output.Groups is { Sets: null, Values: var values } && !IsDistinct && order.All(key => values.Any(key.Value.Matches))
+                ? first.OfGroups(
+                    [.. order, .. values.Where(value => !order.Any(key => key.Value.Matches(value))).Select(SortKey.Ascending)], values, wanted)
+                : null;
+        }
+
+        // A row that is to be locked may be left out after all.
+        return IsDistinct ? first.OfGroups(order, output.DistinctOn.Count > 0 ? output.DistinctOn : Shown, wanted)
+            : Limit is { IsFixed: true } && Locks?.IsEmpty != false && output.Order.Count > 0 ? first.Candidates(order, Limit) : null;
     }
 
     /// <summary>If all aggregates are min and max, the first row from each end of an index is all the input that they need.</summary>

@@ -11,6 +11,8 @@ namespace ShardForge.Sql.Types.Functions;
 /// text.</remarks>
 internal static class TimeTemplate
 {
+    private const int RecentMax = 32, RecentCharactersMax = 128;
+
     public static readonly string[] Months =
         ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
 
@@ -28,9 +30,22 @@ internal static class TimeTemplate
         "PM", "RM", "SS", "TZ", "US", "WW", "YY", "ad", "am", "bc", "pm", "rm", "tz", "D", "I", "J", "Q", "W", "Y",
     ];
 
+    // A statement gives the same few for all its rows. Whichever thread comes last leaves its own.
+    private static readonly Recent?[] s_recent = new Recent?[RecentMax];
+
+    private sealed record Recent(string Template, IReadOnlyList<Piece> Pieces);
+
     public readonly record struct Piece(string Name, string Literal, bool IsUnpadded, string Ordinal, bool IsQuoted = false);
 
-    public static List<Piece> Split(string template)
+    public static IReadOnlyList<Piece> Split(string template)
+    {
+        if (template.Length > RecentCharactersMax)
+            return Read(template);
+        ref Recent? place = ref s_recent[(uint)template.GetHashCode(StringComparison.Ordinal) % RecentMax];
+        return (place is { } known && known.Template == template ? known : place = new Recent(template, Read(template))).Pieces;
+    }
+
+    private static List<Piece> Read(string template)
     {
         List<Piece> pieces = [];
         bool isUnpadded = false, isTranslated = false;

@@ -26,7 +26,7 @@ internal sealed class TimeTemplateReader
     {
         _text = text;
         bool isExact = template.StartsWith("FX", StringComparison.Ordinal);
-        List<Piece> pieces = TimeTemplate.Split(template);
+        IReadOnlyList<Piece> pieces = TimeTemplate.Split(template);
         for (int i = 0; i < pieces.Count && _at < text.Length; i++)
         {
             if (!isExact && (i == 0 || pieces[i].Name.Length > 0))
