@@ -21,7 +21,8 @@ internal sealed record IndexPrefixes(KeyRange Keys, string Kinds) : KeyPrefixes
             : new IndexPrefixes(NamespaceKey.Prefix(KeyNamespace.Tables, indexPrefix), kinds);
     }
 
-    /// <remarks>A NULL is cut anywhere, so a search for one uses no filter. A text with an escaped 01 in it ends the prefix there.</remarks>
+    /// <remarks>A NULL is cut anywhere, so a search for one uses no filter. A text with an escaped 01 in it ends the prefix there.
+    /// </remarks>
     public override ReadOnlySpan<byte> PrefixOf(ReadOnlySpan<byte> key)
     {
         int end = Head.Length;

@@ -22,7 +22,11 @@ internal sealed class MergeAppendNode(PlanNode first, PlanNode second, IReadOnly
                 yield break;
             List<SqlValue[]> merged = [];
             while (left.Rows.Count > 0 == hasLeft && right.Rows.Count > 0 == hasRight)
-                merged.Add((!hasRight || (hasLeft && Compare(left.Rows.Peek(), right.Rows.Peek(), run) <= 0) ? left : right).Rows.Dequeue());
+            {
+                bool isLeftNext = !hasRight || (hasLeft && Compare(left.Rows.Peek(), right.Rows.Peek(), run) <= 0);
+                merged.Add((isLeftNext ? left : right).Rows.Dequeue());
+            }
+
             yield return merged;
         }
     }

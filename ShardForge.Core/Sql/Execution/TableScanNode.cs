@@ -250,6 +250,8 @@ internal sealed class TableScanNode : PlanNode
         for (int i = 0; i < keys.Length; i++)
         {
             keys[i] = _range.BuildPrefixes(_table.Storage, seeds[i], run).ConvertAll(prefix => _table.Storage.KeyOfPrimary(prefix));
+            if (IsReverse)
+                keys[i].Reverse();
             foreach (byte[] key in keys[i])
             {
                 if (known.TryAdd(key, null))

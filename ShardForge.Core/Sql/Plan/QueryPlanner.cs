@@ -158,9 +158,10 @@ internal sealed class QueryPlanner(PlanContext plan)
         }
 
         RowLimit? limit = BindLimit(syntax, around);
+        RowGoal goal = limit is null || keys.Count == 0 ? RowGoal.All : new RowGoal(keys, limit.Rows);
         Access sorted = keys.Count == 0 ? query.Access
-            : limit is not null && query.Narrow(plan, [], new RowGoal(keys, limit.Rows), static _ => null).Access is { IsOrdered: true } first
-                ? first : query.Access.Then(new SortNode(query.Node, keys));
+            : query.Narrow(plan, [], goal, static _ => null).Access is { IsOrdered: true } first ? first
+            : query.Access.Then(new SortNode(query.Node, keys));
         return query with { Node = (limit?.Apply(sorted, keys) ?? sorted).Node };
     }
 

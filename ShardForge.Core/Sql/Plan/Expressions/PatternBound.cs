@@ -1,3 +1,4 @@
+using System.Buffers;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Types;
 
@@ -7,6 +8,8 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// <remarks><paramref name="symbol"/>: of the operator; see <see cref="IsMatch"/>.</remarks>
 internal sealed class PatternBound(string symbol, BoundExpression pattern, bool isEnd) : BoundExpression(SqlTypes.Text)
 {
+    private static readonly SearchValues<char> s_special = SearchValues.Create(@"\.[()^$+*?{");
+
     public override IReadOnlyList<BoundExpression> Operands { get; } = [pattern];
 
     public static bool IsMatch(string symbol) => symbol is "~~" or "~" or "^@" or "starts_with";
@@ -29,7 +32,7 @@ internal sealed class PatternBound(string symbol, BoundExpression pattern, bool 
     };
 
     // What comes before a repetition need not be there.
-    private static ReadOnlySpan<char> PlainStart(ReadOnlySpan<char> expression) => expression.IndexOfAny(@"\.[()^$+*?{") switch
+    private static ReadOnlySpan<char> PlainStart(ReadOnlySpan<char> expression) => expression.IndexOfAny(s_special) switch
     {
         < 0 => expression,
         var end => expression[..(expression[end] is '*' or '?' or '{' ? Math.Max(end - 1, 0) : end)],

@@ -174,10 +174,10 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         if (output.IsGrouped)
         {
             // Each group's rows have to come together.
-            return output.Groups is { Sets: null, Values: var values } && !IsDistinct && order.All(key => values.Any(key.Value.Matches))
-                ? first.OfGroups(
-                    [.. order, .. values.Where(value => !order.Any(key => key.Value.Matches(value))).Select(SortKey.Ascending)], values, wanted)
-                : null;
+            if (output.Groups is not { Sets: null, Values: var values } || IsDistinct || !order.All(key => values.Any(key.Value.Matches)))
+                return null;
+            IEnumerable<BoundExpression> others = values.Where(value => !order.Any(key => key.Value.Matches(value)));
+            return first.OfGroups([.. order, .. others.Select(SortKey.Ascending)], values, wanted);
         }
 
         // A row that is to be locked may be left out after all.
