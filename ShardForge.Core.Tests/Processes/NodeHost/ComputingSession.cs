@@ -21,12 +21,18 @@ internal static class ComputingSession
             CancellationToken.None, TaskCreationOptions.PreferFairness, TaskScheduler.Default))));
 
     /// <summary>A statement over the table t, in a pool that cannot grow.</summary>
-    public static Task<int> RunStatementAsync(string[] args) => RunAsync(args[1], async (node, ending) =>
+    public static Task<int> RunStatementAsync(string[] args)
     {
+        // Before the node is there: it may raise the minimum as it starts, and no maximum is taken below that.
         ThreadPool.GetMaxThreads(out _, out int completionPorts);
-        if (!ThreadPool.SetMaxThreads(Environment.ProcessorCount, completionPorts))
-            throw new InvalidOperationException("The pool could not be bounded.");
-        await using DbCommand command = node.Sql.CreateCommand(args[2]);
+        return ThreadPool.SetMaxThreads(Environment.ProcessorCount, completionPorts)
+            ? RunAsync(args[1], (node, ending) => ExecuteAsync(node, args[2], ending))
+            : throw new InvalidOperationException("The pool could not be bounded.");
+    }
+
+    private static async Task ExecuteAsync(ShardForgeCluster node, string statement, CancellationToken ending)
+    {
+        await using DbCommand command = node.Sql.CreateCommand(statement);
         command.CommandTimeout = 0;
         try
         {
@@ -36,7 +42,7 @@ internal static class ComputingSession
         {
             // The writes are done.
         }
-    });
+    }
 
     private static async Task<int> RunAsync(string directory, Func<ShardForgeCluster, CancellationToken, Task> work)
     {
