@@ -112,6 +112,10 @@ public sealed class IndexUseTests
             },
             "the filters");
         Assert.That(await session.RunAsync("select id from t where a = 300"), Is.EqualTo("1"));
+
+        // The filter knows nothing of NULLs.
+        await session.RunAsync("insert into t select i, nullif(i, 2) from generate_series(2, 100) i");
+        Assert.That(await session.RunAsync("select id from t where a is null"), Is.EqualTo("2"));
     }
 
     [Test]
