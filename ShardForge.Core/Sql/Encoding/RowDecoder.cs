@@ -13,7 +13,9 @@ internal sealed record StoredField(int Id, SqlType Type, int Place, SqlValue Mis
 {
     public bool IsInteger { get; } = StoredValue.IsInteger(Type);
 
-    public bool IsText { get; } = Type.Format.GetType() == typeof(TextFormat);
+    public bool IsText { get; } = Type.Format is TextFormat and not InternalCharFormat;
+
+    public bool IsNumeric { get; } = Type.Format is NumericFormat;
 }
 
 /// <summary>Reads some columns of stored rows into their places. It knows nothing else of the table, so it can go to another node.</summary>
@@ -24,6 +26,9 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
 {
     /// <summary>Where <c>xmin</c> goes; -1: nobody asks.</summary>
     public int TransactionPlace { get; init; } = -1;
+
+    public bool Fills(int place) =>
+        place == TransactionPlace || Array.Exists(Key, each => each.Place == place) || Array.Exists(Stored, each => each.Place == place);
 
     public void Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Span<SqlValue> target)
     {
@@ -71,6 +76,8 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
             ReadOnlySpan<byte> bytes = row.Slice(valuesAt + start, end - start);
             if (field.IsInteger && bytes.Length <= sizeof(long))
                 SqlValue.From(ReadInteger(row, valuesAt + end, bytes)).CopyTo(ref target[field.Place]);
+            else if (field.IsNumeric)
+                SqlValue.From(StoredValue.ReadNumeric(bytes)).CopyTo(ref target[field.Place]);
             else
                 target[field.Place] = field.IsText ? SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes))
                     : StoredValue.Read(bytes, field.Type);

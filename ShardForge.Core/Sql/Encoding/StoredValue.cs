@@ -96,19 +96,21 @@ internal static class StoredValue
         output.Advance(Varint.Write(scale, value.IsFinite ? (uint)value.DecimalPlaces : SpecialScale));
         if (!value.IsFinite)
             output.Write([(byte)(value.IsNaN ? 0 : value.Sign > 0 ? 1 : 2)]);
+        else if (!value.IsLarge)
+            WriteInteger(output, value.Bits);
         else if (value.Sign != 0)
             output.Write(value.Digits.ToByteArray(isUnsigned: false, isBigEndian: true));
     }
 
-    private static SqlNumeric ReadNumeric(ReadOnlySpan<byte> bytes)
+    public static SqlNumeric ReadNumeric(ReadOnlySpan<byte> bytes)
     {
         if (!Varint.TryRead(bytes, out uint scale, out int length) || scale > SpecialScale)
             throw Damaged(SqlTypes.Numeric);
         ReadOnlySpan<byte> digits = bytes[length..];
         if (scale < SpecialScale)
         {
-            return SqlNumeric.Create(
-                digits.Length <= sizeof(int) ? ReadInteger(digits) : new BigInteger(digits, isUnsigned: false, isBigEndian: true), (int)scale);
+            return digits.Length <= sizeof(long) ? SqlNumeric.Create(ReadInteger(digits), (int)scale)
+                : SqlNumeric.Create(new BigInteger(digits, isUnsigned: false, isBigEndian: true), (int)scale);
         }
 
         return digits switch

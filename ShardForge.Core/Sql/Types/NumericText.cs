@@ -11,7 +11,8 @@ internal static class NumericText
 
     public static string Format(BigInteger digits, int places)
     {
-        string text = BigInteger.Abs(digits).ToString(CultureInfo.InvariantCulture);
+        BigInteger size = BigInteger.Abs(digits);
+        string text = size <= ulong.MaxValue ? ((ulong)size).ToString(CultureInfo.InvariantCulture) : size.ToString(CultureInfo.InvariantCulture);
         if (places > 0)
         {
             text = text.PadLeft(places + 1, '0');
@@ -51,7 +52,8 @@ internal static class NumericText
         string all = point < 0 ? rest.ToString() : string.Concat(rest[..point], rest[(point + 1)..]);
         if (all.Length == 0 || all.AsSpan().ContainsAnyExceptInRange('0', '9'))
             return false;
-        BigInteger unscaled = BigInteger.Parse(all, NumberStyles.None, CultureInfo.InvariantCulture);
+        BigInteger unscaled = long.TryParse(all, NumberStyles.None, CultureInfo.InvariantCulture, out long small)
+            ? small : BigInteger.Parse(all, NumberStyles.None, CultureInfo.InvariantCulture);
         int places = (point < 0 ? 0 : rest.Length - point - 1) - exponent;
         if (places < 0)
         {

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Numerics;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types;
@@ -21,6 +22,8 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     private const int DigitsBeforePointMax = 131_072;
 
     private static readonly Scale[] s_scales = [.. Enumerable.Range(0, SharedScaleCount).Select(scale => new Scale(scale))];
+    private static readonly BigInteger[] s_powers = [.. Enumerable.Range(0, SharedScaleCount).Select(power => BigInteger.Pow(10, power))];
+    private static readonly long[] s_smallPowers = [.. s_powers.TakeWhile(power => power <= long.MaxValue).Select(power => (long)power)];
     private static readonly Special s_nan = new(2, "NaN");
     private static readonly Special s_infinity = new(1, "Infinity");
     private static readonly Special s_negativeInfinity = new(-1, "-Infinity");
@@ -73,24 +76,51 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
             : new SqlNumeric(0, new Large(digits, places));
     }
 
+    public static SqlNumeric Create(long digits, int places) =>
+        places < SharedScaleCount ? new SqlNumeric(digits, s_scales[places]) : Create((BigInteger)digits, places);
+
     public static SqlNumeric From(long value) => new(value, s_scales[0]);
 
     // ---- arithmetic
 
     public static SqlNumeric operator +(SqlNumeric left, SqlNumeric right)
     {
-        if (left.Reference == right.Reference && left.Reference is Scale)
-        {
-            long sum = unchecked(left.Bits + right.Bits);
-            if (((left.Bits ^ sum) & (right.Bits ^ sum)) >= 0)
-                return new SqlNumeric(sum, left.Reference);
-        }
-
+        if (TryAddSmall(left, right, out SqlNumeric sum))
+            return sum;
         if (!left.IsFinite || !right.IsFinite)
             return AddSpecial(left, right);
         int places = Math.Max(left.DecimalPlaces, right.DecimalPlaces);
         return Create(left.DigitsAt(places) + right.DigitsAt(places), places);
     }
+
+    /// <returns>False: the sum, or one of the two, is not a number with its digits in <see cref="Bits"/>.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static bool TryAddSmall(SqlNumeric left, SqlNumeric right, out SqlNumeric sum)
+    {
+        bool areSmall = TryAlign(ref left, ref right);
+        sum = new SqlNumeric(unchecked(left.Bits + right.Bits), left.Reference);
+        return areSmall && ((left.Bits ^ sum.Bits) & (right.Bits ^ sum.Bits)) >= 0;
+    }
+
+    /// <summary>Gives both the same scale. False: one has too many digits for <see cref="Bits"/> then, and both are unchanged.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static bool TryAlign(ref SqlNumeric left, ref SqlNumeric right)
+    {
+        if (left.Reference is not Scale first || right.Reference is not Scale second)
+            return false;
+        return ReferenceEquals(first, second)
+            || (first.Places < second.Places ? TryExtend(ref left, first, second) : TryExtend(ref right, second, first));
+    }
+
+    private static bool TryExtend(ref SqlNumeric value, Scale from, Scale to)
+    {
+        if (to.Places - from.Places >= s_smallPowers.Length || !TryMultiply(value.Bits, s_smallPowers[to.Places - from.Places], out long digits))
+            return false;
+        value = new SqlNumeric(digits, to);
+        return true;
+    }
+
+    private static bool TryMultiply(long left, long right, out long product) => Math.BigMul(left, right, out product) == product >> 63;
 
     private static SqlNumeric AddSpecial(SqlNumeric left, SqlNumeric right)
     {
@@ -103,6 +133,8 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     public static SqlNumeric operator -(SqlNumeric value)
     {
+        if (value is { Reference: Scale, Bits: not long.MinValue })
+            return new SqlNumeric(-value.Bits, value.Reference);
         if (value.IsFinite)
             return Create(-value.Digits, value.DecimalPlaces);
         return value.IsNaN ? value : value.Sign > 0 ? NegativeInfinity : Infinity;
@@ -110,6 +142,8 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     public static SqlNumeric operator *(SqlNumeric left, SqlNumeric right)
     {
+        if (left.Reference is Scale first && right.Reference is Scale second && TryMultiply(left.Bits, right.Bits, out long product))
+            return Create(product, first.Places + second.Places);
         if (left.IsFinite && right.IsFinite)
             return Create(left.Digits * right.Digits, left.DecimalPlaces + right.DecimalPlaces);
         return left.IsNaN || right.IsNaN || left.Sign == 0 || right.Sign == 0 ? NaN : left.Sign == right.Sign ? Infinity : NegativeInfinity;
@@ -175,7 +209,14 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     }
 
     /// <summary>Half away from zero; negative places round before the point.</summary>
-    public SqlNumeric Round(int places) => Shorten(places, static (digits, divisor) => DivideRounded(digits, divisor));
+    public SqlNumeric Round(int places)
+    {
+        if (Reference is not Scale scale || places < 0 || (uint)(scale.Places - places) >= s_smallPowers.Length)
+            return Shorten(places, static (digits, divisor) => DivideRounded(digits, divisor));
+        long unit = s_smallPowers[scale.Places - places];
+        (long whole, long rest) = Math.DivRem(Bits, unit);
+        return Create(2 * Math.Abs(rest) >= unit ? whole + Math.Sign(rest) : whole, places);
+    }
 
     public SqlNumeric Truncate(int places) => Shorten(places, static (digits, divisor) => digits / divisor);
 
@@ -198,7 +239,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     public SqlNumeric Ceiling() => Truncate(0) is var whole && IsFinite && whole < this ? whole + From(1) : whole;
 
-    private BigInteger DigitsAt(int places) => Digits * PowerOfTen(places - DecimalPlaces);
+    private BigInteger DigitsAt(int places) => places == DecimalPlaces ? Digits : Digits * PowerOfTen(places - DecimalPlaces);
 
     internal static BigInteger DivideRounded(BigInteger dividend, BigInteger divisor)
     {
@@ -208,7 +249,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return quotient;
     }
 
-    internal static BigInteger PowerOfTen(int exponent) => exponent == 0 ? BigInteger.One : BigInteger.Pow(10, exponent);
+    internal static BigInteger PowerOfTen(int exponent) => exponent < s_powers.Length ? s_powers[exponent] : BigInteger.Pow(10, exponent);
 
     internal static int CountDigits(BigInteger positive)
     {
@@ -223,8 +264,9 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     /// <summary>NaN equals itself and is above all others.</summary>
     public int CompareTo(SqlNumeric other)
     {
-        if (Reference == other.Reference && Reference is Scale)
-            return Bits.CompareTo(other.Bits);
+        SqlNumeric self = this;
+        if (TryAlign(ref self, ref other))
+            return self.Bits.CompareTo(other.Bits);
         if (!IsFinite || !other.IsFinite)
             return OrderOf(this).CompareTo(OrderOf(other));
         int places = Math.Max(DecimalPlaces, other.DecimalPlaces);
@@ -241,15 +283,8 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         if (Reference is Special special)
             return special.Order;
-        BigInteger digits = Digits;
-        int places = DecimalPlaces;
-        while (places > 0 && (digits % 10).IsZero)
-        {
-            digits /= 10;
-            places--;
-        }
-
-        return HashCode.Combine(digits, places);
+        SqlNumeric shortest = WithoutTrailingZeros();
+        return shortest.IsLarge ? shortest.Digits.GetHashCode() : HashCode.Combine(shortest.Bits, shortest.DecimalPlaces);
     }
 
     public static bool operator <(SqlNumeric left, SqlNumeric right) => left.CompareTo(right) < 0;
@@ -291,8 +326,16 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         if (!IsFinite)
             return this;
-        BigInteger digits = Digits;
         int places = DecimalPlaces;
+        if (!IsLarge)
+        {
+            long bits = Bits;
+            for (; places > 0 && bits % 10 == 0; places--)
+                bits /= 10;
+            return Create(bits, places);
+        }
+
+        BigInteger digits = Digits;
         while (places > 0 && BigInteger.DivRem(digits, 10, out BigInteger rest) is var shorter && rest.IsZero)
         {
             digits = shorter;
@@ -302,9 +345,15 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return Create(digits, places);
     }
 
-    public double ToDouble() => Reference is Special special
-        ? special.Order switch { 2 => double.NaN, 1 => double.PositiveInfinity, _ => double.NegativeInfinity }
-        : double.Parse(ToString(), CultureInfo.InvariantCulture);
+    public double ToDouble() => Reference switch
+    {
+        Special special => special.Order switch { 2 => double.NaN, 1 => double.PositiveInfinity, _ => double.NegativeInfinity },
+
+        // Both are exact as doubles, so the division is the only rounding.
+        Scale scale when Bits is > -(1L << 53) and < 1L << 53 && scale.Places < s_smallPowers.Length =>
+            (double)Bits / s_smallPowers[scale.Places],
+        _ => double.Parse(ToString(), CultureInfo.InvariantCulture),
+    };
 
     /// <summary>Rounded half away from zero.</summary>
     public bool TryToInteger(out BigInteger value)

@@ -19,9 +19,9 @@ internal static class Texts
     /// <summary>Of numbers with signs and points, times and year-month pairs.</summary>
     public static readonly SearchValues<char> NumberSigns = SearchValues.Create("0123456789.:-+");
 
-    public static int Compare(string left, string right)
+    public static int Compare(ReadOnlySpan<char> left, ReadOnlySpan<char> right)
     {
-        int same = left.AsSpan().CommonPrefixLength(right);
+        int same = left.CommonPrefixLength(right);
         if (same == left.Length || same == right.Length)
             return left.Length.CompareTo(right.Length);
         char first = left[same];

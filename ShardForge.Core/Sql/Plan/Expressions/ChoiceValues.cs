@@ -6,31 +6,35 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// <summary>CASE. The conditions and results stand in turns, the result for all others last.</summary>
 internal sealed class CaseValue(SqlType type, int modifier, IReadOnlyList<BoundExpression> branches) : BoundExpression(type, modifier)
 {
-    public override IReadOnlyList<BoundExpression> Operands => branches;
+    private readonly BoundExpression[] _branches = [.. branches];
+
+    public override IReadOnlyList<BoundExpression> Operands => _branches;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        int last = branches.Count - 1;
+        int last = _branches.Length - 1;
         for (int i = 0; i < last; i += 2)
         {
-            SqlValue holds = branches[i].Evaluate(row, run);
+            SqlValue holds = _branches[i].Evaluate(row, run);
             if (!holds.IsNull && holds.Boolean)
-                return branches[i + 1].Evaluate(row, run);
+                return _branches[i + 1].Evaluate(row, run);
         }
 
-        return branches[last].Evaluate(row, run);
+        return _branches[last].Evaluate(row, run);
     }
 }
 
 internal sealed class CoalesceValue(SqlType type, int modifier, IReadOnlyList<BoundExpression> operands) : BoundExpression(type, modifier)
 {
-    public override IReadOnlyList<BoundExpression> Operands => operands;
+    private readonly BoundExpression[] _operands = [.. operands];
+
+    public override IReadOnlyList<BoundExpression> Operands => _operands;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        for (int i = 0; i < operands.Count; i++)
+        foreach (BoundExpression operand in _operands)
         {
-            SqlValue value = operands[i].Evaluate(row, run);
+            SqlValue value = operand.Evaluate(row, run);
             if (!value.IsNull)
                 return value;
         }

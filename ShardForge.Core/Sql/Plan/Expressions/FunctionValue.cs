@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
@@ -45,21 +46,27 @@ internal sealed class FunctionValue : BoundExpression
                 SqlValue only = _arguments[0].Evaluate(row, run);
                 return only.IsNull && Function.IsStrict ? SqlValue.Null : Call(new ReadOnlySpan<SqlValue>(in only), run);
             case 2:
-                TwoValues two = default;
+                InlineArray2<SqlValue> two = default;
                 two[0] = _arguments[0].Evaluate(row, run);
                 two[1] = _arguments[1].Evaluate(row, run);
                 return Function.IsStrict && (two[0].IsNull || two[1].IsNull) ? SqlValue.Null : Call(two, run);
             default:
-                SqlValue[] values = new SqlValue[_arguments.Length];
-                for (int i = 0; i < values.Length; i++)
-                {
-                    values[i] = _arguments[i].Evaluate(row, run);
-                    if (values[i].IsNull && Function.IsStrict)
-                        return SqlValue.Null;
-                }
-
-                return Call(values, run);
+                return EvaluateMany(row, run);
         }
+    }
+
+    private SqlValue EvaluateMany(SqlValue[] row, StatementRun run)
+    {
+        InlineArray4<SqlValue> few = default;
+        Span<SqlValue> values = _arguments.Length <= 4 ? few[.._arguments.Length] : new SqlValue[_arguments.Length];
+        for (int i = 0; i < values.Length; i++)
+        {
+            values[i] = _arguments[i].Evaluate(row, run);
+            if (values[i].IsNull && Function.IsStrict)
+                return SqlValue.Null;
+        }
+
+        return Call(values, run);
     }
 
     public FunctionValue With(BoundExpression[] arguments) => new(_resolved, arguments);
@@ -75,12 +82,6 @@ internal sealed class FunctionValue : BoundExpression
         ((FunctionValue)other).Function is var theirs && Function.Schema is null
             ? theirs == Function && Function.Volatility != Volatility.Volatile
             : theirs.Schema == Function.Schema && theirs.Name == Function.Name;
-
-    [System.Runtime.CompilerServices.InlineArray(2)]
-    private struct TwoValues
-    {
-        private SqlValue _first;
-    }
 }
 
 /// <summary>A value in another type, or cut to another length.</summary>

@@ -11,6 +11,8 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
 
     public bool IsAnd { get; } = isAnd;
 
+    private BoundExpression[] Parts => field ??= [.. operands];
+
     public override IReadOnlyList<BoundExpression> Operands => operands;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
@@ -18,9 +20,9 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
         if (_list?.Value is { } list)
             return list.Contains(operands[0].Operands[0].Evaluate(row, run));
         bool hasNull = false;
-        for (int i = 0; i < operands.Count; i++)
+        foreach (BoundExpression part in Parts)
         {
-            SqlValue value = operands[i].Evaluate(row, run);
+            SqlValue value = part.Evaluate(row, run);
             if (value.IsNull)
                 hasNull = true;
             else if (value.Boolean != IsAnd)
@@ -35,11 +37,11 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
 
 internal sealed class NotValue(BoundExpression operand) : BoundExpression(SqlTypes.Boolean)
 {
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [operand];
+    public override IReadOnlyList<BoundExpression> Operands => field ??= [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        SqlValue value = Operands[0].Evaluate(row, run);
+        SqlValue value = operand.Evaluate(row, run);
         return value.IsNull ? value : SqlValue.From(!value.Boolean);
     }
 }
@@ -49,12 +51,12 @@ internal sealed class NullTestValue(BoundExpression operand, bool isNegated) : B
 {
     public bool IsNegated { get; } = isNegated;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [operand];
+    public override IReadOnlyList<BoundExpression> Operands => field ??= [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        SqlValue value = Operands[0].Evaluate(row, run);
-        if (!value.IsNull && Operands[0].Type.IsRow)
+        SqlValue value = operand.Evaluate(row, run);
+        if (!value.IsNull && operand.Type.IsRow)
             return SqlValue.From(Array.TrueForAll(value.Record.Values, field => field.IsNull != IsNegated));
         return SqlValue.From(value.IsNull != IsNegated);
     }
@@ -71,11 +73,11 @@ internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, 
     /// <summary>The one value for which it holds; null: that is NULL, or there are two.</summary>
     public bool? Only => _isNegated ? null : _expected;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [operand];
+    public override IReadOnlyList<BoundExpression> Operands => field ??= [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        SqlValue value = Operands[0].Evaluate(row, run);
+        SqlValue value = operand.Evaluate(row, run);
         bool? found = value.IsNull ? null : value.Boolean;
         return SqlValue.From(found == _expected != _isNegated);
     }

@@ -43,9 +43,11 @@ internal class TextFormat : TypeFormat
 /// <summary>char(n), whose blanks at the end count for nothing.</summary>
 internal sealed class PaddedTextFormat : TextFormat
 {
-    public override int Compare(SqlValue left, SqlValue right) => Texts.Compare(left.Text.TrimEnd(' '), right.Text.TrimEnd(' '));
+    public override int Compare(SqlValue left, SqlValue right) => Texts.Compare(Trim(left), Trim(right));
 
-    public override int Hash(SqlValue value) => value.Text.TrimEnd(' ').GetHashCode(StringComparison.Ordinal);
+    public override int Hash(SqlValue value) => string.GetHashCode(Trim(value));
+
+    private static ReadOnlySpan<char> Trim(SqlValue value) => value.Text.AsSpan(0, value.Text.AsSpan().LastIndexOfAnyExcept(' ') + 1);
 }
 
 /// <summary>The type of names in the catalog: text of at most 63 bytes.</summary>

@@ -17,10 +17,15 @@ internal static class ComparisonFunctions
             SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Inet,
         ];
         foreach (SqlType type in ordered)
-            Add(table, type, type, (left, right, _) => type.Format.Compare(left, right));
+            AddOrdered(table, type);
 
         SqlType[] integers = [SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Int8];
-        AddPairs(table, integers, static (left, right, _) => left.Integer.CompareTo(right.Integer));
+        foreach (SqlType left in integers)
+        {
+            foreach (SqlType right in integers)
+                AddWholeNumbers(table, left, right);
+        }
+
         AddPairs(table, [SqlTypes.Float4, SqlTypes.Float8], static (left, right, _) => FloatFormat.Compare(left.Float, right.Float));
         Add(table, SqlTypes.Name, SqlTypes.Text, static (left, right, _) => Texts.Compare(left.Text, right.Text));
         Add(table, SqlTypes.Text, SqlTypes.Name, static (left, right, _) => Texts.Compare(left.Text, right.Text));
@@ -32,9 +37,9 @@ internal static class ComparisonFunctions
                 SqlValue.From((uint)arguments[0].Integer != (uint)arguments[1].Integer));
         }
 
-        foreach ((string symbol, Func<int, bool> holds) in s_symbols[2..])
+        foreach ((string symbol, Orders holds) in s_symbols[2..])
             table.AddOperator($"~{symbol}~(text, text) bool",
-                (arguments, _) => SqlValue.From(holds(Texts.Compare(arguments[0].Text, arguments[1].Text))));
+                (arguments, _) => Test(holds, Texts.Compare(arguments[0].Text, arguments[1].Text)));
         AddTimes(table);
         AddPolymorphic(table);
     }
@@ -61,27 +66,56 @@ internal static class ComparisonFunctions
 
     private static void AddPolymorphic(FunctionCatalog table)
     {
-        foreach ((string symbol, Func<int, bool> holds) in s_symbols)
+        foreach ((string symbol, Orders holds) in s_symbols)
         {
             foreach (string type in new[] { "anyarray", "anyenum", "record" })
             {
                 table.AddBoundOperator($"{symbol}({type}, {type}) bool", types =>
                 {
                     TypeFormat format = types[0].Format;
-                    return (arguments, _) => SqlValue.From(holds(format.Compare(arguments[0], arguments[1])));
+                    return (arguments, _) => Test(holds, format.Compare(arguments[0], arguments[1]));
                 });
             }
         }
     }
 
+    [Flags]
+    private enum Orders
+    {
+        None = 0,
+        Less = 1,
+        Equal = 2,
+        Greater = 4,
+    }
+
     private delegate int Comparison(SqlValue left, SqlValue right, EvaluationContext context);
 
-    private static readonly (string Symbol, Func<int, bool> Holds)[] s_symbols =
+    private static readonly (string Symbol, Orders Holds)[] s_symbols =
     [
-        ("=", static order => order == 0), ("<>", static order => order != 0),
-        ("<", static order => order < 0), ("<=", static order => order <= 0),
-        (">", static order => order > 0), (">=", static order => order >= 0),
+        ("=", Orders.Equal), ("<>", Orders.Less | Orders.Greater),
+        ("<", Orders.Less), ("<=", Orders.Less | Orders.Equal),
+        (">", Orders.Greater), (">=", Orders.Greater | Orders.Equal),
     ];
+
+    // Without a jump: which way a comparison goes is seldom foreseeable.
+    private static SqlValue Test(Orders holds, int order) => SqlValue.From((((int)holds >> (Math.Sign(order) + 1)) & 1) != 0);
+
+    // Most conditions are of these, so they get by with one call.
+    private static void AddWholeNumbers(FunctionCatalog table, SqlType left, SqlType right)
+    {
+        foreach ((string symbol, Orders holds) in s_symbols)
+        {
+            table.AddOperator($"{symbol}({left.Name}, {right.Name}) bool", (arguments, _) =>
+                Test(holds, (arguments[0].Integer > arguments[1].Integer ? 1 : 0) - (arguments[0].Integer < arguments[1].Integer ? 1 : 0)));
+        }
+    }
+
+    private static void AddOrdered(FunctionCatalog table, SqlType type)
+    {
+        TypeFormat format = type.Format;
+        foreach ((string symbol, Orders holds) in s_symbols)
+            table.AddOperator($"{symbol}({type.Name}, {type.Name}) bool", (arguments, _) => Test(holds, format.Compare(arguments[0], arguments[1])));
+    }
 
     private static void AddPairs(FunctionCatalog table, SqlType[] types, Comparison compare)
     {
@@ -101,8 +135,8 @@ internal static class ComparisonFunctions
     private static void Add(
         FunctionCatalog table, SqlType left, SqlType right, Comparison compare, Volatility volatility = Volatility.Immutable)
     {
-        foreach ((string symbol, Func<int, bool> holds) in s_symbols)
+        foreach ((string symbol, Orders holds) in s_symbols)
             table.AddOperator($"{symbol}({left.Name}, {right.Name}) bool",
-                (arguments, context) => SqlValue.From(holds(compare(arguments[0], arguments[1], context))), volatility);
+                (arguments, context) => Test(holds, compare(arguments[0], arguments[1], context)), volatility);
     }
 }

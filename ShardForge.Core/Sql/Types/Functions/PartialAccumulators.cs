@@ -35,23 +35,20 @@ internal sealed class RowCount : PartialAccumulator
 internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValue> finish) : PartialAccumulator
 {
     private SqlNumeric _sum = SqlNumeric.Zero;
-    private long _integers;     // go to the sum before they overflow
+    private SqlValue _small = SqlValue.From(SqlNumeric.Zero);       // of the last values; goes to the sum before it needs an allocation
 
-    public override SqlValue Partial => SqlValue.From(_integers == 0 ? _sum : _sum + SqlNumeric.From(_integers));
+    public override SqlValue Partial => SqlValue.From(_sum + _small.Numeric);
 
     public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
-        SqlValue value = arguments[0];
-        if (value.IsNull)
+        if (arguments[0].IsNull)
             return;
         Count++;
-        long total = unchecked(_integers + value.Integer);
-        if (!isOfIntegers)
-            _sum += value.Numeric;
-        else if (((_integers ^ total) & (value.Integer ^ total)) >= 0)
-            _integers = total;
+        SqlNumeric value = isOfIntegers ? SqlNumeric.From(arguments[0].Integer) : arguments[0].Numeric;
+        if (SqlNumeric.TryAddSmall(_small.Numeric, value, out SqlNumeric total))
+            SqlValue.From(total).CopyTo(ref _small);
         else
-            (_sum, _integers) = (Partial.Numeric, value.Integer);
+            (_sum, _small) = (Partial.Numeric, SqlValue.From(value));
     }
 
     public override void Merge(long count, SqlValue partial) => (Count, _sum) = (Count + count, _sum + partial.Numeric);
