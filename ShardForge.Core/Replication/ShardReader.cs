@@ -47,7 +47,10 @@ internal ref struct ShardReader(ReadOnlySpan<byte> bytes)
         return (int)count;
     }
 
-    public byte[] Bytes() => Take(Count(elementBytesMin: 1)).ToArray();
+    public byte[] Bytes() => Span().ToArray();
+
+    /// <summary>The same without a copy.</summary>
+    public ReadOnlySpan<byte> Span() => Take(Count(elementBytesMin: 1));
 
     public byte[]? OptionalBytes() => Boolean() ? Bytes() : null;
 
@@ -99,6 +102,8 @@ internal ref struct ShardReader(ReadOnlySpan<byte> bytes)
     }
 
     public readonly bool IsAtEnd => _rest.IsEmpty;
+
+    public readonly int BytesLeft => _rest.Length;
 
     public readonly void End()
     {

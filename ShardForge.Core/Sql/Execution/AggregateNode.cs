@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution.Aggregates;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
@@ -11,51 +12,52 @@ namespace ShardForge.Sql.Execution;
 /// <remarks><paramref name="keys"/>: null: all rows are one group, which is there without rows too.</remarks>
 internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpression>? keys, IReadOnlyList<AggregateCall> calls) : PlanNode
 {
-    private const int StateBytes = 128;
-
-    private readonly PlanNode _input = calls.All(static call => call.IsOrderFree) ? input.InAnyOrder() : input;
     private readonly BoundExpression[] _keys = [.. keys ?? []];
-    private bool? _isInParts;
+    private StrongBox<GroupStage?>? _parts;
 
-    public override IReadOnlyList<PlanNode> Inputs => [_input];
+    public override IReadOnlyList<PlanNode> Inputs => [input];
+
+    private AggregateCall[] Calls => field ??= [.. calls];
+
+    public override IEnumerable<BoundExpression?> Reads => [.. _keys, .. calls.SelectMany(static call => call.Reads)];
 
     public override string Describe() => keys is null ? "Aggregate" : "HashAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         GroupTable groups = new(_keys);
-        using StatementMemory.Share memory = run.Memory.Open();
+        using GroupMemory memory = new(Calls, run);
+        RowPacker? packer = keys is null ? null : RowPacker.For(seed);
         KeyedRows? spilled = null;
         try
         {
             if (keys is null)
-                groups.Add(new GroupState(Copy(seed), calls));
-            bool isInParts = _isInParts ??= PureExpressions.AreAll(_keys) && calls.All(static call => call.PartialType is not null);
-            IAsyncEnumerable<List<SqlValue[]>> source = isInParts && _input.RunsStages
-                ? _input.ReadThroughAsync(new GroupStage(_keys, [.. calls]), run, seed) : _input.ReadAsync(run, seed);
-            await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
+                groups.Add(new GroupState(Copy(seed), Calls, memory));
+            GroupStage? parts = (_parts ??= new(GroupStage.TryCreate(_keys, calls))).Value;
+            await foreach (List<SqlValue[]> rows in ReadInputAsync(input, parts, calls, run, seed).ConfigureAwait(false))
             {
                 foreach (SqlValue[] row in rows)
                 {
                     if (groups.Find(row, run) is { } group)
                     {
-                        group.AddOrMerge(row, run);
+                        group.AddOrMerge(row, seed.Length, run);
                     }
                     else if (memory.IsFull)
                     {
                         spilled ??= new KeyedRows(run, Array.ConvertAll(_keys, static key => key.Type));
-                        spilled.Add(groups.Key, WithWidth(row, seed.Length + (isInParts ? 2 * calls.Count : 0)));
+                        spilled.Add(groups.Key, WithWidth(row, seed.Length + (parts is null ? 0 : 2 * calls.Count)));
                     }
                     else
                     {
-                        memory.Add(StatementMemory.SizeOf(row) + (StateBytes * (1 + calls.Count)));
-                        groups.Add(new GroupState(WithWidth(row, seed.Length), calls)).AddOrMerge(row, run);
+                        SqlValue[] first = packer?.Pack(row) ?? WithWidth(row, seed.Length);
+                        memory.Count(first);
+                        groups.Add(new GroupState(first, Calls, memory)).AddOrMerge(row, seed.Length, run);
                     }
                 }
             }
 
-            IEnumerable<GroupState> all = spilled is null ? groups.InOrder : groups.InOrder.Concat(ReadSpilled(spilled, run, seed.Length));
-            foreach (List<SqlValue[]> rows in InBatches(all.Select(group => group.Finish(run)), run))
+            IEnumerable<SqlValue[]> all = groups.InOrder.Select(group => group.Finish(packer));
+            foreach (List<SqlValue[]> rows in InBatches(spilled is null ? all : all.Concat(ReadSpilled(spilled, memory, run, seed.Length)), run))
                 yield return rows;
         }
         finally
@@ -64,20 +66,26 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
         }
     }
 
+    /// <summary>Rows, or partial groups of them, in as much of their order as the aggregates need.</summary>
+    public static IAsyncEnumerable<List<SqlValue[]>> ReadInputAsync(
+        PlanNode input, GroupStage? parts, IReadOnlyList<AggregateCall> calls, StatementRun run, SqlValue[] seed) =>
+        parts is not null ? input.ReadThroughAsync(parts.Fresh(), run, seed)
+        : calls.All(static call => call.IsOrderFree) ? input.ReadInAnyOrderAsync(run, seed) : input.ReadAsync(run, seed);
+
     // Groups for which there was no room: their rows come one group after the other.
-    private IEnumerable<GroupState> ReadSpilled(KeyedRows spilled, StatementRun run, int width)
+    private IEnumerable<SqlValue[]> ReadSpilled(KeyedRows spilled, GroupMemory memory, StatementRun run, int width)
     {
         GroupState? group = null;
         foreach ((SqlValue[] row, bool isFirst) in spilled.Read())
         {
             if (isFirst && group is not null)
-                yield return group;
+                yield return group.Finish();
             if (isFirst)
-                group = new GroupState(WithWidth(row, width), calls);
-            group!.AddOrMerge(row, run);
+                group = new GroupState(WithWidth(row, width), Calls, memory);
+            group!.AddOrMerge(row, width, run);
         }
 
-        yield return group!;
+        yield return group!.Finish();
     }
 
     private static SqlValue[] WithWidth(SqlValue[] row, int width)

@@ -8,6 +8,8 @@ namespace ShardForge.Sql.Execution;
 /// <summary>The row that it is given, once: a query without FROM.</summary>
 internal sealed class SingleRowNode : PlanNode
 {
+    public override IEnumerable<BoundExpression?> Reads => [];
+
     public override string Describe() => "Result";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -23,6 +25,8 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
     public IReadOnlyList<BoundExpression[]> Rows => rows;
 
     public int[] Slots => slots;
+
+    public override IEnumerable<BoundExpression?> Reads => rows.SelectMany(static row => row);
 
     public override string Describe() => "Values Scan";
 
@@ -55,16 +59,17 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
 
 internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> conditions) : PlanNode
 {
+    private bool? _isSteady;
+
     public override IReadOnlyList<PlanNode> Inputs => [input];
+
+    public override IEnumerable<BoundExpression?> Reads => conditions;
 
     public override string Describe() => "Filter";
 
-    public override PlanNode InAnyOrder() => new FilterNode(input.InAnyOrder(), conditions);
-
-    public override bool RunsStages => input.RunsStages && PureExpressions.AreAll(conditions);
-
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        input.ReadThroughAsync(new FilterStage(conditions, stage), run, seed);
+        (_isSteady ??= PureExpressions.AreSteady(conditions))
+            ? input.ReadThroughAsync(new FilterStage(conditions, stage), run, seed) : base.RunThroughAsync(stage, run, seed);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
@@ -94,9 +99,20 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
 /// <summary>Computes values and puts them into places of the row.</summary>
 internal sealed class ProjectNode(PlanNode input, IReadOnlyList<BoundExpression> values, int[] slots) : PlanNode
 {
+    private bool? _isSteady;
+
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    public override IEnumerable<BoundExpression?> Reads => values.Where(static value => !IsCopy(value));
+
+    public override IEnumerable<(int Slot, BoundExpression Value)> Assignments => slots.Zip(values);
+
     public override string Describe() => "Project";
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        (_isSteady ??= PureExpressions.AreSteady(values))
+            ? input.ReadThroughAsync(new ProjectStage([.. values], slots, Seed: null, stage), run, seed)
+            : base.RunThroughAsync(stage, run, seed);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
@@ -111,6 +127,9 @@ internal sealed class ProjectNode(PlanNode input, IReadOnlyList<BoundExpression>
             yield return rows;
         }
     }
+
+    // It is computed in any case, and cannot fail where its column was left NULL.
+    private static bool IsCopy(BoundExpression value) => value is SlotValue or CastValue { Operand: SlotValue };
 }
 
 /// <summary>LIMIT and OFFSET. <paramref name="tieKeys"/>: rows that are equal to the last one there come too; empty: they do not.</summary>
@@ -120,6 +139,8 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
 
     /// <summary>The rows of the offset come too, for a step above that skips them.</summary>
     public bool GivesSkipped { get; init; }
+
+    public override IEnumerable<BoundExpression?> Reads => [limit, offset, .. tieKeys.Select(static key => key.Value)];
 
     public override string Describe() => "Limit";
 

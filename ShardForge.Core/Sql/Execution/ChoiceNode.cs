@@ -10,11 +10,9 @@ internal sealed class ChoiceNode(BoundExpression test, PlanNode whenTrue, PlanNo
 {
     public override IReadOnlyList<PlanNode> Inputs => [otherwise, whenTrue];
 
+    public override IEnumerable<BoundExpression?> Reads => [test];
+
     public override string Describe() => "One of";
-
-    public override PlanNode InAnyOrder() => new ChoiceNode(test, whenTrue.InAnyOrder(), otherwise.InAnyOrder());
-
-    public override bool RunsStages => whenTrue.RunsStages;
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
         Choose(run, seed).ReadAsync(run, seed);

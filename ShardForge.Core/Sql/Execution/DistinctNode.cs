@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -10,12 +12,25 @@ namespace ShardForge.Sql.Execution;
 internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression> values) : PlanNode
 {
     private readonly SqlType[] _types = [.. values.Select(static value => value.Type)];
+    private StrongBox<GroupStage?>? _parts;
+
+    /// <summary>No LIMIT is known to follow, so it need not give its first rows soon.</summary>
+    public bool IsReadWhole { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    public override IEnumerable<BoundExpression?> Reads => values;
+
     public override string Describe() => "Unique";
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        IsReadWhole ? RunThroughAsync(CollectStage.Instance, run, seed) : DeduplicateAsync(input.ReadAsync(run, seed), run);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        stage.ApplyAsync(DeduplicateAsync(
+            AggregateNode.ReadInputAsync(input, (_parts ??= new(GroupStage.TryCreate(values, []))).Value, [], run, seed), run), run);
+
+    private async IAsyncEnumerable<List<SqlValue[]>> DeduplicateAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {
         HashSet<SqlValue[]> seen = new(new RowComparer(_types));
         using StatementMemory.Share memory = run.Memory.Open();
@@ -23,7 +38,7 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
         long number = 0;
         try
         {
-            await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+            await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
             {
                 rows.RemoveAll(row => !IsNew(row));
                 if (rows.Count > 0)

@@ -22,6 +22,8 @@ internal sealed record SetCall(string Name, SetFunctionBody Body, IReadOnlyList<
 /// ended. With ORDINALITY, its last column counts the rows from 1.</summary>
 internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable names, bool hasOrdinality) : PlanNode
 {
+    public override IEnumerable<BoundExpression?> Reads => calls.SelectMany(static call => call.Arguments);
+
     public override string Describe() => $"Function Scan on {string.Join(", ", calls.Select(static call => call.Name))}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -1,4 +1,6 @@
 using ShardForge.Sql.Execution.Aggregates;
+using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Groups;
 using ShardForge.Sql.Types;
@@ -10,71 +12,51 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
 {
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    private AggregateCall[] Calls => field ??= [.. calls];
+
+    public override IEnumerable<BoundExpression?> Reads => [.. groups.Values, .. calls.SelectMany(static call => call.Reads)];
+
     public override string Describe() => "MixedAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        IReadOnlyList<int[]> sets = groups.Sets!;
-        GroupTable[] tables = [.. sets.Select((set, i) => new GroupTable(groups, calls, i))];
-        using StatementMemory.Share memory = run.Memory.Open();
+        using GroupMemory memory = new(Calls, run);
+        RowPacker? packer = RowPacker.For(seed);
+        int[][] sets = [.. groups.Sets!];
+
+        // Each table finds its groups in a row of the values, which are computed once.
+        GroupTable[] tables = Array.ConvertAll(sets, set => new GroupTable(
+            Array.ConvertAll<int, BoundExpression>(set, at => new SlotValue(groups.Values[at].Type, TypeModifier.None, at))));
 
         // The group of everything is there without rows, too.
-        foreach (GroupTable table in tables)
-            table.AddWhole(seed);
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        foreach (int number in Enumerable.Range(0, sets.Length).Where(number => sets[number].Length == 0))
+            Begin(number, seed, []);
+        GroupStage? parts = GroupStage.TryCreate(groups.Values, calls);
+        await foreach (List<SqlValue[]> rows in AggregateNode.ReadInputAsync(input, parts, calls, run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {
-                SqlValue[] key = RowComparer.KeyOf(groups.Values, row, run);
-                foreach (GroupTable table in tables)
-                    table.Add(row, key, memory, run);
+                await run.YieldIfDue(sets.Length);
+                SqlValue[] values = RowComparer.KeyOf(groups.Values, row, run);
+                for (int number = 0; number < sets.Length; number++)
+                    (tables[number].Find(values, run) ?? Begin(number, row, values)).AddOrMerge(row, seed.Length, run);
             }
         }
 
-        foreach (GroupTable table in tables)
+        foreach (List<SqlValue[]> rows in InBatches(tables.SelectMany(static table => table.InOrder).Select(group => group.Finish(packer)), run))
+            yield return rows;
+
+        GroupState Begin(int number, SqlValue[] row, SqlValue[] values)
         {
-            List<SqlValue[]> finished = table.Finish(run);
-            if (finished.Count > 0)
-                yield return finished;
-        }
-    }
-
-    /// <summary>The groups of one set.</summary>
-    private sealed class GroupTable(GroupList groups, IReadOnlyList<AggregateCall> calls, int number)
-    {
-        private readonly int[] _set = groups.Sets![number];
-        private readonly Dictionary<SqlValue[], GroupState> _states =
-            new(new RowComparer(groups.Sets![number].Select(index => groups.Values[index].Type)));
-
-        public void AddWhole(SqlValue[] seed)
-        {
-            if (_set.Length == 0)
-                _states[[]] = Create(seed, []);
-        }
-
-        public void Add(SqlValue[] row, SqlValue[] key, StatementMemory.Share memory, StatementRun run)
-        {
-            SqlValue[] own = Array.ConvertAll(_set, index => key[index]);
-            if (!_states.TryGetValue(own, out GroupState? state))
-            {
-                memory.Add(row);
-                _states[own] = state = Create(row, own);
-            }
-
-            state.Add(row, run);
-        }
-
-        private GroupState Create(SqlValue[] row, SqlValue[] own)
-        {
-            SqlValue[] shown = Copy(row);
+            SqlValue[] shown = row[..seed.Length];
             foreach (int slot in groups.Slots)
                 shown[slot] = SqlValue.Null;
-            for (int i = 0; i < _set.Length; i++)
-                shown[groups.Slots[_set[i]]] = own[i];
+            foreach (int at in sets[number])
+                shown[groups.Slots[at]] = values[at];
             shown[groups.SetSlot] = SqlValue.From((long)number);
-            return new GroupState(shown, calls);
+            shown = packer?.Pack(shown) ?? shown;
+            memory.Count(shown);
+            return tables[number].Add(new GroupState(shown, Calls, memory));
         }
-
-        public List<SqlValue[]> Finish(StatementRun run) => [.. _states.Values.Select(state => state.Finish(run))];
     }
 }

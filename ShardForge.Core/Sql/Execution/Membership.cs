@@ -21,7 +21,7 @@ internal sealed class Membership(JoinTable table, BoundExpression[] keys) : IDis
             && new Comparison(left, call.Function.Name, right).IsHashable))
             return null;
         JoinSide side = new(query.Query.Node, [.. parts.Select(static part => part.Operands[1])], []);
-        return new Membership(await JoinTable.BuildAsync(side, keepsNullKeys: true, run, row).ConfigureAwait(false),
+        return new Membership(await JoinTable.BuildAsync(side, keepsNullKeys: true, keepsOrder: false, run, row).ConfigureAwait(false),
             [.. parts.Select(static part => part.Operands[0])]);
     }
 

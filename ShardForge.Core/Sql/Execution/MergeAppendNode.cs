@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
@@ -7,6 +8,8 @@ namespace ShardForge.Sql.Execution;
 internal sealed class MergeAppendNode(PlanNode first, PlanNode second, IReadOnlyList<SortKey> order) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [first, second];
+
+    public override IEnumerable<BoundExpression?> Reads => order.Select(static key => key.Value);
 
     public override string Describe() => "Merge Append";
 

@@ -11,11 +11,16 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
 {
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    private AggregateCall[] Calls => field ??= [.. calls];
+
+    public override IEnumerable<BoundExpression?> Reads => [.. keys, .. calls.SelectMany(static call => call.Reads)];
+
     public override string Describe() => "GroupAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         RowComparer comparer = new(keys.Select(static key => key.Type));
+        using GroupMemory memory = new(Calls, run);
         (SqlValue[] Key, GroupState State)? open = null;
         await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
         {
@@ -24,7 +29,7 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
         }
 
         if (open is { } last)
-            yield return [last.State.Finish(run)];
+            yield return [last.State.Finish()];
 
         IEnumerable<SqlValue[]> Add(List<SqlValue[]> rows)
         {
@@ -34,10 +39,10 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
                 if (open is { } before && !comparer.Equals(before.Key, key))
                 {
                     open = null;
-                    yield return before.State.Finish(run);
+                    yield return before.State.Finish();
                 }
 
-                open ??= (key, new GroupState(row, calls));
+                open ??= (key, new GroupState(row, Calls, memory));
                 open.Value.State.Add(row, run);
             }
         }

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
@@ -39,6 +40,24 @@ internal abstract class PlanNode
 
     public virtual IReadOnlyList<PlanNode> Inputs => [];
 
+    /// <summary>Each once, although several may share one.</summary>
+    public IEnumerable<PlanNode> AndAllBelow()
+    {
+        HashSet<PlanNode> seen = [this];
+        for (Stack<PlanNode> open = new(seen); open.TryPop(out PlanNode? node);)
+        {
+            yield return node;
+            foreach (PlanNode input in node.Inputs.Where(seen.Add))
+                open.Push(input);
+        }
+    }
+
+    /// <summary>All that it computes of rows, apart from <see cref="Assignments"/>; null: it may look at any place.</summary>
+    public virtual IEnumerable<BoundExpression?>? Reads => null;
+
+    /// <summary>Values that matter only if their places are read.</summary>
+    public virtual IEnumerable<(int Slot, BoundExpression Value)> Assignments => [];
+
     /// <summary><paramref name="memory"/>: of whoever keeps the rows.</summary>
     public async ValueTask<List<SqlValue[]>> ReadAllAsync(StatementRun run, SqlValue[] seed, StatementMemory.Share memory)
     {
@@ -52,22 +71,22 @@ internal abstract class PlanNode
         return all;
     }
 
-    /// <summary>The same step for somebody who reads all of its rows, and to whom their order makes no difference.</summary>
-    public virtual PlanNode InAnyOrder() => this;
+    /// <summary>Its rows for somebody who relies on no order but one that the statement has asked for.</summary>
+    public IAsyncEnumerable<List<SqlValue[]>> ReadInAnyOrderAsync(StatementRun run, SqlValue[] seed) =>
+        ReadThroughAsync(CollectStage.Instance, run, seed);
 
-    /// <summary>Whether <see cref="ReadThroughAsync"/> takes a stage down to where the rows are stored.</summary>
-    public virtual bool RunsStages => false;
-
-    /// <summary>What a stage makes of all its rows, which it gets in any order. EXPLAIN ANALYZE has each step give its own rows.</summary>
-    public IAsyncEnumerable<List<SqlValue[]>> ReadThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        run.Profile is null && RunsStages ? RunThroughAsync(stage, run, seed) : ApplyAsync(stage, ReadAsync(run, seed), run);
+    /// <summary>What a stage makes of these rows. Steps take it down to where the rows are stored if they can, so that rows are made only
+    /// of what comes through. EXPLAIN ANALYZE has each step give its own rows.</summary>
+    public IAsyncEnumerable<List<SqlValue[]>> ReadThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        StackGuard.Check();
+        return run.Profile is { } profile
+            ? stage.ApplyAsync(profile.MeasureAsync(this, RunThroughAsync(CollectStage.Instance, run, seed)), run)
+            : RunThroughAsync(stage, run, seed);
+    }
 
     protected virtual IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        ApplyAsync(stage, RunAsync(run, seed), run);
-
-    protected static IAsyncEnumerable<List<SqlValue[]>> ApplyAsync(
-        RowStage stage, IAsyncEnumerable<List<SqlValue[]>> batches, StatementRun run) =>
-        batches.SelectMany(rows => RowProgram.Apply(stage, rows, run));
+        stage.ApplyAsync(RunAsync(run, seed), run);
 
     protected static IEnumerable<List<SqlValue[]>> InBatches(IEnumerable<SqlValue[]> rows, StatementRun run)
     {

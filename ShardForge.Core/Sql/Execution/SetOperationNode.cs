@@ -15,6 +15,8 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
 
     public override IReadOnlyList<PlanNode> Inputs => [left, right];
 
+    public override IEnumerable<BoundExpression?> Reads => columns;
+
     public override string Describe() => (isIntersect ? "Intersect" : "Except") + (isAll ? " All" : "");
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -22,7 +24,7 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
         Dictionary<SqlValue[], long> counts = new(new RowComparer(_types));
         using StatementMemory.Share memory = run.Memory.Open();
         using KeyedRows overflow = new(run, _types);
-        await foreach (List<SqlValue[]> rows in right.ReadAsync(run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in right.ReadInAnyOrderAsync(run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {
@@ -31,7 +33,7 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
             }
         }
 
-        await foreach (List<SqlValue[]> rows in left.ReadAsync(run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in left.ReadInAnyOrderAsync(run, seed).ConfigureAwait(false))
         {
             rows.RemoveAll(row => Admit(row, row) is not { } key || !IsWanted(ref CollectionsMarshal.GetValueRefOrNullRef(counts, key)));
             if (rows.Count > 0)

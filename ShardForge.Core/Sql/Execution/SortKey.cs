@@ -10,6 +10,9 @@ internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool Is
 
     public static SortKey OfPlace(SqlType type, int place) => Ascending(new SlotValue(type, TypeModifier.None, place));
 
+    /// <summary>The same order, of a value that was computed into a place.</summary>
+    public SortKey AtPlace(int place) => this with { Value = new SlotValue(Value.Type, TypeModifier.None, place) };
+
     public int Compare(SqlValue left, SqlValue right)
     {
         if (left.IsNull || right.IsNull)

@@ -11,6 +11,11 @@ internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, Boun
 {
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    // A packed row begins with its keys.
+    private SortKey[] PackedKeys => field ??= [.. keys.Select(static (key, i) => key.AtPlace(i))];
+
+    public override IEnumerable<BoundExpression?> Reads => [limit, offset, .. keys.Select(static key => key.Value)];
+
     public override string Describe() => limit is null ? "Sort" : "Top-N Sort";
 
     public SortNode WithLimit(BoundExpression? wanted, BoundExpression? skipped) => new(input, keys, wanted, skipped);
@@ -18,17 +23,26 @@ internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, Boun
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         long wanted = LimitNode.CountWanted(limit, offset, run, seed);
-        using ExternalSorter sorter = new(run, keys, wanted);
-        IAsyncEnumerable<List<SqlValue[]>> source =
-            wanted is > 0 and <= TopStage.CountMax && input.RunsStages && keys.All(static key => PureExpressions.Is(key.Value))
-                ? input.ReadThroughAsync(new TopStage(keys, (int)wanted), run, seed) : input.ReadAsync(run, seed);
-        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
+        RowPacker? packer = wanted > TopStage.CountMax ? RowPacker.For(seed) : null;
+        using ExternalSorter sorter = new(run, packer is null ? keys : PackedKeys, wanted);
+        RowStage stage = wanted is > 0 and <= TopStage.CountMax && keys.All(static key => PureExpressions.IsSteady(key.Value))
+            ? new TopStage(keys, (int)wanted) : CollectStage.Instance;
+        await foreach (List<SqlValue[]> rows in input.ReadThroughAsync(stage, run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
-                sorter.Add(row);
+                sorter.Add(packer is null ? row : Pack(packer, row, run));
         }
 
-        foreach (List<SqlValue[]> rows in InBatches(sorter.Read(), run))
+        IEnumerable<SqlValue[]> sorted = packer is null ? sorter.Read() : sorter.Read().Select(row => packer.Unpack(row.AsSpan(keys.Count)));
+        foreach (List<SqlValue[]> rows in InBatches(sorted, run))
             yield return rows;
+    }
+
+    private SqlValue[] Pack(RowPacker packer, SqlValue[] row, StatementRun run)
+    {
+        SqlValue[] packed = packer.Pack(row, room: keys.Count);
+        for (int i = 0; i < keys.Count; i++)
+            packed[i] = keys[i].Value.Evaluate(row, run);
+        return packed;
     }
 }

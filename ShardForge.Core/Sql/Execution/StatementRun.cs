@@ -47,6 +47,9 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>Of EXPLAIN ANALYZE; null: nobody counts.</summary>
     public StatementProfile? Profile { get; set; }
 
+    /// <summary>What its scans have read so far, in the units of <see cref="Plan.Costs.CostModel"/>.</summary>
+    public double Work { get; set; }
+
     /// <summary>The source row that an insert is building or checking, so that COPY can name the line of an error.</summary>
     public SqlValue[]? InsertedRow { get; set; }
 

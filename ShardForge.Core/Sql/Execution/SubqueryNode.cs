@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution.CommonTables;
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
@@ -10,24 +11,43 @@ namespace ShardForge.Sql.Execution;
 /// it.</summary>
 internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queries) : PlanNode
 {
+    private const int RowsBeforeKeeping = 8;
+
     // A reader that stops early must not have caused calls for rows that it never sees, as with a lock in WHERE under a LIMIT.
     private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node is SessionCallNode);
 
     public override IReadOnlyList<PlanNode> Inputs => [input, .. queries.Select(static query => query.Query.Node)];
 
+    // Of each query, those on which its value depends; null: it has to run for each row, or runs once anyway.
+    private int[]?[] Places => field ??= [.. queries.Select(static query => query is { Query.IsCorrelated: true, HasSideEffects: false }
+        ? ReadPlaces.Find(query.Query.Node, query.Shown)?.ToArray() : null)];
+
+    public override IEnumerable<BoundExpression?> Reads => queries.SelectMany(static query => query.Inputs.Concat(query.Shown));
+
     public override string Describe() => "Subquery";
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        ComputeAsync(input.ReadAsync(run, seed), run);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        stage.ApplyAsync(ComputeAsync(
+            queries.Any(static query => query.HasSideEffects) ? input.ReadAsync(run, seed) : input.ReadInAnyOrderAsync(run, seed), run), run);
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        KnownResults?[]? known = null;
+        long rowCount = 0;
+        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {
                 await run.YieldIfDue();
-                foreach (Subquery query in queries)
+                if (++rowCount == RowsBeforeKeeping)
+                    known = Array.ConvertAll(Places, static places => places is null ? null : new KnownResults(places));
+                for (int i = 0; i < queries.Count; i++)
                 {
-                    if (FilterNode.Holds(query.Guards, row, run))
-                        row[query.Slot] = await EvaluateAsync(query, row, run).ConfigureAwait(false);
+                    if (FilterNode.Holds(queries[i].Guards, row, run))
+                        row[queries[i].Slot] = await EvaluateAsync(queries[i], known?[i], row, run).ConfigureAwait(false);
                 }
 
                 if (_isRowByRow)
@@ -39,13 +59,19 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         }
     }
 
-    private static async ValueTask<SqlValue> EvaluateAsync(Subquery query, SqlValue[] row, StatementRun run)
+    private static async ValueTask<SqlValue> EvaluateAsync(Subquery query, KnownResults? known, SqlValue[] row, StatementRun run)
     {
         foreach ((BoundExpression value, int slot) in query.Outer)
             row[slot] = value.Evaluate(row, run);
         PlanNode node = query.Query.Node;
         if (query.Query.IsCorrelated)
-            return await ReduceAsync(query, node, row, run).ConfigureAwait(false);
+        {
+            if (known?.Find(row) is { } before)
+                return before;
+            SqlValue result = await ReduceAsync(query, node, row, run).ConfigureAwait(false);
+            known?.Keep(result);
+            return result;
+        }
 
         // The comparison of ANY and ALL has the outer value in it, so their rows are kept; of the others the value is.
         if (run.FindResult<object>(query.Query) is not { } kept)

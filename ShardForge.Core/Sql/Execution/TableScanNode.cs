@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
@@ -5,6 +7,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -30,7 +33,7 @@ internal sealed class TableScanNode : PlanNode
     private readonly IndexRange _range;
     private readonly BoundExpression[] _filter;
     private int[]? _places;
-    private bool? _isCovered, _isFilterPure, _isPureLookup;
+    private bool? _isCovered, _isFilterPure, _isFilterSteady, _isPureLookup;
 
     /// <param name="table">Which one.</param>
     /// <param name="names">Tells which columns are used, and where they go.</param>
@@ -54,6 +57,7 @@ internal sealed class TableScanNode : PlanNode
         : new TableScanNode(_table, _names, _range, _filter)
         {
             IsReverse = IsReverse,
+            IsOrdered = IsOrdered,
             KeySlot = KeySlot,
             ValueSlot = ValueSlot,
             Wanted = (limit, offset),
@@ -64,7 +68,7 @@ internal sealed class TableScanNode : PlanNode
     {
         IsReverse = IsReverse,
         Wanted = Wanted,
-        _places = Array.ConvertAll(Places, place => shown.Concat(_filter).Any(expression => Reads(expression, place)) ? place : -1),
+        _places = Array.ConvertAll(Places, place => shown.Concat(_filter).Any(expression => Uses(expression, place)) ? place : -1),
     };
 
     private int? CountWanted(StatementRun run, SqlValue[] seed)
@@ -75,15 +79,19 @@ internal sealed class TableScanNode : PlanNode
         return count >= 0 && count < int.MaxValue ? (int)count : null;
     }
 
-    /// <summary>The rows may come in any order: all of them are read, and what is made of them does not depend on it.</summary>
-    public bool IsInAnyOrder { get; init; }
-
-    public override PlanNode InAnyOrder() => KeySlot >= 0 ? this : new TableScanNode(_table, _names, _range, _filter) { IsInAnyOrder = true };
+    /// <summary>The plan relies on the order of the index.</summary>
+    public bool IsOrdered { get; init; }
 
     /// <summary>For a change of the rows: where their keys and stored values go; -1: nobody asks.</summary>
     public int KeySlot { get; init; } = -1;
 
     public int ValueSlot { get; init; } = -1;
+
+    public override IEnumerable<BoundExpression?> Reads =>
+    [
+        Wanted.Limit, Wanted.Offset, _range.Low?.Value, _range.High?.Value, .. _filter,
+        .. _range.Conditions.SelectMany(static condition => condition.Values.Append(condition.ArrayOfValues)),
+    ];
 
     public override string Describe()
     {
@@ -99,7 +107,7 @@ internal sealed class TableScanNode : PlanNode
     }
 
     // Which columns are used is known once the whole statement is planned.
-    private int[] Places => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.UsedSlot)];
+    private int[] Places => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.FilledSlot)];
 
     private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Places) with { TransactionPlace = _names.TransactionSlot };
 
@@ -112,12 +120,10 @@ internal sealed class TableScanNode : PlanNode
 
     private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
 
-    public override bool RunsStages => _range.Index.IsPrimary && !_range.IsExact && KeySlot < 0 && Wanted.Limit is null && IsFilterPure;
+    private bool IsFilterSteady => _isFilterSteady ??= PureExpressions.AreSteady(_filter);
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        if (IsInAnyOrder && RunsStages)
-            return RunThroughAsync(CollectStage.Instance, run, seed);
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
             prefixes.Reverse();
@@ -127,6 +133,8 @@ internal sealed class TableScanNode : PlanNode
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
+        if (!_range.Index.IsPrimary || _range.IsExact || KeySlot >= 0 || Wanted.Limit is not null || IsOrdered || !IsFilterSteady)
+            return base.RunThroughAsync(stage, run, seed);
         RowProgram program = new(Decoder, _filter, stage, seed, run);
         return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
             .ToAsyncEnumerable().SelectMany(range => ProgramScans.RunAsync(program, range));
@@ -136,6 +144,7 @@ internal sealed class TableScanNode : PlanNode
     {
         int count = _range.Conditions.Count;
         SlotRange slots = Layout.SlotsOf(prefix, count);
+        run.Work += slots == SlotRange.All ? CostModel.ScanOfAllShards : CostModel.ScanOfOneShard;
         return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys
             ? new PlacedRange(keys, slots) { Prefixes = _range.HasNull ? null : Layout.PrefixesOf(count) } : null;
     }
@@ -236,44 +245,62 @@ internal sealed class TableScanNode : PlanNode
         return _filter.Length == 0 || FilterNode.Holds(_filter, row, run);
     }
 
-    /// <summary>Of a look-up: what each of the outer rows leads to, all of them read side by side.</summary>
-    public async ValueTask<List<SqlValue[]>[]> LookUpEachAsync(StatementRun run, List<SqlValue[]> seeds)
+    /// <summary>Of a look-up: outer rows, which are taken over, with what each of them leads to. All are read side by side.</summary>
+    /// <remarks><paramref name="isOuter"/>: a row that leads to nothing stays.</remarks>
+    public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter)
     {
         // Many outer rows lead to the same ones: they are kept for the next batches.
-        Dictionary<byte[], byte[]?>? known = run.FindResult<Dictionary<byte[], byte[]?>>(this);
+        Dictionary<byte[], StrongBox<byte[]?>>? known = run.FindResult<Dictionary<byte[], StrongBox<byte[]?>>>(this);
         if (known is null)
             run.KeepResult(this, known = new(ByteOrder.Instance));
         if (known.Count > RowsKeptMax)
             known.Clear();
-        List<ReadOnlyMemory<byte>> asked = [];
-        List<byte[]>[] keys = new List<byte[]>[seeds.Count];
-        for (int i = 0; i < keys.Length; i++)
+        List<(byte[] Key, StrongBox<byte[]?> Value, int Seed)> wanted = new(seeds.Count), asked = [];
+        for (int i = 0; i < seeds.Count; i++)
         {
-            keys[i] = _range.BuildPrefixes(_table.Storage, seeds[i], run).ConvertAll(prefix => _table.Storage.KeyOfPrimary(prefix));
-            if (IsReverse)
-                keys[i].Reverse();
-            foreach (byte[] key in keys[i])
+            foreach (byte[] key in KeysOf(run, seeds[i]))
             {
-                if (known.TryAdd(key, null))
-                    asked.Add(key);
+                ref StrongBox<byte[]?>? value = ref CollectionsMarshal.GetValueRefOrAddDefault(known, key, out bool isKnown);
+                wanted.Add((key, value ??= new(), i));
+                if (!isKnown)
+                    asked.Add(wanted[^1]);
             }
         }
 
-        byte[]?[] values = asked.Count == 0 ? [] : await run.Store.GetManyAsync(asked, run.Cancellation).ConfigureAwait(false);
+        byte[]?[] values = asked.Count == 0 ? [] : await run.Store.GetManyAsync(
+            asked.ConvertAll(static each => (ReadOnlyMemory<byte>)each.Key), run.Cancellation).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
-            known[asked[i].ToArray()] = values[i];
-        List<SqlValue[]>[] found = new List<SqlValue[]>[seeds.Count];
-        for (int i = 0; i < found.Length; i++)
+            asked[i].Value.Value = values[i];
+        List<SqlValue[]> joined = new(seeds.Count);
+        int foundCount = 0;
+        for (int i = 0, next = 0; i < seeds.Count; i++)
         {
-            found[i] = [];
-            foreach (byte[] key in keys[i])
+            int before = joined.Count;
+            for (; next < wanted.Count && wanted[next].Seed == i; next++)
             {
-                if (known[key] is { } value)
-                    AddRow(found[i], key, value, run, seeds[i]);
+                // A row that is not needed again spares a copy.
+                bool isLastUse = _range.IsSingle && !(isOuter && HasFilter);
+                if (wanted[next].Value.Value is { } value && Fill(isLastUse ? seeds[i] : Copy(seeds[i]), wanted[next].Key, value, run) is { } row)
+                    joined.Add(row);
             }
+
+            foundCount += joined.Count - before;
+            if (isOuter && joined.Count == before)
+                joined.Add(seeds[i]);
         }
 
-        return found;
+        run.Profile?.Add(this, seeds.Count, foundCount);
+        return joined;
+    }
+
+    private byte[][] KeysOf(StatementRun run, SqlValue[] seed)
+    {
+        if (_range.IsSingle)
+            return SingleKeyOf(run, seed) is { } only ? [only] : [];
+        byte[][] keys = [.. _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => Layout.KeyOf(prefix))];
+        if (IsReverse)
+            Array.Reverse(keys);
+        return keys;
     }
 
     private async ValueTask AddRowsAsync(List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, StatementRun run, SqlValue[] seed)
@@ -304,10 +331,12 @@ internal sealed class TableScanNode : PlanNode
     }
 
     /// <summary>A stored row as the step gives it on; null: it does not pass the filter.</summary>
-    public SqlValue[]? RowOf(ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+    public SqlValue[]? RowOf(ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed) => Fill(Copy(seed), key, value, run);
+
+    private SqlValue[]? Fill(SqlValue[] row, ReadOnlySpan<byte> key, byte[] value, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
-        SqlValue[] row = Copy(seed);
+        run.Work += _range.Index.IsPrimary && !_range.IsExact ? 1 : CostModel.KeyRead;
         if (KeySlot >= 0)
             (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
         return TryRead(key, value, row, run) ? row : null;
@@ -367,18 +396,17 @@ internal sealed class TableScanNode : PlanNode
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryFilterAtShards(
         PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
     {
-        if (!_range.Index.IsPrimary || IsReverse || !IsFilterPure || range.Slots != SlotRange.All)
+        if (!_range.Index.IsPrimary || IsReverse || !IsFilterSteady || range.Slots != SlotRange.All)
             return null;
-        RowProgram program = new(FilterDecoder, _filter, Stage: null, seed, run);
+        RowProgram program = new RowProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
         return run.Store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation) is { } results
             ? ProgramScans.InKeyOrderAsync(results) : null;
     }
 
     private RowDecoder FilterDecoder => field ??=
-        Decoder with { Stored = Array.FindAll(Decoder.Stored, stored => _filter.Any(condition => Reads(condition, stored.Place))) };
+        Decoder with { Stored = Array.FindAll(Decoder.Stored, stored => _filter.Any(condition => Uses(condition, stored.Place))) };
 
-    private static bool Reads(BoundExpression expression, int place) =>
-        expression is SlotValue slot ? slot.Slot == place : expression.Operands.Any(operand => Reads(operand, place));
+    private static bool Uses(BoundExpression expression, int place) => SlotFinder.Any(expression, slot => slot == place);
 
     /// <summary>Puts entries into a batch; with a <paramref name="naming"/> index, the keys of the rows that they name.</summary>
     private sealed class EntriesToBatch(ReadBatch batch, IndexLayout? naming, int countMax) : IScanResult

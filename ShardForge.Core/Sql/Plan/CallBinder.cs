@@ -238,7 +238,10 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
         return value.Kind switch
         {
             SessionValueKind.CurrentTimestamp =>
-                new ContextValue(SqlTypes.TimestampTz, precision, "now", static context => SqlValue.From(context.TransactionStart)),
+                new ContextValue(SqlTypes.TimestampTz, precision, "now", static context => SqlValue.From(context.TransactionStart))
+                {
+                    IsTime = true,
+                },
             SessionValueKind.LocalTimestamp => FromNow(SqlTypes.Timestamp, precision),
             SessionValueKind.CurrentDate => FromNow(SqlTypes.Date, TypeModifier.None),
             SessionValueKind.LocalTime => FromNow(SqlTypes.Time, precision),
@@ -258,6 +261,9 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
     {
         if (!CastTable.TryFind(SqlTypes.TimestampTz, type, CastContext.Explicit, out SqlCast? cast))
             throw CastErrors.CannotCast(SqlTypes.TimestampTz, type, 0);
-        return new ContextValue(type, precision, type.Name, context => cast.Body!([SqlValue.From(context.TransactionStart)], context));
+        return new ContextValue(type, precision, type.Name, context => cast.Body!([SqlValue.From(context.TransactionStart)], context))
+        {
+            IsTime = true,
+        };
     }
 }

@@ -17,6 +17,9 @@ internal sealed class RowLayout
 {
     public int Count { get; private set; }
 
+    /// <summary>See <see cref="ReadPlaces"/>; null: any may be.</summary>
+    public IReadOnlySet<int>? Read { get; set; }
+
     public int Allocate() => Count++;
 }
 
@@ -78,6 +81,9 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     /// <summary>-1: nobody has asked.</summary>
     public int UsedSlot => Original?.UsedSlot ?? _slot;
+
+    /// <summary>The same once the statement is planned; -1: also if all who have asked turned out not to need it.</summary>
+    public int FilledSlot => layout.Read?.Contains(UsedSlot) == false ? -1 : UsedSlot;
 
     public int Slot => Original?.Slot ?? (_slot >= 0 ? _slot : _slot = layout.Allocate());
 }

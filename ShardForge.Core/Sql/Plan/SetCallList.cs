@@ -66,7 +66,7 @@ internal sealed class SetCallList(RowLayout layout)
                 node = new SubqueryNode(node, queries);
             FunctionScanNode functions = new([.. level.Select(static entry => entry.Call)],
                 new ScopeTable("", [.. level.SelectMany(static entry => entry.Columns)]), hasOrdinality: false);
-            node = new NestedLoopNode(node, functions, [], isOuter: false);
+            node = new NestedLoopNode(node, functions, isOuter: false);
         }
 
         return node;

@@ -18,18 +18,21 @@ internal static class SlotFinder
         if (expression is SlotValue slot)
             return valueOf(slot.Slot) ?? slot;
         BoundExpression[] operands = [.. expression.Operands.Select(operand => Replace(operand, valueOf)).OfType<BoundExpression>()];
-        return operands.Length < expression.Operands.Count ? null : operands.SequenceEqual(expression.Operands) ? expression
-            : expression switch
-            {
-                FunctionValue call => call.With(operands),
-                CastValue cast => cast.With(operands[0]),
-                ArrayComparisonValue comparison => comparison.With(operands[0], operands[1]),
-                LogicValue logic => new LogicValue(logic.IsAnd, operands),
-                NotValue => new NotValue(operands[0]),
-                NullTestValue test => new NullTestValue(operands[0], test.IsNegated),
-                _ => null,
-            };
+        return operands.Length < expression.Operands.Count ? null : Rebuild(expression, operands);
     }
+
+    /// <summary>The expression with other operands; null: it is of a kind that cannot be rebuilt.</summary>
+    public static BoundExpression? Rebuild(BoundExpression expression, BoundExpression[] operands) =>
+        operands.SequenceEqual(expression.Operands) ? expression : expression switch
+        {
+            FunctionValue call => call.With(operands),
+            CastValue cast => cast.With(operands[0]),
+            ArrayComparisonValue comparison => comparison.With(operands[0], operands[1]),
+            LogicValue logic => new LogicValue(logic.IsAnd, operands),
+            NotValue => new NotValue(operands[0]),
+            NullTestValue test => new NullTestValue(operands[0], test.IsNegated),
+            _ => null,
+        };
 
     public static bool Any(BoundExpression expression, Func<int, bool> isMeant)
     {

@@ -44,6 +44,10 @@ internal sealed record Subquery(SubqueryKind Kind, QueryPlan Query, int Slot)
     public IEnumerable<BoundExpression> Inputs =>
         [.. Guards, .. References, .. Outer.Select(static each => each.Value), .. Arguments ?? []];
 
+    /// <summary>All that is computed of its own rows.</summary>
+    public IEnumerable<BoundExpression> Shown => Kind == SubqueryKind.Exists ? []
+        : Comparison is null ? Query.Columns.Select(static column => column.Value) : [Comparison];
+
     /// <summary>A function that is called anew for each row.</summary>
     public bool IsCall => Arguments is not null && Query.IsCorrelated;
 

@@ -8,12 +8,20 @@ namespace ShardForge.Sql.Execution.Aggregates;
 /// <summary>An aggregate as one query uses it.</summary>
 internal sealed class AggregateCall
 {
+    private bool? _isPlain, _collects;
+
     public required SqlFunction Function { get; init; }
 
     /// <summary>Makes what collects the values of one group.</summary>
     public required Func<Accumulator> Create { get; init; }
 
-    public required IReadOnlyList<BoundExpression> Arguments { get; init; }
+    public required IReadOnlyList<BoundExpression> Arguments
+    {
+        get;
+        init => (field, OnlyArgument) = (value, value is [var only] ? only : null);
+    }
+
+    public BoundExpression? OnlyArgument { get; private init; }
 
     public bool IsDistinct { get; init; }
 
@@ -24,14 +32,23 @@ internal sealed class AggregateCall
     /// <summary>Where the result goes.</summary>
     public required int Slot { get; init; }
 
+    /// <summary>It takes each row as it comes, with one argument at most, and keeps none.</summary>
+    public bool IsPlain => _isPlain ??= !IsDistinct && OrderBy.Count == 0 && Arguments.Count <= 1 && !Collects;
+
+    /// <summary>Its accumulator keeps all values that it gets.</summary>
+    public bool Collects => _collects ??= Function.Name is "array_agg" or "string_agg" or "mode" or "percentile_cont" or "percentile_disc"
+        or "json_agg" or "jsonb_agg" or "json_object_agg" or "jsonb_object_agg";
+
+    public IEnumerable<BoundExpression?> Reads => [Filter, .. Arguments, .. OrderBy.Select(static key => key.Value)];
+
     /// <summary>Whether the order of the rows makes no difference to the result. Sums of floats are rounded in their order.</summary>
     public bool IsOrderFree => OrderBy.Count > 0
         || (Function.Name is "count" or "min" or "max" or "bool_and" or "bool_or" or "every" or "bit_and" or "bit_or" or "bit_xor")
         || (Function.Name is "sum" or "avg" && Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
 
     /// <summary>Of its state, where parts of the rows can be aggregated by themselves, on any thread; else null.</summary>
-    public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreAll(Arguments)
-        && (Filter is null || PureExpressions.Is(Filter)) ? (Create() as PartialAccumulator)?.PartialType : null;
+    public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreSteady(Arguments)
+        && (Filter is null || PureExpressions.IsSteady(Filter)) ? (Create() as PartialAccumulator)?.PartialType : null;
 
     public bool IsSame(AggregateCall other)
     {

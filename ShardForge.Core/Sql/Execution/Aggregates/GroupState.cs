@@ -1,4 +1,6 @@
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Functions;
 
 namespace ShardForge.Sql.Execution.Aggregates;
@@ -7,53 +9,69 @@ namespace ShardForge.Sql.Execution.Aggregates;
 internal sealed class GroupState
 {
     private readonly SqlValue[] _row;
-    private readonly AggregateState[] _states;
+    private readonly AggregateCall[] _calls;
+    private readonly Accumulator[] _accumulators;
+    private readonly GroupMemory? _memory;
+    private readonly int _number;
 
-    public GroupState(SqlValue[] row, IReadOnlyList<AggregateCall> calls)
+    /// <summary><paramref name="memory"/>: may be null where all calls are plain.</summary>
+    public GroupState(SqlValue[] row, AggregateCall[] calls, GroupMemory? memory)
     {
-        _row = row;
-        _states = new AggregateState[calls.Count];
-        for (int i = 0; i < _states.Length; i++)
-            _states[i] = new AggregateState(calls[i]);
+        (_row, _calls, _memory) = (row, calls, memory);
+        _accumulators = Array.ConvertAll(calls, static call => call.Create());
+        _number = memory?.Begin(_accumulators) ?? 0;
     }
 
     public void Add(SqlValue[] row, StatementRun run)
     {
-        foreach (AggregateState state in _states)
-            state.Add(row, run);
+        for (int i = 0; i < _calls.Length; i++)
+        {
+            AggregateCall call = _calls[i];
+            if (call.Filter is { } filter && filter.Evaluate(row, run) is not { IsNull: false, Boolean: true })
+                continue;
+            if (!call.IsPlain)
+                _memory!.Add(i, _number, row);
+            else if (call.OnlyArgument is { } only)
+                _accumulators[i].Add([only.Evaluate(row, run)], run.Context);
+            else
+                _accumulators[i].Add([], run.Context);
+        }
     }
 
     /// <summary>Its row, and behind it count and value of each aggregate so far.</summary>
     public SqlValue[] ToPartial()
     {
-        SqlValue[] partial = new SqlValue[_row.Length + (2 * _states.Length)];
+        SqlValue[] partial = new SqlValue[_row.Length + (2 * _calls.Length)];
         _row.CopyTo(partial, 0);
-        for (int i = 0, at = _row.Length; i < _states.Length; i++, at += 2)
+        for (int i = 0, at = _row.Length; i < _calls.Length; i++, at += 2)
         {
-            PartialAccumulator accumulator = (PartialAccumulator)_states[i].Accumulator;
+            PartialAccumulator accumulator = (PartialAccumulator)_accumulators[i];
             (partial[at], partial[at + 1]) = (SqlValue.From(accumulator.Count), accumulator.Partial);
         }
 
         return partial;
     }
 
-    /// <summary>Takes a row, or what <see cref="ToPartial"/> made of several.</summary>
-    public void AddOrMerge(SqlValue[] row, StatementRun run)
+    /// <summary>Takes a row of a width, or what <see cref="ToPartial"/> made of several.</summary>
+    public void AddOrMerge(SqlValue[] row, int width, StatementRun run)
     {
-        if (row.Length == _row.Length || row[_row.Length].IsNull)
+        if (row.Length == width || row[width].IsNull)
         {
             Add(row, run);
             return;
         }
 
-        for (int i = 0, at = _row.Length; i < _states.Length; i++, at += 2)
-            ((PartialAccumulator)_states[i].Accumulator).Merge(row[at].Integer, row[at + 1]);
+        for (int i = 0, at = width; i < _calls.Length; i++, at += 2)
+            ((PartialAccumulator)_accumulators[i]).Merge(row[at].Integer, row[at + 1]);
     }
 
-    public SqlValue[] Finish(StatementRun run)
+    /// <summary>No group that was begun before gets a row afterwards. <paramref name="packer"/>: has made its row; null: none has.</summary>
+    public SqlValue[] Finish(RowPacker? packer = null)
     {
-        foreach (AggregateState state in _states)
-            _row[state.Slot] = state.Finish(run);
-        return _row;
+        _memory?.Settle();
+        SqlValue[] row = packer?.Unpack(_row) ?? _row;
+        for (int i = 0; i < _calls.Length; i++)
+            row[_calls[i].Slot] = _accumulators[i].GetResult();
+        return row;
     }
 }

@@ -1,32 +1,95 @@
+using ShardForge.Sql.Execution.CommonTables;
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Joins;
 
 /// <summary>Finds the rows that belong to an outer row: directly at first, and in a hash table once that would have been cheaper.</summary>
-/// <remarks>This is the ski-rental rule: after <paramref name="directRunsMax"/> runs the direct way has cost as much as reading
-/// <paramref name="all"/> once. So neither a correlated subquery nor a nested loop with a wrong estimate takes quadratic time.
-/// <paramref name="all"/> depends on no outer row, so its table serves until the statement ends.</remarks>
-internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, JoinSide all, BoundExpression[] keys,
+/// <remarks>This is the ski-rental rule: the table is built when the direct way has cost as much as reading <paramref name="all"/> once,
+/// which is <paramref name="buildCost"/>. That is expected after <paramref name="directRunsMax"/> runs, and may show sooner. So neither a
+/// correlated subquery nor a nested loop with a wrong estimate takes quadratic time. <paramref name="all"/> depends on no outer row, so its
+/// table serves until the statement ends.</remarks>
+internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, double buildCost, JoinSide all, BoundExpression[] keys,
     IReadOnlyList<BoundExpression> conditions) : PlanNode
 {
+    private readonly object _unordered = new();
+
     public override IReadOnlyList<PlanNode> Inputs => [direct, all.Node];
 
-    public AdaptiveLookupNode WithDirect(PlanNode other) => new(other, directRunsMax, all, keys, conditions);
+    private SharedRowsNode[] Shared => field ??= [.. all.Node.AndAllBelow().OfType<SharedRowsNode>()];
+
+    /// <summary>Its readers ask only whether there is a row.</summary>
+    private bool IgnoresOrder { get; init; }
+
+    public AdaptiveLookupNode WithDirect(PlanNode other, bool ignoresOrder) =>
+        new(other, directRunsMax, buildCost, all, keys, conditions) { IgnoresOrder = ignoresOrder };
+
+    public override IEnumerable<BoundExpression?> Reads => [.. keys, .. all.Keys, .. conditions];
 
     public override string Describe() => $"Adaptive Lookup (hashed after {directRunsMax})";
 
-    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) => FindAsync(run, seed, IgnoresOrder);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        stage.ApplyAsync(FindAsync(run, seed, isInAnyOrder: true), run);
+
+    /// <summary>A run without a wait. False: there is no table yet, or it may have more than a batch of rows for one key.</summary>
+    public bool TryAddMatches(StatementRun run, SqlValue[] seed, bool isInAnyOrder, List<SqlValue[]> rows)
     {
-        State? state = run.FindResult<State>(this);
-        if (state is null)
-            run.KeepResult(this, state = new State());
-        return state.Runs++ < directRunsMax ? direct.ReadAsync(run, seed) : ProbeAsync(state, run, seed);
+        State state = StateOf(run, isInAnyOrder || IgnoresOrder);
+        if (state.Table is not { IsInMemory: true, MatchesMax: <= BatchRowsMax } table || run.Profile is not null)
+            return false;
+        if (!JoinTable.TryEvaluate(keys, seed, run, state.Key))
+            return true;
+        SqlValue[]? row = null;
+        foreach (SqlValue[] entry in table.Find(state.Key))
+        {
+            run.Work++;
+            table.CopyTo(entry, row ??= Copy(seed));
+            if (!FilterNode.Holds(conditions, row, run))
+                continue;
+            rows.Add(row);
+            row = null;
+        }
+
+        return true;
     }
 
-    private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(State state, StatementRun run, SqlValue[] seed)
+    // A table in another order would not do for a reader who expects that of the direct way.
+    private State StateOf(StatementRun run, bool isInAnyOrder)
     {
-        JoinTable table = state.Table ??= await JoinTable.BuildAsync(all, keepsNullKeys: false, run, seed).ConfigureAwait(false);
+        object owner = isInAnyOrder ? _unordered : this;
+        State? state = run.FindResult<State>(owner);
+        if (state is null)
+            run.KeepResult(owner, state = new State(keys.Length) { Work = Shared.Sum(shared => shared.CostPaid(run)) });
+        return state;
+    }
+
+    private IAsyncEnumerable<List<SqlValue[]>> FindAsync(StatementRun run, SqlValue[] seed, bool isInAnyOrder)
+    {
+        State state = StateOf(run, isInAnyOrder);
+        return state.Runs++ < directRunsMax && state.Work < buildCost
+            ? ReadDirectlyAsync(state, run, seed) : ProbeAsync(state, isInAnyOrder, run, seed);
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ReadDirectlyAsync(State state, StatementRun run, SqlValue[] seed)
+    {
+        double before = run.Work;
+        await foreach (List<SqlValue[]> rows in direct.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            state.Work += run.Work - before;
+            yield return rows;
+            before = run.Work;
+        }
+
+        state.Work += run.Work - before;
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(State state, bool isInAnyOrder, StatementRun run, SqlValue[] seed)
+    {
+        JoinTable table = state.Table ??=
+            await JoinTable.BuildAsync(all, keepsNullKeys: false, keepsOrder: !isInAnyOrder, run, seed).ConfigureAwait(false);
         SqlValue[] key = new SqlValue[keys.Length];
         if (table.Count == 0 || !JoinTable.TryEvaluate(keys, seed, run, key))
             yield break;
@@ -37,6 +100,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, Jo
         SqlValue[]? row = null;
         foreach (SqlValue[] entry in table.Find(key))
         {
+            run.Work++;
             table.CopyTo(entry, row ??= Copy(seed));
             if (!FilterNode.Holds(conditions, row, run))
                 continue;
@@ -52,8 +116,12 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, Jo
             yield return rows;
     }
 
-    private sealed class State : IDisposable
+    private sealed class State(int keyCount) : IDisposable
     {
+        public SqlValue[] Key { get; } = new SqlValue[keyCount];
+
+        public double Work { get; set; }
+
         public long Runs { get; set; }
 
         public JoinTable? Table { get; set; }

@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Execution.Joins;
 internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinSide build, IReadOnlyList<BoundExpression> conditions)
     : PlanNode
 {
-    public PlanNode Probe => probe;
+    private bool? _isSteady;
 
     /// <summary>Of a probing row.</summary>
     public BoundExpression[] Keys => keys;
@@ -31,6 +31,8 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
 
     public override IReadOnlyList<PlanNode> Inputs => [probe, build.Node];
 
+    public override IEnumerable<BoundExpression?> Reads => [.. keys, .. build.Keys, .. conditions];
+
     public override string Describe() => (keys.Length == 0 ? "Materialized Loop" : "Hash") + (KeepsProbe, KeepsBuild) switch
     {
         (true, true) => " Full Join",
@@ -39,43 +41,29 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
         _ => " Join",
     };
 
-    public override PlanNode InAnyOrder() => new HashJoinNode(probe.InAnyOrder(), keys, build with { Node = build.Node.InAnyOrder() },
-        conditions)
-    {
-        KeepsProbe = KeepsProbe,
-        KeepsBuild = KeepsBuild,
-    };
-
-    public ValueTask<JoinTable> BuildAsync(StatementRun run, SqlValue[] seed) => JoinTable.BuildAsync(build, KeepsBuild, run, seed);
-
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
-    {
-        using JoinTable table = await BuildAsync(run, seed).ConfigureAwait(false);
-        await foreach (List<SqlValue[]> rows in ProbeAsync(table, run, seed).ConfigureAwait(false))
-            yield return rows;
-    }
-
-    public override bool RunsStages =>
-        !KeepsBuild && keys.Length > 0 && probe.RunsStages && PureExpressions.AreAll(keys) && PureExpressions.AreAll(conditions);
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        RunThroughAsync(CollectStage.Instance, run, seed);
 
     protected override async IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
-        using JoinTable table = await BuildAsync(run, seed).ConfigureAwait(false);
-        IAsyncEnumerable<List<SqlValue[]>> batches = table is { IsInMemory: true, Count: > 0 }
+        using JoinTable table = await JoinTable.BuildAsync(build, KeepsBuild, keepsOrder: false, run, seed).ConfigureAwait(false);
+        bool isStage = !KeepsBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
+            && table.MatchesMax * stage.FanOut <= ProbeStage.FanOutMax
+            && (_isSteady ??= PureExpressions.AreSteady(keys) && PureExpressions.AreSteady(conditions));
+        IAsyncEnumerable<List<SqlValue[]>> batches = isStage
             ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage), run, seed)
-            : ApplyAsync(stage, ProbeAsync(table, run, seed), run);
+            : stage.ApplyAsync(ProbeAsync(table, run, seed), run);
         await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
             yield return rows;
     }
 
-    /// <summary>The rest of the join, for a caller that has built the table.</summary>
-    public async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(JoinTable table, StatementRun run, SqlValue[] seed)
+    private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(JoinTable table, StatementRun run, SqlValue[] seed)
     {
         if (table.Count == 0 && !KeepsProbe)
             yield break;
         BitArray? matched = KeepsBuild ? new BitArray(table.Count) : null;
-        IAsyncEnumerable<List<SqlValue[]>> probing =
-            table.IsInMemory || KeepsOrder || keys.Length == 0 ? probe.ReadAsync(run, seed) : ReadByHashAsync(table, run, seed);
+        IAsyncEnumerable<List<SqlValue[]>> probing = KeepsOrder ? probe.ReadAsync(run, seed)
+            : table.IsInMemory || keys.Length == 0 ? probe.ReadInAnyOrderAsync(run, seed) : ReadByHashAsync(table, run, seed);
         await foreach (List<SqlValue[]> rows in probing.ConfigureAwait(false))
         {
             await run.YieldIfDue(keys.Length == 0 ? rows.Count * Math.Min(table.Count, BatchRowsMax) : rows.Count);
@@ -122,7 +110,7 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     {
         using ExternalSorter sorter = new(run, [SortKey.OfPlace(SqlTypes.Int8, 0)]);
         SqlValue[] key = new SqlValue[keys.Length];
-        await foreach (List<SqlValue[]> rows in probe.ReadAsync(run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in probe.ReadInAnyOrderAsync(run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {

@@ -7,7 +7,11 @@ namespace ShardForge.Sql.Execution.Joins;
 /// <remarks><paramref name="Tables"/>: tell which places of its rows are its own.</remarks>
 internal sealed record JoinSide(PlanNode Node, BoundExpression[] Keys, IReadOnlyList<ScopeTable> Tables)
 {
+    private bool? _isSteady;
+
+    public bool IsSteady => _isSteady ??= PureExpressions.AreSteady(Keys);
+
     /// <summary>Known only once the whole statement is planned.</summary>
     public int[] Places => field ??=
-        [.. Tables.SelectMany(static table => table.Columns).Select(static column => column.UsedSlot).Where(static slot => slot >= 0)];
+        [.. Tables.SelectMany(static table => table.Columns).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
 }

@@ -1,5 +1,6 @@
 using System.Numerics;
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -44,16 +45,22 @@ internal sealed class JoinTable : IDisposable
 
     public IEnumerable<SqlValue[]> Entries => _file?.ReadAll() ?? _entries;
 
-    /// <summary><paramref name="keepsNullKeys"/>: rows that can match nothing are among the <see cref="Entries"/>, too.</summary>
-    public static async ValueTask<JoinTable> BuildAsync(JoinSide side, bool keepsNullKeys, StatementRun run, SqlValue[] seed)
+    /// <summary>No search of a table in memory finds more entries.</summary>
+    public int MatchesMax { get; private set; } = 1;
+
+    /// <remarks><paramref name="keepsNullKeys"/>: rows that can match nothing are among the <see cref="Entries"/>, too.
+    /// <paramref name="keepsOrder"/>: rows are added in the order in which the side gives them to an ordinary reader.</remarks>
+    public static async ValueTask<JoinTable> BuildAsync(JoinSide side, bool keepsNullKeys, bool keepsOrder, StatementRun run, SqlValue[] seed)
     {
         JoinTable table = new(side, run);
         try
         {
-            await foreach (List<SqlValue[]> rows in side.Node.ReadAsync(run, seed).ConfigureAwait(false))
+            EntryStage stage = new(side.Keys, side.Places);
+            await foreach (List<SqlValue[]> entries in (keepsOrder || !side.IsSteady ? stage.ApplyAsync(side.Node.ReadAsync(run, seed), run)
+                : side.Node.ReadThroughAsync(stage, run, seed)).ConfigureAwait(false))
             {
-                foreach (SqlValue[] row in rows)
-                    table.Add(side.Keys, row, keepsNullKeys, run);
+                foreach (SqlValue[] entry in entries)
+                    table.Add(entry, keepsNullKeys, run);
             }
 
             table.Seal();
@@ -79,10 +86,9 @@ internal sealed class JoinTable : IDisposable
         return isComplete;
     }
 
-    private void Add(BoundExpression[] keys, SqlValue[] row, bool keepsNullKeys, StatementRun run)
+    private void Add(SqlValue[] entry, bool keepsNullKeys, StatementRun run)
     {
-        SqlValue[] entry = new SqlValue[keys.Length + _places.Length + 1];
-        if (!TryEvaluate(keys, row, run, entry))
+        if (entry[^1].IsNull)
         {
             HasNullKey = true;
             if (!keepsNullKeys)
@@ -91,8 +97,6 @@ internal sealed class JoinTable : IDisposable
 
         if (Count == int.MaxValue)
             throw new SqlException(SqlState.LimitExceeded, $"a join cannot hash more than {int.MaxValue:N0} rows");
-        for (int i = 0; i < _places.Length; i++)
-            entry[keys.Length + i] = row[_places[i]];
         entry[^1] = SqlValue.From(((long)Hash(entry) << 32) | (uint)Count++);
         if (_file is not null)
         {
@@ -115,13 +119,22 @@ internal sealed class JoinTable : IDisposable
         _file?.Seal();
         _buckets = new int[BitOperations.RoundUpToPowerOf2((uint)_entries.Count + 1) * (_entries.Count < SparseMax ? 4 : 1)];
         _links = new (int, int, SqlValue[])[_entries.Count];
+        int[] counts = new int[_entries.Count];     // of each entry and the later ones with its hash
         for (int i = _entries.Count - 1; i >= 0; i--)
         {
             int hash = HashOf(_entries[i]);
             ref int bucket = ref _buckets[hash & (_buckets.Length - 1)];
             _links[i] = (hash, bucket, _entries[i]);
+            MatchesMax = Math.Max(MatchesMax, counts[i] = 1 + (FindHash(bucket, hash) is > 0 and int same ? counts[same - 1] : 0));
             bucket = i + 1;
         }
+    }
+
+    private int FindHash(int next, int hash)
+    {
+        while (next != 0 && _links[next - 1].Hash != hash)
+            next = _links[next - 1].Next;
+        return next;
     }
 
     public static int HashOf(SqlValue[] entry) => (int)(entry[^1].Integer >> 32);
@@ -162,6 +175,24 @@ internal sealed class JoinTable : IDisposable
     {
         _file?.Dispose();
         _memory.Dispose();
+    }
+
+    /// <summary>Makes entries of rows. Their last value is NULL if a part of the key is.</summary>
+    private sealed record EntryStage(BoundExpression[] Keys, int[] Places) : RowStage
+    {
+        public override RowSink Begin(StatementRun run) => new Sink(Keys, Places, run);
+
+        private sealed class Sink(BoundExpression[] keys, int[] places, StatementRun run) : CollectStage.Sink
+        {
+            public override void Add(SqlValue[] row)
+            {
+                SqlValue[] entry = new SqlValue[keys.Length + places.Length + 1];
+                entry[^1] = TryEvaluate(keys, row, run, entry) ? SqlValue.From(0L) : SqlValue.Null;
+                for (int i = 0; i < places.Length; i++)
+                    entry[keys.Length + i] = row[places[i]];
+                Keep(entry);
+            }
+        }
     }
 
     /// <summary>The entries with one key. Allocates nothing while the table is in memory.</summary>

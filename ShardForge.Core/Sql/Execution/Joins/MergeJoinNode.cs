@@ -12,6 +12,8 @@ internal sealed class MergeJoinNode(PlanNode left, BoundExpression leftKey, Join
 {
     public override IReadOnlyList<PlanNode> Inputs => [left, right.Node];
 
+    public override IEnumerable<BoundExpression?> Reads => [leftKey, .. right.Keys, .. conditions];
+
     public override string Describe() => isOuter ? "Merge Left Join" : "Merge Join";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

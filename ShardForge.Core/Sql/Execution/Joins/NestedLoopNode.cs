@@ -1,29 +1,36 @@
+using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Joins;
 
 /// <summary>For each row of the left side, the right side is run: with an index that is a look-up, and LATERAL needs no more.</summary>
-/// <remarks><paramref name="conditions"/>: of the left row; where they fail, nothing on the right belongs to it.
-/// <paramref name="isOuter"/>: a left row to which nothing belongs stays, with NULLs on the right.</remarks>
-internal sealed class NestedLoopNode(PlanNode left, PlanNode right, IReadOnlyList<BoundExpression> conditions, bool isOuter) : PlanNode
+/// <remarks><paramref name="isOuter"/>: a left row to which nothing belongs stays, with NULLs on the right.</remarks>
+internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter) : PlanNode
 {
+    /// <summary>The left side gives one row at most, so the right side's rows are those of the whole.</summary>
+    public bool RunsOnce { get; init; }
+
     public override IReadOnlyList<PlanNode> Inputs => [left, right];
+
+    public override IEnumerable<BoundExpression?> Reads => [];
 
     public override string Describe() => isOuter ? "Nested Loop Left Join" : "Nested Loop";
 
-    public override PlanNode InAnyOrder() => new NestedLoopNode(left.InAnyOrder(), right, conditions, isOuter);
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        JoinAsync(left.ReadAsync(run, seed), isInAnyOrder: false, run);
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) => RunsOnce
+        ? left.ReadAsync(run, seed).SelectMany(static rows => rows).SelectMany(row => right.ReadThroughAsync(stage, run, row))
+        : stage.ApplyAsync(JoinAsync(left.ReadInAnyOrderAsync(run, seed), isInAnyOrder: true, run), run);
+
+    private async IAsyncEnumerable<List<SqlValue[]>> JoinAsync(IAsyncEnumerable<List<SqlValue[]>> outer, bool isInAnyOrder, StatementRun run)
     {
-        await foreach (List<SqlValue[]> rows in left.ReadAsync(run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in outer.ConfigureAwait(false))
         {
-            if (right is TableScanNode { IsKeyLookup: true } table && conditions.Count == 0)
+            if (right is TableScanNode { IsKeyLookup: true } table)
             {
-                List<SqlValue[]>[] each = await table.LookUpEachAsync(run, rows).ConfigureAwait(false);
-                run.Profile?.Add(table, rows.Count, each.Sum(static matches => matches.Count));
-                List<SqlValue[]> found = AddLonely(rows, each);
-                if (found.Count > 0)
+                if (await table.JoinEachAsync(run, rows, isOuter).ConfigureAwait(false) is { Count: > 0 } found)
                     yield return found;
                 continue;
             }
@@ -32,39 +39,31 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, IReadOnlyLis
             foreach (SqlValue[] row in rows)
             {
                 await run.YieldIfDue();
-                bool isAlone = true;
-                if (FilterNode.Holds(conditions, row, run))
+                int before = joined.Count;
+                AdaptiveLookupNode? lookup = right as AdaptiveLookupNode;
+                if (lookup?.TryAddMatches(run, row, isInAnyOrder, joined) != true)
                 {
-                    await foreach (List<SqlValue[]> matches in right.ReadAsync(run, row).ConfigureAwait(false))
+                    await foreach (List<SqlValue[]> matches in
+                        (isInAnyOrder && lookup is not null ? right.ReadInAnyOrderAsync(run, row) : right.ReadAsync(run, row)).ConfigureAwait(false))
                     {
-                        isAlone &= matches.Count == 0;
                         joined.AddRange(matches);
                         if (joined.Count < BatchRowsMax)
                             continue;
                         yield return joined;
-                        joined = [];
+                        (joined, before) = ([], -1);
                     }
                 }
 
-                if (isAlone && isOuter)
+                if (isOuter && joined.Count == before)
                     joined.Add(row);
+                if (joined.Count < BatchRowsMax)
+                    continue;
+                yield return joined;
+                joined = [];
             }
 
             if (joined.Count > 0)
                 yield return joined;
         }
-    }
-
-    private List<SqlValue[]> AddLonely(List<SqlValue[]> rows, List<SqlValue[]>[] found)
-    {
-        List<SqlValue[]> joined = new(rows.Count);
-        for (int i = 0; i < found.Length; i++)
-        {
-            joined.AddRange(found[i]);
-            if (isOuter && found[i].Count == 0)
-                joined.Add(rows[i]);
-        }
-
-        return joined;
     }
 }

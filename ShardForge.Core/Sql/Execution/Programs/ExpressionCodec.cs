@@ -104,6 +104,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     {
         SlotValue place when filled[place.Slot] is not null => Kind.Place,
         SlotValue or ConstantValue or ParameterValue => Kind.Constant,
+        _ when PureExpressions.NeedsSettings(expression) => Kind.None,
         FunctionValue call when !call.Function.Arguments.Any(static type => type.IsPseudo) => Kind.Call,
         CastValue { Modifier: < 0 } cast when cast.Cast.Source == cast.Operand.Type => Kind.Cast,
         LogicValue logic => logic.IsAnd ? Kind.And : Kind.Or,
@@ -121,7 +122,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
         SqlTypes.TryGet((uint)reader.Int32(), out SqlType? type) ? type : throw Unknown("type");
 
     public static SqlValue ReadValue(ref ShardReader reader, SqlType type) =>
-        reader.OptionalBytes() is { } bytes ? StoredValue.Read(bytes, type) : SqlValue.Null;
+        reader.Boolean() ? StoredValue.Read(reader.Span(), type) : SqlValue.Null;
 
     public static SqlFunction ReadFunction(ref ShardReader reader)
     {

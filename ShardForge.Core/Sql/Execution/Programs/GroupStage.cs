@@ -13,7 +13,18 @@ internal sealed record GroupStage(BoundExpression[] Keys, AggregateCall[] Calls)
     // A page has met too many groups, so the next ones do not try. A hint: pages may hear of it late.
     private bool _isInVain;
 
+    /// <returns>Null: it takes more than steady expressions, or an aggregate cannot be computed in parts.</returns>
+    public static GroupStage? TryCreate(IReadOnlyList<BoundExpression> keys, IReadOnlyList<AggregateCall> calls) =>
+        PureExpressions.AreSteady(keys) && calls.All(static call => call.PartialType is not null) ? new([.. keys], [.. calls]) : null;
+
+    /// <summary>A plan keeps one that never runs, and each execution has its own.</summary>
+    public GroupStage Fresh() => new(Keys, Calls);
+
     public override IEnumerable<SqlType> AddedTypes => Calls.SelectMany(static call => new[] { SqlTypes.Int8, call.PartialType! });
+
+    public override bool IsOptional => true;
+
+    public override bool Reduces => true;
 
     public override RowSink Begin(StatementRun run) => _isInVain ? new CollectStage.Sink() : new Sink(this, run);
 
@@ -29,7 +40,7 @@ internal sealed record GroupStage(BoundExpression[] Keys, AggregateCall[] Calls)
             if (_groups.Find(row, run) is { } group)
                 group.Add(row, run);
             else if (_groups.Count < GroupsMax)
-                _groups.Add(new GroupState([.. row], stage.Calls)).Add(row, run);
+                _groups.Add(new GroupState([.. row], stage.Calls, memory: null)).Add(row, run);
             else
                 _others.Add(row);
         }

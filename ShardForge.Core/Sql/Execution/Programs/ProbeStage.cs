@@ -5,18 +5,21 @@ namespace ShardForge.Sql.Execution.Programs;
 
 /// <summary>Looks each row up in the table of a hash join, which is in memory, and hands on the pairs.</summary>
 /// <remarks><paramref name="Seed"/>: has the NULLs for a row of an outer join that finds nothing.</remarks>
-internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide Build, SqlValue[] Seed, RowStage Next) : RowStage
+internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide Build, SqlValue[] Seed, RowStage Next) : PassingStage(Next)
 {
+    /// <summary>Of a chain of stages. A join that multiplies rows more than that gives them a batch at a time instead.</summary>
+    public const int FanOutMax = 4_096;
+
     private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
+
+    public override long FanOut => Table.MatchesMax * Next.FanOut;
 
     public override RowSink Begin(StatementRun run) => new Sink(this, Next.Begin(run), run);
 
-    private sealed class Sink(ProbeStage stage, RowSink next, StatementRun run) : RowSink
+    private sealed class Sink(ProbeStage stage, RowSink next, StatementRun run) : PassingSink(next)
     {
         private readonly SqlValue[] _key = new SqlValue[stage.Join.Keys.Length];
         private readonly bool _hasConditions = stage.Join.Conditions.Count > 0;
-
-        public override bool IsFull => next.IsFull;
 
         public override void Add(SqlValue[] row)
         {
@@ -27,10 +30,8 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
                 return;
             foreach (int place in stage.Build.Places)
                 row[place] = stage.Seed[place];
-            next.Add(row);
+            Next.Add(row);
         }
-
-        public override List<SqlValue[]> Finish() => next.Finish();
 
         private bool PassAll(SqlValue[] row)
         {
@@ -51,7 +52,7 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
         {
             if (_hasConditions && !FilterNode.Holds(stage.Join.Conditions, pair, run))
                 return false;
-            next.Add(pair);
+            Next.Add(pair);
             return true;
         }
     }

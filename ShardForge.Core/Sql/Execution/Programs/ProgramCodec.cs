@@ -174,37 +174,55 @@ internal static class ProgramCodec
 
     // ---- rows
 
-    public static byte[] EncodeRows(RowProgram program, IEnumerable<SqlValue[]> rows)
+    /// <summary>Writes the rows that it gets, and keeps none.</summary>
+    internal sealed class Answer : RowSink
     {
-        ArrayBufferWriter<byte> bytes = new();
-        SqlType?[] types = ResultTypesOf(program, program.Stage);
-        ExpressionCodec parts = new(bytes, types, program.Seed, program.Run);
-        foreach (SqlValue[] row in rows)
+        private readonly ArrayBufferWriter<byte> _bytes = new();
+        private readonly SqlType?[] _types;
+        private readonly ExpressionCodec _parts;
+
+        public Answer(RowProgram program)
         {
-            parts.Write(row.Length == types.Length);
+            _types = ResultTypesOf(program, program.Stage);
+            _parts = new(_bytes, _types, program.Seed, program.Run);
+        }
+
+        public override bool IsFull => _bytes.WrittenCount >= PlanNode.BatchBytesMax / 4;
+
+        public override void Add(SqlValue[] row)
+        {
+            _parts.Write(row.Length == _types.Length);
             for (int i = 0; i < row.Length; i++)
             {
-                if (types[i] is { } type)
-                    parts.Write(type, row[i]);
+                if (_types[i] is { } type)
+                    _parts.Write(type, row[i]);
             }
         }
 
-        return bytes.WrittenSpan.ToArray();
+        public override List<SqlValue[]> Finish() => [];
+
+        public byte[] ToArray() => _bytes.WrittenSpan.ToArray();
     }
 
-    public static List<SqlValue[]> DecodeRows(RowProgram program, RowStage? stage, ReadOnlySpan<byte> bytes)
+    /// <summary>The rows of an <see cref="Answer"/>. Their arrays are used again, as those that a <see cref="RowSink"/> gets.</summary>
+    public static IEnumerable<SqlValue[]> DecodeRows(RowProgram program, RowStage? stage, byte[] bytes)
     {
         SqlType?[] types = ResultTypesOf(program, stage);
-        List<SqlValue[]> rows = [];
-        for (ShardReader reader = new(bytes); !reader.IsAtEnd;)
+        SqlValue[] plain = [.. program.Seed], partial = [.. program.Seed];
+        Array.Resize(ref partial, types.Length);
+        for (int at = 0; at < bytes.Length;)
         {
-            SqlValue[] row = new SqlValue[reader.Boolean() ? types.Length : program.Seed.Length];
+            ShardReader reader = new(bytes.AsSpan(at));
+            SqlValue[] row = reader.Boolean() ? partial : plain;
             for (int i = 0; i < row.Length; i++)
-                row[i] = types[i] is { } type ? ExpressionCodec.ReadValue(ref reader, type) : program.Seed[i];
-            rows.Add(row);
-        }
+            {
+                if (types[i] is { } type)
+                    ExpressionCodec.ReadValue(ref reader, type).CopyTo(ref row[i]);
+            }
 
-        return rows;
+            at = bytes.Length - reader.BytesLeft;
+            yield return row;
+        }
     }
 
     private static SqlType?[] ResultTypesOf(RowProgram program, RowStage? stage) =>

@@ -26,9 +26,10 @@ internal static class ProgramScans
             .ConfigureAwait(false))
         {
             await run.YieldIfDue(1);
+            run.Work++;
             page.Add(key, value);
             if (mayCompute && ++count == FirstRows)
-                rest = store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation);
+                rest = store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program.WithConstants(), run.Cancellation);
             if (!page.IsFull)
                 continue;
             foreach (List<SqlValue[]> rows in page.Finish())
@@ -37,10 +38,18 @@ internal static class ProgramScans
         }
 
         Invariant.Require(count < FirstRows || rest is not null);
-        await foreach (IScanResult result in (rest ?? AsyncEnumerable.Empty<IScanResult>()).Prepend(page).ConfigureAwait(false))
+        foreach (List<SqlValue[]> rows in page.Finish())
+            yield return rows;
+        if (rest is null)
+            yield break;
+        await foreach (RowProgram.Page result in rest.Cast<RowProgram.Page>().ConfigureAwait(false))
         {
-            foreach (List<SqlValue[]> rows in ((RowProgram.Page)result).Finish())
+            run.Work += result.Count;
+            foreach (List<SqlValue[]> rows in result.Finish())
+            {
+                await run.YieldIfDue(rows.Count);
                 yield return rows;
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -8,11 +9,11 @@ namespace ShardForge.Sql.Execution.Programs;
 
 /// <summary>What a scan does with the entries of a table at the leaders of their shards.</summary>
 /// <remarks><code>
-/// entry ─► RowDecoder ─► filter ─► RowStage: CollectStage, TopStage, GroupStage, before them FilterStage and ProbeStage ─► rows
+/// entry ─► RowDecoder ─► filter ─► RowStage: CollectStage, TopStage, GroupStage, before them any PassingStage ─► rows
 /// </code>
 /// One row is used again for all entries of a page. <see cref="ProgramCodec"/> sends a program to other nodes.</remarks>
 /// <param name="Decoder">Which columns are read, and where they go.</param>
-/// <param name="Filter">Of <see cref="PureExpressions"/>.</param>
+/// <param name="Filter">Steady, see <see cref="PureExpressions"/>.</param>
 /// <param name="Stage">Null: the result has the entries that pass the filter, each as a row of its key and its value.</param>
 /// <param name="Seed">What each row begins as.</param>
 /// <param name="Run">The statement.</param>
@@ -30,33 +31,54 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
     private Traveller Travelling => field ??= ProgramCodec.TryEncode(this, Stage) is { } whole ? new(whole, Stage)
         : new(Stage is null ? null : ProgramCodec.TryEncode(this, CollectStage.Instance), CollectStage.Instance);
 
+    // The columns that the filter reads, and those that are decoded only for rows that have passed it.
+    private Halves Split => field ??= Decoder.Stored.ToLookup(stored => Array.Exists(
+        Filter, condition => SlotFinder.Any(condition, place => place == stored.Place))) is var isRead && Filter.Length > 0 && isRead[false].Any()
+            ? new(Decoder with { Stored = [.. isRead[true]] }, new RowDecoder(Decoder.PrefixBytes, [], [.. isRead[false]]))
+            : new(Decoder, null);
+
     public IScanResult Begin() => IsGuest ? new GuestPage(this) : new Page(this);
 
     public IScanResult Decode(ReadOnlySpan<byte> result)
     {
-        List<SqlValue[]> rows = ProgramCodec.DecodeRows(this, Travelling.Stage, result);
-        return new Page(this) { Received = ReferenceEquals(Travelling.Stage, Stage) ? [rows] : Apply(Stage!, rows, Run) };
+        IEnumerable<SqlValue[]> rows = ProgramCodec.DecodeRows(this, Travelling.Stage, result.ToArray());
+        return new Page(this)
+        {
+            Received = Travelling.Stage is CollectStage ? Stage!.Apply(rows, Run) : [[.. rows.Select(static row => row.AsSpan().ToArray())]],
+        };
     }
 
-    /// <summary>Runs a stage over rows that are there already.</summary>
-    public static IEnumerable<List<SqlValue[]>> Apply(RowStage stage, List<SqlValue[]> rows, StatementRun run)
+    /// <summary>The same for many rows: the parts of the filter that are equal for all of them are computed now.</summary>
+    public RowProgram WithConstants() => new(Decoder, Array.ConvertAll(Filter, Fold), Stage, Seed, Run);
+
+    private BoundExpression Fold(BoundExpression expression)
     {
-        for (int next = 0; next < rows.Count;)
+        if (expression is ConstantValue)
+            return expression;
+        if (SlotFinder.Any(expression, Decoder.Fills))
+            return SlotFinder.Rebuild(expression, [.. expression.Operands.Select(Fold)]) ?? expression;
+        try
         {
-            RowSink sink = stage.Begin(run);
-            while (next < rows.Count && !sink.IsFull)
-                sink.Add(rows[next++]);
-            if (sink.Finish() is { Count: > 0 } given)
-                yield return given;
+            return new ConstantValue(expression.Type, expression.Evaluate(Seed, Run), expression.Modifier);
+        }
+        catch (SqlException)
+        {
+            return expression;      // a row meets the error, if one comes so far
         }
     }
 
+    private sealed record Halves(RowDecoder First, RowDecoder? Rest);
+
     private sealed record Traveller(byte[]? Bytes, RowStage? Stage);
 
-    internal sealed class Page(RowProgram program) : IScanResult
+    internal sealed class Page(RowProgram program, RowSink? sink = null) : IScanResult
     {
-        private readonly RowSink _sink = (program.Stage ?? CollectStage.Instance).Begin(program.Run);
+        private readonly RowSink _sink = sink ?? (program.Stage ?? CollectStage.Instance).Begin(program.Run);
         private readonly SqlValue[] _row = [.. program.Seed];
+        private readonly Halves _decoders = program.Split;
+
+        /// <summary>Entries that were read into it on this node.</summary>
+        public int Count { get; private set; }
 
         public bool IsFull => _sink.IsFull;
 
@@ -71,36 +93,42 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
         {
             program.Run.Cancellation.ThrowIfCancellationRequested();
-            program.Decoder.Read(key, value, _row);
+            Count++;
+            _decoders.First.Read(key, value, _row);
             foreach (BoundExpression condition in program.Filter)
             {
                 if (condition.Evaluate(_row, program.Run) is not { IsNull: false, Boolean: true })
                     return;
             }
 
+            _decoders.Rest?.Read(key, value, _row);
             _sink.Add(program.Stage is null ? [SqlValue.From(key.ToArray()), SqlValue.From(value.ToArray())] : _row);
         }
 
         public void NoteRest(ReadOnlyMemory<byte>? lowestKey) => Rest = lowestKey;
     }
 
-    private sealed class GuestPage(RowProgram program) : IScanResult
+    private sealed class GuestPage : IScanResult
     {
         // Well within the time that the sender waits for one answer, however slow the expressions are.
         private static readonly TimeSpan s_timeMax = TimeSpan.FromMilliseconds(200);
-
-        private readonly Page _page = new(program);
+        private readonly ProgramCodec.Answer _answer;
+        private readonly Page _page;
         private readonly long _begun = TimeProvider.System.GetTimestamp();
-        private int _count;
         private bool _hasFailed;
 
-        public bool IsFull => _hasFailed || _page.IsFull || (_count % 16 == 1 && TimeProvider.System.GetElapsedTime(_begun) > s_timeMax);
+        public GuestPage(RowProgram program)
+        {
+            _answer = new(program);
+            _page = new(program, program.Stage is CollectStage ? _answer : null);
+        }
+
+        public bool IsFull => _hasFailed || _page.IsFull || (_page.Count % 16 == 1 && TimeProvider.System.GetElapsedTime(_begun) > s_timeMax);
 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
         {
             try
             {
-                _count++;
                 _page.Add(key, value);
             }
             catch (SqlException)
@@ -109,6 +137,13 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
             }
         }
 
-        public byte[]? TryEncode() => _hasFailed ? null : ProgramCodec.EncodeRows(program, _page.Finish().SelectMany(static rows => rows));
+        public byte[]? TryEncode()
+        {
+            if (_hasFailed)
+                return null;
+            foreach (SqlValue[] row in _page.Finish().SelectMany(static rows => rows))
+                _answer.Add(row);
+            return _answer.ToArray();
+        }
     }
 }

@@ -4,13 +4,67 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Execution.Programs;
 
 /// <summary>Work on rows that can be done where they are read: on any thread, a page at a time, in any order of the pages. Immutable;
-/// its expressions are <see cref="PureExpressions"/>.</summary>
+/// its expressions are steady, see <see cref="PureExpressions"/>.</summary>
 internal abstract record RowStage
 {
+    // A query without an end has to give rows all the same.
+    private const int ReducedRowsMax = 16_384;
+
     /// <summary>Types of the values that it may put behind the places of a row.</summary>
     public virtual IEnumerable<SqlType> AddedTypes => [];
 
+    /// <summary>It only spares its reader work, who takes rows that it has not seen just as well.</summary>
+    public virtual bool IsOptional => false;
+
+    /// <summary>It gives less than it gets, and so the less the more rows a sink sees.</summary>
+    public virtual bool Reduces => false;
+
+    /// <summary>How many rows may come of one. A sink cannot stop between them.</summary>
+    public virtual long FanOut => 1;
+
     public abstract RowSink Begin(StatementRun run);
+
+    /// <summary>Runs it on the reader's thread over rows that are there already, and may change them.</summary>
+    public IAsyncEnumerable<List<SqlValue[]>> ApplyAsync(IAsyncEnumerable<List<SqlValue[]>> batches, StatementRun run) =>
+        IsOptional ? batches : FeedAsync(batches, run);
+
+    /// <summary>The same; each row is done with before the next one is asked for.</summary>
+    public IEnumerable<List<SqlValue[]>> Apply(IEnumerable<SqlValue[]> rows, StatementRun run)
+    {
+        RowSink sink = Begin(run);
+        foreach (SqlValue[] row in rows)
+        {
+            sink.Add(row);
+            if (!sink.IsFull)
+                continue;
+            yield return sink.Finish();
+            sink = Begin(run);
+        }
+
+        yield return sink.Finish();
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> FeedAsync(IAsyncEnumerable<List<SqlValue[]>> batches, StatementRun run)
+    {
+        RowSink? sink = null;
+        int count = 0, countMax = Reduces ? ReducedRowsMax : 1;
+        await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
+        {
+            for (int i = 0; i < rows.Count; i++)
+            {
+                await run.YieldIfDue(1);
+                (sink ??= Begin(run)).Add(rows[i]);
+                if ((++count < countMax || i < rows.Count - 1) && !sink.IsFull)
+                    continue;
+                if (sink.Finish() is { Count: > 0 } given)
+                    yield return given;
+                (sink, count) = (null, 0);
+            }
+        }
+
+        if (sink?.Finish() is { Count: > 0 } last)
+            yield return last;
+    }
 }
 
 /// <summary>A stage at work on one page.</summary>
@@ -30,40 +84,25 @@ internal sealed record CollectStage : RowStage
 {
     public static CollectStage Instance { get; } = new();
 
+    public override bool IsOptional => true;
+
     public override RowSink Begin(StatementRun run) => new Sink();
 
-    internal sealed class Sink : RowSink
+    internal class Sink : RowSink
     {
         private readonly List<SqlValue[]> _rows = [];
         private long _bytes;
 
         public override bool IsFull => _bytes >= PlanNode.BatchBytesMax / 4;
 
-        public override void Add(SqlValue[] row)
+        public override void Add(SqlValue[] row) => Keep(row.AsSpan().ToArray());
+
+        protected void Keep(SqlValue[] row)
         {
-            _rows.Add(row.AsSpan().ToArray());
+            _rows.Add(row);
             _bytes += StatementMemory.SizeOf(row);
         }
 
         public override List<SqlValue[]> Finish() => _rows;
-    }
-}
-
-/// <summary>Hands on the rows for which conditions hold.</summary>
-internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, RowStage Next) : RowStage
-{
-    public override RowSink Begin(StatementRun run) => new Sink(Conditions, Next.Begin(run), run);
-
-    private sealed class Sink(IReadOnlyList<BoundExpression> conditions, RowSink next, StatementRun run) : RowSink
-    {
-        public override bool IsFull => next.IsFull;
-
-        public override void Add(SqlValue[] row)
-        {
-            if (FilterNode.Holds(conditions, row, run))
-                next.Add(row);
-        }
-
-        public override List<SqlValue[]> Finish() => next.Finish();
     }
 }

@@ -8,6 +8,10 @@ internal sealed record TopStage(IReadOnlyList<SortKey> Keys, int Count) : RowSta
     /// <summary>With more, a page would keep most of its rows.</summary>
     public const int CountMax = 2_048;
 
+    public override bool IsOptional => true;
+
+    public override bool Reduces => true;
+
     public override RowSink Begin(StatementRun run) => new Sink([.. Keys], Count, run);
 
     private sealed record Kept(SqlValue[] Key, SqlValue[] Row, int Number);

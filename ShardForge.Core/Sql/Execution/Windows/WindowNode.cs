@@ -1,4 +1,6 @@
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Windows;
 
@@ -9,6 +11,8 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
         ? input : new SortNode(input, [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy]);
 
     public override IReadOnlyList<PlanNode> Inputs => [_sorted];
+
+    public override IEnumerable<BoundExpression?> Reads => [call.Filter, call.Frame.StartOffset, call.Frame.EndOffset, .. call.Arguments];
 
     public override string Describe() => "WindowAgg";
 
@@ -33,7 +37,7 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
             SqlValue[] key = RowComparer.KeyOf(call.PartitionBy, row, run);
             IEnumerable<SqlValue[]> done = current is null || comparer.Equals(current, key) ? [] : Finish();
             current = key;
-            memory.Add(row);
+            memory.Add(StatementMemory.SizeOf(row) + (call.Create is null ? 0 : Accumulator.Bytes));      // see FrameAggregate
             partition.Add(row);
             return done;
         }

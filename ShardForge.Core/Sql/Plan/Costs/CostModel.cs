@@ -15,6 +15,12 @@ internal static class CostModel
     /// <summary>Starting an operator once more for another outer row.</summary>
     public const double Rerun = 1.5;
 
+    /// <summary>An outer row that waits for its look-up by key: a hash join would not even make it, unless it has a partner.</summary>
+    public const double BatchedRow = 3;
+
+    /// <summary>Look-ups in a loop run one after the other; the scan of a hash join runs on all shards at once, and makes few rows.</summary>
+    public const double LookupFactor = 2.5;
+
     /// <summary>How often a correlated query is assumed to run.</summary>
     public const double CorrelatedRuns = 100;
 

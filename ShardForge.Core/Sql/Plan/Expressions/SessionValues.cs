@@ -9,6 +9,9 @@ internal sealed class ContextValue(SqlType type, int modifier, string name, Func
 {
     public string Name { get; } = name;
 
+    /// <summary>It is made of the begin of the transaction and the zone alone.</summary>
+    public bool IsTime { get; init; }
+
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) =>
         TypeModifier.Apply(Type, read(run.Context), Modifier, isExplicit: true);
 

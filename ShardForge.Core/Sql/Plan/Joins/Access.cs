@@ -41,5 +41,5 @@ internal sealed record Access(PlanNode Node, double Rows, double Cost)
         };
 
     /// <summary>Runs a step of at most one row first, and this one with that row.</summary>
-    public Access After(PlanNode first) => Then(new NestedLoopNode(first, Node, [], isOuter: false));
+    public Access After(PlanNode first) => Then(new NestedLoopNode(first, Node, isOuter: false) { RunsOnce = true });
 }

@@ -75,6 +75,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
         {
             IsReverse = best.IsReverse,
+            IsOrdered = best.IsOrdered,
             KeySlot = item.KeySlot,
             ValueSlot = item.ValueSlot,
         };

@@ -35,6 +35,8 @@ internal sealed class JoinGraph
         Equalities = new EqualityClasses(conditions, slot => _owners.GetValueOrDefault(slot));
         foreach (BoundExpression condition in conditions.Concat(Equalities.Derive(plan)))
             AddEdge(condition, all);
+        foreach (BoundExpression choice in conditions.Where(static condition => condition is LogicValue { IsAnd: false }))
+            AddWeakened(choice, all);
     }
 
     public List<JoinRelation> Relations { get; } = [];
@@ -117,6 +119,17 @@ internal sealed class JoinGraph
         filter.Required |= isVolatile ? all : default;
         Link(filter);
         return true;
+    }
+
+    /// <summary>An OR over several relations can be checked only when all are joined; what follows from it for one of them at once.</summary>
+    private void AddWeakened(BoundExpression choice, RelationSet all)
+    {
+        RelationSet reads = ReadBy(choice);
+        foreach (JoinRelation relation in Relations.Where(each => !each.IsOuter && reads.Contains(each.Self) && reads != each.Self))
+        {
+            if (Conjunction.Weaken(choice, slot => _owners.GetValueOrDefault(slot) == relation) is { } own)
+                AddEdge(own, all);
+        }
     }
 
     private void AddEdge(BoundExpression condition, RelationSet all)

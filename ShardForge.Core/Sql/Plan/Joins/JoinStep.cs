@@ -75,9 +75,13 @@ internal sealed class JoinStep
         bool isKept = _graph.IsRepeated && !Item.IsCorrelated && !Item.HasSideEffects;
         if (_relation.IsLateral || isKept || (_joining.Count > 0 && !Item.HasSideEffects && !Item.IsCorrelated))
         {
-            if (Lookup.Batched is { } batched)
-                yield return Loop(left, batched, rows, rerun: 0);
-            yield return Loop(left, Lookup.For(left.Rows * Runs), rows, CostModel.Rerun);
+            Access? batched = Lookup.Batched;
+            if (batched is not null)
+                yield return Loop(left, batched, rows, isKept ? 0 : CostModel.BatchedRow);
+            if (_relation.IsLateral || isKept)
+                yield return Loop(left, Lookup.For(left.Rows * Runs), rows, CostModel.Rerun);
+            else if (batched is null && (streams || !Lookup.IsAsDearAsAll))
+                yield return Loop(left, Lookup.For(left.Rows, streams ? 1 : CostModel.LookupFactor), rows, CostModel.Rerun);
         }
 
         // In a query that runs many times, a hash join would build its table each time.
@@ -103,7 +107,7 @@ internal sealed class JoinStep
     }
 
     private Access Loop(Access left, Access right, double rows, double rerun) => left.Then(
-        new NestedLoopNode(left.Node, right.Node, [], _relation.IsOuter), (left.Rows * (right.Cost + rerun)) + (rows * CostModel.OutputRow),
+        new NestedLoopNode(left.Node, right.Node, _relation.IsOuter), (left.Rows * (right.Cost + rerun)) + (rows * CostModel.OutputRow),
         rows) with
     {
         Setup = left.Setup + right.Setup,

@@ -17,7 +17,7 @@ internal sealed class DistinctSource(QueryPlan query, BoundExpression[] keys) : 
         bool isOneKey = keys.All(key => conditions.Any(condition => condition is FunctionValue { Function.Name: "=" }
             && condition.Operands.Contains(key) && !condition.Operands.All(keys.Contains)));
         return conditions.Count == 0 || query.Source?.Narrow(conditions, RowGoal.All) is not { } rows ? null
-            : isOneKey ? RowLimit.One.Apply(rows, []) : Deduplicate(rows);
+            : isOneKey ? RowLimit.Any.Apply(rows, []) : Deduplicate(rows);
     }
 
     public override ColumnEstimate? Describe(BoundExpression column) => query.Source?.Describe(column);

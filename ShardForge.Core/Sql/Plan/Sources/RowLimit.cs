@@ -14,6 +14,11 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
 
     public static RowLimit One { get; } = new(new ConstantValue(SqlTypes.Int8, SqlValue.From(1L)), Offset: null, WithTies: false, []);
 
+    /// <summary>For who asks only whether there is a row.</summary>
+    public static RowLimit Any { get; } = One with { IgnoresOrder = true };
+
+    private bool IgnoresOrder { get; init; }
+
     /// <summary>How many rows it is expected to read.</summary>
     public double Rows => (Estimate(Limit) ?? double.PositiveInfinity) + (Estimate(Offset) ?? 0);
 
@@ -41,7 +46,7 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
         TableScanNode scan => scan.WithLimit(Limit, Offset) ?? node,
         LockRowsNode locking => locking.WithLimit(Limit, Offset),
         SortNode sort => sort.WithLimit(Limit, Offset),
-        AdaptiveLookupNode lookup => lookup.WithDirect(Tell(lookup.Inputs[0])),
+        AdaptiveLookupNode lookup => lookup.WithDirect(Tell(lookup.Inputs[0]), IgnoresOrder),
         _ => node,
     };
 }

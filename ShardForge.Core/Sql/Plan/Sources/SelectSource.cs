@@ -112,10 +112,10 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
         if (!GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
-        return Finish(access, pending) with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
+        return Finish(access, pending, isReadWhole: Limit is null && goal.IsAll) with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
     }
 
-    private Access Finish(Access access, SubquerySet pending)
+    private Access Finish(Access access, SubquerySet pending, bool isReadWhole)
     {
         List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Shown];
         BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct];
@@ -124,11 +124,11 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
         // Only DISTINCT ON depends on the order; otherwise there is less to sort afterwards.
         if (IsDistinct && output.DistinctOn.Count == 0)
-            access = Deduplicate(access, distinct);
+            access = Deduplicate(access, distinct, isReadWhole);
         if (output.Order.Count > 0 && !access.IsOrdered)
             access = access.Then(new SortNode(access.Node, output.Order), CostModel.Sort(access.Rows, Limit?.Rows ?? access.Rows));
         if (output.DistinctOn.Count > 0)
-            access = Deduplicate(access, distinct);
+            access = Deduplicate(access, distinct, isReadWhole);
         if (GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
         access = access.Then(Locks?.Apply(access.Node) ?? access.Node);
@@ -137,8 +137,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         return pinsEarly ? access : Pin(access, pending);
     }
 
-    private Access Deduplicate(Access access, List<BoundExpression> values) =>
-        access.Then(new DistinctNode(access.Node, values), access.Rows * CostModel.HashProbe,
+    private Access Deduplicate(Access access, List<BoundExpression> values, bool isReadWhole) =>
+        access.Then(new DistinctNode(access.Node, values) { IsReadWhole = isReadWhole }, access.Rows * CostModel.HashProbe,
             _selectivity.CountGroups(values, access.Rows));
 
     private Access Pin(Access access, SubquerySet pending)

@@ -20,6 +20,11 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
 
     public override bool Accepts(BoundExpression expression) => true;
 
+    public override ColumnEstimate? Describe(BoundExpression column) => Array.IndexOf(columns, column) is >= 0 and int at
+        ? new[] { left, right }.Select(side => side.Source?.Describe(side.Columns[at].Value)).MaxBy(static each => each?.Distinct) is { } most
+            ? most with { Statistics = null } : null
+        : null;
+
     public override Access Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (operation is { Kind: SetOperationKind.Union, IsAll: true } && TryMerge(conditions, goal) is { } merged)

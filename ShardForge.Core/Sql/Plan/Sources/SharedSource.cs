@@ -5,7 +5,7 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>A query of WITH without side effects. A reader gets a plan of its own if that saves most of the work.</summary>
+/// <summary>A query of WITH without side effects. A reader gets a plan of its own if that saves work; one of several, most of it.</summary>
 internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : QuerySource
 {
     public override Access Whole { get; } = query.Whole.Then(shared);
@@ -15,7 +15,7 @@ internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : Q
     public override bool Accepts(BoundExpression expression) => query.Accepts(expression);
 
     public override Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
-        query.Narrow(conditions, goal) is { } own && own.Cost < Whole.Cost / 2 ? own : null;
+        query.Narrow(conditions, goal) is { } own && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2) ? own : null;
 
     public override ColumnEstimate? Describe(BoundExpression column) => query.Describe(column);
 }

@@ -4,6 +4,9 @@ namespace ShardForge.Sql.Types.Catalog;
 /// when.</summary>
 internal abstract class Accumulator
 {
+    /// <summary>About what one takes that keeps no values.</summary>
+    public const int Bytes = 80;
+
     /// <summary>Whether <see cref="Append"/> gives exactly what adding the rows would. Not so with floats, which round at each step.
     /// </summary>
     public virtual bool CanAppend => false;

@@ -1,0 +1,53 @@
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Programs;
+
+/// <summary>A stage that keeps nothing: it hands its rows on to the next one, in their order.</summary>
+internal abstract record PassingStage(RowStage Next) : RowStage
+{
+    public override bool Reduces => Next.Reduces;
+
+    public override long FanOut => Next.FanOut;
+
+    protected abstract class PassingSink(RowSink next) : RowSink
+    {
+        protected RowSink Next { get; } = next;
+
+        public sealed override bool IsFull => Next.IsFull;
+
+        public sealed override List<SqlValue[]> Finish() => Next.Finish();
+    }
+}
+
+/// <summary>Hands on the rows for which conditions hold.</summary>
+internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, RowStage Next) : PassingStage(Next)
+{
+    public override RowSink Begin(StatementRun run) => new Sink(Conditions, Next.Begin(run), run);
+
+    private sealed class Sink(IReadOnlyList<BoundExpression> conditions, RowSink next, StatementRun run) : PassingSink(next)
+    {
+        public override void Add(SqlValue[] row)
+        {
+            if (FilterNode.Holds(conditions, row, run))
+                Next.Add(row);
+        }
+    }
+}
+
+/// <summary>Computes values of a row, and puts them into places of a copy of <paramref name="Seed"/>; null: of the row itself.</summary>
+internal sealed record ProjectStage(BoundExpression[] Values, int[] Slots, SqlValue[]? Seed, RowStage Next) : PassingStage(Next)
+{
+    public override RowSink Begin(StatementRun run) => new Sink(Values, Slots, Seed is null ? null : [.. Seed], Next.Begin(run), run);
+
+    private sealed class Sink(BoundExpression[] values, int[] slots, SqlValue[]? own, RowSink next, StatementRun run) : PassingSink(next)
+    {
+        public override void Add(SqlValue[] row)
+        {
+            SqlValue[] target = own ?? row;
+            for (int i = 0; i < slots.Length; i++)
+                values[i].Evaluate(row, run).CopyTo(ref target[slots[i]]);
+            Next.Add(target);
+        }
+    }
+}
