@@ -57,7 +57,7 @@ internal static class StoredValue
             case TextFormat and not InternalCharFormat:
                 return SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes));
             case JsonbFormat:
-                return SqlValue.From(Types.Json.JsonParser.Parse(System.Text.Encoding.UTF8.GetString(bytes)));
+                return SqlValue.From(Types.Json.JsonValue.OfOwnText(System.Text.Encoding.UTF8.GetString(bytes)));
             case EnumFormat labels:
                 return labels.FromOrder(Read(bytes, SqlTypes.Int8).Integer);
             case CompositeFormat or ArrayFormat when type.IsUserDefined:

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Execution.Aggregates;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
@@ -11,6 +12,7 @@ namespace ShardForge.Sql.Execution;
 /// and then back into their order.</remarks>
 internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression> values) : PlanNode
 {
+    private readonly BoundExpression[] _values = [.. values];
     private readonly SqlType[] _types = [.. values.Select(static value => value.Type)];
     private StrongBox<GroupStage?>? _parts;
 
@@ -32,7 +34,7 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
 
     private async IAsyncEnumerable<List<SqlValue[]>> DeduplicateAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {
-        HashSet<SqlValue[]> seen = new(new RowComparer(_types));
+        KeyTable? seen = new(_values);
         using StatementMemory.Share memory = run.Memory.Open();
         KeyedRows? overflow = null;
         long number = 0;
@@ -47,7 +49,7 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
 
             if (overflow is null)
                 yield break;
-            seen.Clear();
+            seen = null;
             memory.Clear();
             foreach (List<SqlValue[]> rows in InBatches(ReadFirsts(overflow, run), run))
                 yield return rows;
@@ -59,17 +61,16 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
 
         bool IsNew(SqlValue[] row)
         {
-            SqlValue[] key = RowComparer.KeyOf(values, row, run);
+            if (seen.Find(row, run) is not null)
+                return false;
             if (memory.IsFull)
             {
-                if (!seen.Contains(key))
-                    (overflow ??= new KeyedRows(run, _types)).Add(key, [SqlValue.From(number++), .. row]);
+                (overflow ??= new KeyedRows(run, _types)).Add(seen.Key, [SqlValue.From(number++), .. row]);
                 return false;
             }
 
-            if (!seen.Add(key))
-                return false;
-            memory.Add(key);
+            seen.Add();
+            memory.Add(seen.Key);
             return true;
         }
     }

@@ -373,11 +373,11 @@ internal sealed class TableScanNode : PlanNode
                         (rows, keys, batchBytes) = ([], null, 0);
                     }
 
-                    if (++readCount == RareOneIn * ProgramScans.FirstRows && passedCount < ProgramScans.FirstRows
-                        && (entries = TryFilterAtShards(range, key, run, seed)) is not null)
-                    {
+                    if (++readCount < RareOneIn * ProgramScans.FirstRows)
+                        continue;
+                    if (passedCount < ProgramScans.FirstRows && (entries = TryFilterAtShards(range, key, run, seed)) is not null)
                         break;
-                    }
+                    (readCount, passedCount) = (0, 0);
                 }
             }
         }

@@ -27,6 +27,11 @@ internal static class ErrorTranslation
         HistoryGoneException => new SqlException("72000", "snapshot too old", innerException: error) { Detail = error.Message },
         ShardUnavailableException => new SqlException(RuntimeState.CannotConnectNow, error.Message, innerException: error),
         OverloadedException => new SqlException(RuntimeState.Overloaded, error.Message, innerException: error),
+        LimitExceededException { Limit: nameof(Limits.TransactionBytesMax) } large => new SqlException(SqlState.LimitExceeded,
+            $"the transaction would write more than {large.Maximum:N0} bytes (Limits.TransactionBytesMax)", innerException: error)
+        {
+            Hint = "Write in several transactions. INSERT and COPY take any amount where the same transaction has created or truncated the table.",
+        },
         LimitExceededException => new SqlException(SqlState.LimitExceeded, error.Message, innerException: error),
         CorruptionException => new SqlException(RuntimeState.DataCorrupted, error.Message, innerException: error),
         FeatureNotReadyException => new SqlException(SqlState.FeatureNotSupported, error.Message, innerException: error),

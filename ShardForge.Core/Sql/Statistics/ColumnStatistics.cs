@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Statistics;
@@ -29,9 +30,10 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         ColumnStatistics plain = new(type, 1 - ((double)values.Length / sample.Count), WidthOf(type, values), Distinct: 0);
         if (values.Length == 0 || !IsComparable(type))
             return plain;
-        RowSorter.Sort<SqlValue>(values, type.Format.Compare, cancellationToken);
+        List<SqlValue[]> sorted = [.. values.Select(static value => new[] { value })];
+        new RowSorter([SortKey.OfPlace(type, 0)], [0], cancellationToken).Sort(sorted);
         List<(SqlValue Value, int Count)> runs = [];
-        foreach (SqlValue value in values)
+        foreach (SqlValue value in sorted.Select(static row => row[0]))
         {
             if (runs.Count > 0 && type.Format.Compare(runs[^1].Value, value) == 0)
                 runs[^1] = (value, runs[^1].Count + 1);

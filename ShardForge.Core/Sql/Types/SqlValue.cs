@@ -90,6 +90,7 @@ internal readonly struct SqlValue
     {
         JsonString text => 48 + (2 * text.Value.Length),
         JsonArray { Items: { Count: > 0 } items } => Times(items.Count, BytesOf(items[items.Count / 2])),
+        JsonObject { TextLength: int length } => (int)Math.Min(64 + (4L * length), 1 << 30),
         JsonObject fields => (int)Math.Min(64 + fields.Members.Sum(static member => 56L + BytesOf(member.Value)), 1 << 30),
         _ => 32,
     };

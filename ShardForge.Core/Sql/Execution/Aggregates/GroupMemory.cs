@@ -13,8 +13,6 @@ namespace ShardForge.Sql.Execution.Aggregates;
 /// A group that is begun after <see cref="Settle"/> takes the place of all before it.</remarks>
 internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDisposable
 {
-    private const int SetEntryBytes = 24;
-
     private readonly StatementMemory.Share _memory = run.Memory.Open();
     private readonly Waiting?[] _waiting = new Waiting?[calls.Length];
     private readonly List<Accumulator[]>? _groups = Array.TrueForAll(calls, static call => call.IsPlain) ? null : [];
@@ -58,12 +56,17 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         {
             Take(number, entry);
         }
-        else if (!waiting.Seen.Contains(entry))
+        else if (waiting.Seen.Find(entry, run) is null)
         {
             if (_memory.IsFull)
+            {
                 waiting.Sorter.Add([.. entry]);
-            else
-                TakeOnce(number, [.. entry]);
+                return;
+            }
+
+            waiting.Seen.Add();
+            _memory.Add(entry);
+            Take(number, entry);
         }
     }
 
@@ -78,7 +81,7 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
             foreach (SqlValue[] entry in waiting.ReadSorted())
             {
                 run.Cancellation.ThrowIfCancellationRequested();
-                if (!calls[number].IsDistinct || last is null || !waiting.Seen.Comparer.Equals(last, entry))
+                if (!calls[number].IsDistinct || last is null || !waiting.Comparer.Equals(last, entry))
                     Take(number, entry);
                 last = entry;
             }
@@ -95,13 +98,6 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         foreach (Waiting? waiting in _waiting)
             waiting?.Dispose();
         _memory.Dispose();
-    }
-
-    private void TakeOnce(int number, SqlValue[] entry)
-    {
-        _waiting[number]!.Seen.Add(entry);
-        _memory.Add(SetEntryBytes + StatementMemory.SizeOf(entry));
-        Take(number, entry);
     }
 
     private void Take(int number, SqlValue[] entry)
@@ -121,7 +117,9 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         /// <summary>The one that is being made.</summary>
         public SqlValue[] Entry { get; } = new SqlValue[1 + call.OrderBy.Count + call.Arguments.Count];
 
-        public HashSet<SqlValue[]> Seen => field ??= new(new RowComparer(Order.Select(static key => key.Value.Type)));
+        public KeyTable Seen => field ??= new(Array.ConvertAll(Order, static key => key.Value));
+
+        public RowComparer Comparer => field ??= new(Order.Select(static key => key.Value.Type));
 
         public ExternalSorter Sorter => _sorter ??= new(run, Order);
 

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -9,6 +10,8 @@ internal abstract record PassingStage(RowStage Next) : RowStage
     public override bool Reduces => Next.Reduces;
 
     public override long FanOut => Next.FanOut;
+
+    public override IEnumerable<BoundExpression> Demands => Next.Demands;
 
     protected abstract class PassingSink(RowSink next) : RowSink
     {
@@ -38,6 +41,10 @@ internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, Ro
 /// <summary>Computes values of a row, and puts them into places of a copy of <paramref name="Seed"/>; null: of the row itself.</summary>
 internal sealed record ProjectStage(BoundExpression[] Values, int[] Slots, SqlValue[]? Seed, RowStage Next) : PassingStage(Next)
 {
+    public override IEnumerable<BoundExpression> Demands => Next.Demands
+        .Select(demand => SlotFinder.Replace(demand, slot => Array.IndexOf(Slots, slot) is >= 0 and int at ? Values[at] as SlotValue : null))
+        .OfType<BoundExpression>();
+
     public override RowSink Begin(StatementRun run) => new Sink(Values, Slots, Seed is null ? null : [.. Seed], Next.Begin(run), run);
 
     private sealed class Sink(BoundExpression[] values, int[] slots, SqlValue[]? own, RowSink next, StatementRun run) : PassingSink(next)

@@ -1,5 +1,7 @@
 using ShardForge.Sql.Execution.Joins;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Programs;
 
@@ -10,11 +12,28 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
     /// <summary>Of a chain of stages. A join that multiplies rows more than that gives them a batch at a time instead.</summary>
     public const int FanOutMax = 4_096;
 
+    // They are sent for each page.
+    private const int DemandedKeysMax = 4_096;
+
     private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
 
     public override long FanOut => Table.MatchesMax * Next.FanOut;
 
+    public override IEnumerable<BoundExpression> Demands => Join.KeepsProbe || Table.Count > DemandedKeysMax
+        ? Next.Demands : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.Demands);
+
     public override RowSink Begin(StatementRun run) => new Sink(this, Next.Begin(run), run);
+
+    // key = any (those of the table)
+    private ArrayComparisonValue? TryDemand(BoundExpression key, int at)
+    {
+        SqlType type = Build.Keys[at].Type;
+        SqlFunction? equal = FunctionCatalog.BuiltIn.GetOperators("=").FirstOrDefault(each => each.Arguments.SequenceEqual([key.Type, type]));
+        if (equal is null || key is not (SlotValue or CastValue { IsRelabelling: true, Operand: SlotValue }))
+            return null;
+        ConstantValue keys = new(type.Array, SqlValue.From(SqlArray.Of(type, [.. Table.Entries.Select(entry => entry[at])])));
+        return new(key, keys, new ResolvedFunction(equal, equal.Arguments, SqlTypes.Boolean), isAll: false);
+    }
 
     private sealed class Sink(ProbeStage stage, RowSink next, StatementRun run) : PassingSink(next)
     {

@@ -29,7 +29,8 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
     // A stage that cannot travel runs here, on the rows that the other node's filter has passed.
     private Traveller Travelling => field ??= ProgramCodec.TryEncode(this, Stage) is { } whole ? new(whole, Stage)
-        : new(Stage is null ? null : ProgramCodec.TryEncode(this, CollectStage.Instance), CollectStage.Instance);
+        : new(Stage is null ? null : TryEncodeFilter([.. Filter, .. Stage.Demands.Where(demand => SlotFinder.All([demand]).All(Decoder.Fills))])
+            ?? TryEncodeFilter(Filter), CollectStage.Instance);
 
     // The columns that the filter reads, and those that are decoded only for rows that have passed it.
     private Halves Split => field ??= Decoder.Stored.ToLookup(stored => Array.Exists(
@@ -50,6 +51,9 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
     /// <summary>The same for many rows: the parts of the filter that are equal for all of them are computed now.</summary>
     public RowProgram WithConstants() => new(Decoder, Array.ConvertAll(Filter, Fold), Stage, Seed, Run);
+
+    private byte[]? TryEncodeFilter(BoundExpression[] filter) =>
+        ProgramCodec.TryEncode(new RowProgram(Decoder, filter, CollectStage.Instance, Seed, Run), CollectStage.Instance);
 
     private BoundExpression Fold(BoundExpression expression)
     {

@@ -22,6 +22,9 @@ internal abstract record RowStage
     /// <summary>How many rows may come of one. A sink cannot stop between them.</summary>
     public virtual long FanOut => 1;
 
+    /// <summary>Conditions that cannot fail, and without which a row comes to nothing here: another node need not send it.</summary>
+    public virtual IEnumerable<BoundExpression> Demands => [];
+
     public abstract RowSink Begin(StatementRun run);
 
     /// <summary>Runs it on the reader's thread over rows that are there already, and may change them.</summary>

@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -18,11 +17,11 @@ internal sealed class ExternalSorter : IDisposable
     private readonly int _computedCount;
     private readonly long _bound;
     private readonly StatementMemory.Share _memory;
-    private readonly List<Entry> _entries = [];
+    private readonly RowSorter _sorter;
+    private readonly List<SqlValue[]> _rows = [];
     private List<(long Start, long End)> _runs = [];
     private SpillFile? _file;
-    private Entry? _lastWanted;
-    private long _addedCount;
+    private SqlValue[]? _lastWanted;
     private long _rowBytesMax;
 
     /// <summary><paramref name="keys"/>: at least one.</summary>
@@ -33,31 +32,27 @@ internal sealed class ExternalSorter : IDisposable
         _places = new Index[_keys.Length];
         for (int i = 0; i < _keys.Length; i++)
             _places[i] = _keys[i].Value is SlotValue slot ? slot.Slot : Index.FromEnd(++_computedCount);
+        _sorter = new(_keys, _places, run.Cancellation);
         _bound = Math.Max(bound, 1);
         _memory = run.Memory.Open();
     }
-
-    /// <summary>The first key is held inline, since it decides most comparisons.</summary>
-    private readonly record struct Entry(SqlValue First, SqlValue[] Row, long Number);
 
     /// <summary>Takes the row over.</summary>
     public void Add(SqlValue[] row)
     {
         if (_computedCount > 0)
             row = AppendKeys(row);
-        Entry entry = new(row[_places[0]], row, _addedCount++);
-        if (_lastWanted is { } last && Compare(entry, last) > 0)
+        if (_lastWanted is { } last && _sorter.Compare(row, last) >= 0)
             return;
-        _entries.Add(entry);
+        _rows.Add(row);
         long bytes = StatementMemory.SizeOf(row);
         _rowBytesMax = Math.Max(_rowBytesMax, bytes);
         _memory.Add(bytes);
-        if (_entries.Count / 2 >= _bound && (_entries.Count >= BoundedRowsMin || _memory.IsFull))
+        if (_rows.Count / 2 >= _bound && (_rows.Count >= BoundedRowsMin || _memory.IsFull))
         {
             Sort();
             _memory.Clear();
-            foreach (Entry kept in _entries)
-                _memory.Add(kept.Row);
+            _memory.AddAll(_rows);
         }
 
         if (_memory.IsFull)
@@ -76,29 +71,21 @@ internal sealed class ExternalSorter : IDisposable
         return row;
     }
 
-    private int Compare(Entry left, Entry right)
-    {
-        int order = _keys[0].Compare(left.First, right.First);
-        for (int i = 1; order == 0 && i < _keys.Length; i++)
-            order = _keys[i].Compare(left.Row[_places[i]], right.Row[_places[i]]);
-        return order != 0 ? order : left.Number.CompareTo(right.Number);
-    }
-
     private void Sort()
     {
-        RowSorter.Sort(CollectionsMarshal.AsSpan(_entries), Compare, _run.Cancellation);
-        if (_entries.Count < _bound)
+        _sorter.Sort(_rows);
+        if (_rows.Count < _bound)
             return;
-        _entries.RemoveRange((int)_bound, _entries.Count - (int)_bound);
-        _lastWanted = _entries[^1];
+        _rows.RemoveRange((int)_bound, _rows.Count - (int)_bound);
+        _lastWanted = _rows[^1];
     }
 
     private void WriteRun()
     {
         Sort();
         _file ??= _run.Memory.CreateFile(SpillFile.SequentialBlockBytes);
-        _runs.Add(Write(_file, _entries.Select(static entry => entry.Row)));
-        _entries.Clear();
+        _runs.Add(Write(_file, _rows));
+        _rows.Clear();
         _memory.Clear();
     }
 
@@ -123,10 +110,10 @@ internal sealed class ExternalSorter : IDisposable
         return _computedCount == 0 ? rows : rows.Select(row => row[..^_computedCount]);
     }
 
-    private IEnumerable<SqlValue[]> ReadBuffer()
+    private List<SqlValue[]> ReadBuffer()
     {
         Sort();
-        return _entries.Select(static entry => entry.Row);
+        return _rows;
     }
 
     private IEnumerable<SqlValue[]> ReadRuns()
@@ -148,19 +135,20 @@ internal sealed class ExternalSorter : IDisposable
     /// <summary>Runs are in the order in which their rows came, so their position breaks ties.</summary>
     private IEnumerable<SqlValue[]> Merge(SpillFile file, IReadOnlyList<(long Start, long End)> runs)
     {
-        PriorityQueue<IEnumerator<SqlValue[]>, Entry> heads = new(Comparer<Entry>.Create(Compare));
+        PriorityQueue<IEnumerator<SqlValue[]>, Head> heads = new(Comparer<Head>.Create(
+            (left, right) => _sorter.Compare(left.Row, right.Row) is not 0 and int order ? order : left.Number - right.Number));
         for (int i = 0; i < runs.Count; i++)
             Advance(file.ReadRows(runs[i].Start, runs[i].End, _run.Cancellation).GetEnumerator(), i);
-        while (heads.TryDequeue(out IEnumerator<SqlValue[]>? rows, out Entry head))
+        while (heads.TryDequeue(out IEnumerator<SqlValue[]>? rows, out Head head))
         {
             yield return head.Row;
             Advance(rows, head.Number);
         }
 
-        void Advance(IEnumerator<SqlValue[]> rows, long number)
+        void Advance(IEnumerator<SqlValue[]> rows, int number)
         {
             if (rows.MoveNext())
-                heads.Enqueue(rows, new Entry(rows.Current[_places[0]], rows.Current, number));
+                heads.Enqueue(rows, new Head(rows.Current, number));
         }
     }
 
@@ -169,4 +157,7 @@ internal sealed class ExternalSorter : IDisposable
         _file?.Dispose();
         _memory.Dispose();
     }
+
+    /// <summary>The next row of the run with a number.</summary>
+    private readonly record struct Head(SqlValue[] Row, int Number);
 }

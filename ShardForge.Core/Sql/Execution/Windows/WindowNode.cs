@@ -7,12 +7,12 @@ namespace ShardForge.Sql.Execution.Windows;
 /// <summary>Computes one window function for all rows, partition by partition. One partition is in memory at a time.</summary>
 internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
 {
-    private readonly PlanNode _sorted = call.PartitionBy.Count + call.OrderBy.Count == 0
-        ? input : new SortNode(input, [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy]);
+    private readonly PlanNode _sorted = KeysOf(call) is [_, ..] keys && (input as WindowNode)?.IsInOrderOf(keys) != true
+        ? new SortNode(input, keys) : input;
 
     public override IReadOnlyList<PlanNode> Inputs => [_sorted];
 
-    public override IEnumerable<BoundExpression?> Reads => [call.Filter, call.Frame.StartOffset, call.Frame.EndOffset, .. call.Arguments];
+    public override IEnumerable<BoundExpression?> Reads => [call.Filter, call.Frame.StartOffset, call.Frame.EndOffset, .. call.Arguments, .. KeysOf(call).Select(static key => key.Value)];
 
     public override string Describe() => "WindowAgg";
 
@@ -20,35 +20,42 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
     {
         using StatementMemory.Share memory = run.Memory.Open();
         RowComparer comparer = new(call.PartitionBy.Select(static value => value.Type));
-        List<SqlValue[]> partition = [];
-        SqlValue[]? current = null;
+        List<SqlValue[]> partition = [], done = [];
+        SqlValue[] current = new SqlValue[call.PartitionBy.Count], key = new SqlValue[current.Length];
         await foreach (List<SqlValue[]> rows in _sorted.ReadAsync(run, seed).ConfigureAwait(false))
         {
-            foreach (List<SqlValue[]> done in InBatches(rows.SelectMany(Add), run))
-                yield return done;
+            foreach (SqlValue[] row in rows)
+            {
+                for (int i = 0; i < key.Length; i++)
+                    key[i] = call.PartitionBy[i].Evaluate(row, run);
+                if (partition.Count > 0 && !comparer.Equals(current, key))
+                    Finish();
+                (current, key) = (key, current);
+                memory.Add(StatementMemory.SizeOf(row) + (call.Create is null ? 0 : Accumulator.Bytes));      // see FrameAggregate
+                partition.Add(row);
+            }
+
+            foreach (List<SqlValue[]> batch in InBatches(done, run))
+                yield return batch;
+            done.Clear();
         }
 
-        foreach (List<SqlValue[]> done in InBatches(Finish(), run))
-            yield return done;
+        if (partition.Count > 0)
+            Finish();
+        foreach (List<SqlValue[]> batch in InBatches(done, run))
+            yield return batch;
 
-        // Gives the rows of the partition that ends before this row.
-        IEnumerable<SqlValue[]> Add(SqlValue[] row)
+        void Finish()
         {
-            SqlValue[] key = RowComparer.KeyOf(call.PartitionBy, row, run);
-            IEnumerable<SqlValue[]> done = current is null || comparer.Equals(current, key) ? [] : Finish();
-            current = key;
-            memory.Add(StatementMemory.SizeOf(row) + (call.Create is null ? 0 : Accumulator.Bytes));      // see FrameAggregate
-            partition.Add(row);
-            return done;
-        }
-
-        IEnumerable<SqlValue[]> Finish()
-        {
-            (List<SqlValue[]> done, partition) = (partition, []);
-            if (done.Count > 0)
-                new WindowPartition(call, done, run).Compute();
+            new WindowPartition(call, partition, run).Compute();
+            done.AddRange(partition);
+            partition.Clear();
             memory.Clear();
-            return done;
         }
     }
+
+    private static SortKey[] KeysOf(WindowCall call) => [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy];
+
+    private bool IsInOrderOf(SortKey[] keys) => KeysOf(call) is var own && own.Length >= keys.Length
+        && keys.Zip(own).All(static pair => pair.First.Value.Matches(pair.Second.Value) && pair.First with { Value = pair.Second.Value } == pair.Second);
 }

@@ -149,6 +149,13 @@ internal ref struct JsonParser
 
     private string ReadString()
     {
+        int length = _text.AsSpan(_at + 1).IndexOf('"');
+        if (length >= 0 && JsonText.IsPlain(_text.AsSpan(_at + 1, length)))
+        {
+            _at += length + 2;
+            return _text.Substring(_at - length - 1, length);
+        }
+
         StringBuilder value = new();
         for (_at++; _at < _text.Length; _at++)
         {

@@ -1,4 +1,3 @@
-using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Text;
 using ShardForge.Sql.Language;
@@ -20,6 +19,9 @@ internal abstract class JsonValue : IComparable<JsonValue>
     public abstract string TypeName { get; }
 
     protected abstract int Rank { get; }
+
+    /// <summary>Of a text that <see cref="ToString"/> has given. An object is parsed only as far as somebody looks into it.</summary>
+    public static JsonValue OfOwnText(string text) => text.StartsWith('{') ? new JsonObject(text) : JsonParser.Parse(text);
 
     protected abstract int CompareSame(JsonValue other);
 
@@ -168,97 +170,5 @@ internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
         }
 
         text.Append(']');
-    }
-}
-
-/// <summary>Keys are sorted by length first, then by bytes: that is the order in which PostgreSQL shows them.</summary>
-internal sealed class JsonObject : JsonValue
-{
-    private readonly KeyValuePair<string, JsonValue>[] _members;
-
-    /// <summary><paramref name="members"/>: of a key that comes twice, the last one counts.</summary>
-    public JsonObject(IEnumerable<KeyValuePair<string, JsonValue>> members)
-    {
-        _members = [.. members];
-        if (!AreAscending(_members))
-            _members = Sort(_members);
-        Depth = DepthAround(_members.Select(static member => member.Value));
-    }
-
-    protected override int Depth { get; }
-
-    public IEnumerable<KeyValuePair<string, JsonValue>> Members => _members;
-
-    public int Count => _members.Length;
-
-    public override string TypeName => "object";
-
-    protected override int Rank => 5;
-
-    public bool TryGet(string key, [NotNullWhen(true)] out JsonValue? value)
-    {
-        int at = _members.AsSpan().BinarySearch(new Place(key));
-        value = at < 0 ? null : _members[at].Value;
-        return value is not null;
-    }
-
-    protected override int CompareSame(JsonValue other)
-    {
-        JsonObject second = (JsonObject)other;
-        int order = Count.CompareTo(second.Count);
-        for (int i = 0; order == 0 && i < Count; i++)
-        {
-            order = Texts.Compare(_members[i].Key, second._members[i].Key);
-            if (order == 0)
-                order = _members[i].Value.CompareTo(second._members[i].Value);
-        }
-
-        return order;
-    }
-
-    public override void Write(StringBuilder text)
-    {
-        text.Append('{');
-        bool isFirst = true;
-        foreach ((string key, JsonValue value) in _members)
-        {
-            if (!isFirst)
-                text.Append(", ");
-            isFirst = false;
-            JsonString.WriteQuoted(text, key);
-            text.Append(": ");
-            value.Write(text);
-        }
-
-        text.Append('}');
-    }
-
-    private static bool AreAscending(KeyValuePair<string, JsonValue>[] members)
-    {
-        for (int i = 1; i < members.Length; i++)
-        {
-            if (new Place(members[i - 1].Key).CompareTo(members[i]) >= 0)
-                return false;
-        }
-
-        return true;
-    }
-
-    private static KeyValuePair<string, JsonValue>[] Sort(KeyValuePair<string, JsonValue>[] members)
-    {
-        (Place Key, int Number)[] order = [.. members.Select(static (member, i) => (new Place(member.Key), i))];
-        order.AsSpan().Sort(members.AsSpan(), static (x, y) => x.Key.Compare(y.Key) is not 0 and int first ? first : x.Number - y.Number);
-        return [.. members.Where((member, i) => i + 1 == members.Length || members[i + 1].Key != member.Key)];
-    }
-
-    /// <summary>Of a key among others.</summary>
-    private readonly struct Place(string key) : IComparable<KeyValuePair<string, JsonValue>>
-    {
-        private readonly string _key = key;
-        private readonly int _bytes = Encoding.UTF8.GetByteCount(key);
-
-        public int Compare(Place other) => _bytes != other._bytes ? _bytes - other._bytes : Texts.Compare(_key, other._key);
-
-        public int CompareTo(KeyValuePair<string, JsonValue> other) => Compare(new Place(other.Key));
     }
 }

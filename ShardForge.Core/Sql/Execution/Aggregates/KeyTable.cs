@@ -1,0 +1,81 @@
+using System.Numerics;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Execution.Aggregates;
+
+/// <summary>Numbers different keys in the order in which they come, by a chained hash table. NULLs are equal to each other.</summary>
+/// <remarks>All keys lie in one array: a search allocates nothing, and the collector has no object for each.</remarks>
+internal sealed class KeyTable(BoundExpression[] keys)
+{
+    // Up to so many keys, chains are kept to one entry at the price of more buckets.
+    private const int SparseMax = 512, FirstCount = 2;
+
+    private readonly TypeFormat[] _formats = Array.ConvertAll(keys, static key => key.Type.Format);
+    private SqlValue[] _values = new SqlValue[FirstCount * keys.Length];
+    private (int Hash, int Next)[] _links = new (int, int)[FirstCount];
+    private int[] _buckets = new int[8 * FirstCount];       // numbers plus one, as in Next: zero ends a chain
+    private int _hash;
+
+    public int Count { get; private set; }
+
+    /// <summary>Of the row that was searched for last.</summary>
+    public SqlValue[] Key { get; } = new SqlValue[keys.Length];
+
+    /// <returns>Null: its key was not added.</returns>
+    public int? Find(SqlValue[] row, StatementRun run)
+    {
+        ulong hash = 0;
+        for (int i = 0; i < keys.Length; i++)
+        {
+            SqlValue value = keys[i].Evaluate(row, run);
+            value.CopyTo(ref Key[i]);
+            hash = unchecked((BitOperations.RotateLeft(hash, 29) ^ (value.IsNull ? 1 : (uint)_formats[i].Hash(value))) * 0x9E37_79B9_7F4A_7C15);
+        }
+
+        _hash = (int)(hash >> 32);
+        for (int next = _buckets[_hash & (_buckets.Length - 1)]; next != 0; next = _links[next - 1].Next)
+        {
+            if (_links[next - 1].Hash == _hash && IsKey(_values.AsSpan((next - 1) * keys.Length, keys.Length)))
+                return next - 1;
+        }
+
+        return null;
+    }
+
+    /// <summary>Gives <see cref="Key"/> the next number.</summary>
+    public void Add()
+    {
+        if (Count == _links.Length)
+        {
+            Array.Resize(ref _links, 2 * Count);
+            Array.Resize(ref _values, checked(2 * _values.Length));
+            _buckets = new int[(Count < SparseMax ? 16 : 2) * Count];
+            for (int i = 0; i < Count; i++)
+                Link(i);
+        }
+
+        Key.CopyTo(_values.AsSpan(Count * keys.Length));
+        _links[Count].Hash = _hash;
+        Link(Count++);
+    }
+
+    private void Link(int number)
+    {
+        ref int bucket = ref _buckets[_links[number].Hash & (_buckets.Length - 1)];
+        (_links[number].Next, bucket) = (bucket, number + 1);
+    }
+
+    private bool IsKey(ReadOnlySpan<SqlValue> other)
+    {
+        for (int i = 0; i < other.Length; i++)
+        {
+            SqlValue left = Key[i], right = other[i];
+            if (!left.IsIdentical(right) && (left.IsNull || right.IsNull || _formats[i].Compare(left, right) != 0))
+                return false;
+        }
+
+        return true;
+    }
+}

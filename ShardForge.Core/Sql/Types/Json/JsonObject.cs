@@ -1,0 +1,125 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Text;
+
+namespace ShardForge.Sql.Types.Json;
+
+/// <summary>Keys are sorted by length first, then by bytes: that is the order in which PostgreSQL shows them.</summary>
+internal sealed class JsonObject : JsonValue
+{
+    // Each search walks the text from its begin.
+    private const int SearchesOfTextMax = 8;
+
+    private readonly string? _text;
+    private Parts? _parts;
+    private int _searchCount;       // about right is enough
+
+    /// <summary><paramref name="members"/>: of a key that comes twice, the last one counts.</summary>
+    public JsonObject(IEnumerable<KeyValuePair<string, JsonValue>> members)
+    {
+        KeyValuePair<string, JsonValue>[] all = [.. members];
+        if (!AreAscending(all))
+            all = Sort(all);
+        _parts = new(all, DepthAround(all.Select(static member => member.Value)));
+    }
+
+    /// <summary>See <see cref="JsonValue.OfOwnText"/>.</summary>
+    public JsonObject(string text) => _text = text;
+
+    /// <summary>Null: it was not made of a text.</summary>
+    public int? TextLength => _text?.Length;
+
+    public IEnumerable<KeyValuePair<string, JsonValue>> Members => Parsed.Members;
+
+    public int Count => Parsed.Members.Length;
+
+    protected override int Depth => Parsed.Depth;
+
+    private Parts Parsed => _parts ??= ((JsonObject)JsonParser.Parse(_text!)).Parsed;
+
+    public override string TypeName => "object";
+
+    protected override int Rank => 5;
+
+    public bool TryGet(string key, [NotNullWhen(true)] out JsonValue? value)
+    {
+        if (_parts is null && ++_searchCount <= SearchesOfTextMax && JsonText.IsPlain(key))
+        {
+            value = JsonText.FindMember(_text, key) is [_, ..] member ? OfOwnText(member.ToString()) : null;
+            return value is not null;
+        }
+
+        int at = Parsed.Members.AsSpan().BinarySearch(new Place(key));
+        value = at < 0 ? null : Parsed.Members[at].Value;
+        return value is not null;
+    }
+
+    public override string ToString() => _text ?? base.ToString();
+
+    protected override int CompareSame(JsonValue other)
+    {
+        KeyValuePair<string, JsonValue>[] first = Parsed.Members, second = ((JsonObject)other).Parsed.Members;
+        int order = first.Length.CompareTo(second.Length);
+        for (int i = 0; order == 0 && i < first.Length; i++)
+        {
+            order = Texts.Compare(first[i].Key, second[i].Key);
+            if (order == 0)
+                order = first[i].Value.CompareTo(second[i].Value);
+        }
+
+        return order;
+    }
+
+    public override void Write(StringBuilder text)
+    {
+        if (_text is not null)
+        {
+            text.Append(_text);
+            return;
+        }
+
+        text.Append('{');
+        bool isFirst = true;
+        foreach ((string key, JsonValue value) in Parsed.Members)
+        {
+            if (!isFirst)
+                text.Append(", ");
+            isFirst = false;
+            JsonString.WriteQuoted(text, key);
+            text.Append(": ");
+            value.Write(text);
+        }
+
+        text.Append('}');
+    }
+
+    private static bool AreAscending(KeyValuePair<string, JsonValue>[] members)
+    {
+        for (int i = 1; i < members.Length; i++)
+        {
+            if (new Place(members[i - 1].Key).CompareTo(members[i]) >= 0)
+                return false;
+        }
+
+        return true;
+    }
+
+    private static KeyValuePair<string, JsonValue>[] Sort(KeyValuePair<string, JsonValue>[] members)
+    {
+        (Place Key, int Number)[] order = [.. members.Select(static (member, i) => (new Place(member.Key), i))];
+        order.AsSpan().Sort(members.AsSpan(), static (x, y) => x.Key.Compare(y.Key) is not 0 and int first ? first : x.Number - y.Number);
+        return [.. members.Where((member, i) => i + 1 == members.Length || members[i + 1].Key != member.Key)];
+    }
+
+    private sealed record Parts(KeyValuePair<string, JsonValue>[] Members, int Depth);
+
+    /// <summary>Of a key among others.</summary>
+    private readonly struct Place(string key) : IComparable<KeyValuePair<string, JsonValue>>
+    {
+        private readonly string _key = key;
+        private readonly int _bytes = Encoding.UTF8.GetByteCount(key);
+
+        public int Compare(Place other) => _bytes != other._bytes ? _bytes - other._bytes : Texts.Compare(_key, other._key);
+
+        public int CompareTo(KeyValuePair<string, JsonValue> other) => Compare(new Place(other.Key));
+    }
+}
