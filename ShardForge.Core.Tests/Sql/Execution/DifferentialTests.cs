@@ -1,5 +1,6 @@
 using System.Data.Common;
 using Npgsql;
+using ShardForge.Testing;
 using ShardForge.Tests.Sql.Planning;
 using ShardForge.Tests.Sql.Wire;
 
@@ -48,6 +49,28 @@ public sealed class DifferentialTests
             .Where(static error => error?.SqlState == "0A000").CountBy(static error => error!.Message))
             TestContext.Out.WriteLine($"refused {times} times: {feature}");
         Assert.That(found, Is.Empty, $"SHARDFORGE_SEED={seed}");
+    }
+
+    [Test]
+    public async Task Generated_reports_over_three_nodes_give_what_PostgreSQL_gives()
+    {
+        using PostgresServer? postgres = PostgresServer.TryStart();
+        if (postgres is null)
+            Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
+        (int seed, int count) = (Read("SHARDFORGE_SEED", 1), Read("SHARDFORGE_STATEMENTS", 120));
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using DbConnection ours = await cluster[1].Sql.OpenConnectionAsync(), theirs = postgres!.Connect();
+        foreach (string statement in ReportGenerator.Setup)
+            Assert.That(await CompareAsync(ours, theirs, statement), Is.Null);
+        ReportGenerator reports = new(seed);
+        for (int done = 0; done < count; done++)
+        {
+            await Outcome.OfAsync(ours, $"set work_mem = '{(done % 4 == 0 ? "64kB" : "64MB")}'");
+            string report = reports.Next();
+            Outcome expected = await Outcome.OfAsync(theirs, report), actual = await Outcome.OfAsync(ours, report);
+            Assert.That(expected.Error, Is.Null, report);
+            Assert.That(actual.ToString().Split('\n'), Is.EquivalentTo(expected.ToString().Split('\n')), $"SHARDFORGE_SEED={seed}\n{report}");
+        }
     }
 
     [TestCase("case when 1 > 2 then s else s::varchar(2) end", "s character varying(2)")]

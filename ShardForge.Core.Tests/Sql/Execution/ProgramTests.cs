@@ -2,6 +2,7 @@ using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -52,6 +53,24 @@ public sealed class ProgramTests
         Assert.That((partial[2].Integer, partial[3].Numeric.ToString()), Is.EqualTo((3L, "27")));
         for (int length = 0; length < program.Encoded!.Length; length++)
             Assert.That(ProgramCodec.TryDecode(program.Encoded[..length], CancellationToken.None), Is.Null);
+    }
+
+    [Test]
+    public async Task A_join_lets_another_node_send_only_the_rows_that_have_a_partner([Values] bool isOuter)
+    {
+        SlotValue column = new(SqlTypes.Int4, TypeModifier.None, 0), own = new(SqlTypes.Int8, TypeModifier.None, 1);
+        StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 2 };
+        JoinSide side = new(new ValuesNode([[new ConstantValue(SqlTypes.Int8, SqlValue.From(7L))]], [1]), [own], []);
+        using JoinTable table = await JoinTable.BuildAsync(side, keepsNullKeys: false, keepsOrder: false, run, new SqlValue[2]);
+        HashJoinNode join = new(new SingleRowNode(), [column], side, []) { KeepsProbe = isOuter };
+        RowProgram program = new(new RowDecoder(0, [], [new StoredField(2, column.Type, 0, SqlValue.Null)]), [],
+            new ProbeStage(join, table, side, new SqlValue[2], CollectStage.Instance), new SqlValue[2], run);
+
+        IScanResult there = ProgramCodec.TryDecode(program.Encoded!, CancellationToken.None)!.Begin();
+        for (long value = 1; value <= 10; value++)
+            there.Add([], RowEncoding.Encode(0, [2], [column.Type], [SqlValue.From(value)]));
+        Assert.That(ProgramCodec.DecodeRows(program, CollectStage.Instance, there.TryEncode()!).Select(static row => row[0].Integer),
+            Is.EqualTo(isOuter ? Enumerable.Range(1, 10) : [7]));
     }
 
     [Test]

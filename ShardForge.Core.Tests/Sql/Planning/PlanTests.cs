@@ -46,6 +46,8 @@ public sealed partial class PlanTests
     [TestCase("select * from a where s is null or s = 's7' order by id limit 3")]
     [TestCase("select * from a where s ~ '^s299+[0-5]'")]
     [TestCase("select * from a where (s = 's7') = true")]
+    [TestCase("select * from a, b where a.k = b.id and ((a.s = 's7' and b.n > 1) or (a.s = 's8' and b.k is null))")]
+    [TestCase("select * from a where s is not distinct from 's7'")]
     public async Task Selective_query_reads_few_rows(string query)
     {
         string plan = await AskAsync($"explain analyze {query}");
@@ -56,6 +58,7 @@ public sealed partial class PlanTests
     [TestCase("select * from a where (id = $2 or $2 is null) and ($1 = '' or s = $1) order by k limit 5")]
     [TestCase("select count(*) from a where s = coalesce($1, s)")]
     [TestCase("select * from a where s like $1 || '%' order by id")]
+    [TestCase("select * from a where $1 is not distinct from s")]
     [TestCase("select id from a union all select id from b order by id desc limit 5")]
     [TestCase("select * from (select s from a union all select $1 union all select s from a where k > 1) u order by s limit 5")]
     public async Task Prepared_query_reads_few_rows_where_its_values_allow_that(string query)
@@ -80,6 +83,52 @@ public sealed partial class PlanTests
         Assert.That(plan, Does.Not.Contain("Materialized Loop"));
     }
 
+    [TestCase("select s from (select * from a) v where s > 's998'", "Index Only Scan", 1)]
+    [TestCase("select from b where id = 1 and exists (select * from a where s > b.n::text)", "Index Only Scan", 1)]
+    [TestCase("select rank() over w, lag(s) over w, count(*) over (partition by k) from a window w as (partition by k order by s)", "Sort", 1)]
+    [TestCase("select count(*) from a join b on b.k = a.k where a.id = 7", "Hash Join", 1)]
+    public async Task Plan_has_a_step_so_often(string query, string step, int count)
+    {
+        string plan = await AskAsync($"explain {query}");
+        Assert.That(plan.AsSpan().Count(step), Is.EqualTo(count), plan);
+    }
+
+    [Test]
+    public async Task Correlated_query_runs_once_for_the_same_outer_values()
+    {
+        string plan = await AskAsync("explain analyze select (select max(n) from b where b.k < v.r) from (select id % 3 r from a offset 0) v");
+        Assert.That(plan, Does.Match(@"Aggregate.*loops=\d\d?\)"));
+    }
+
+    // Each look-up is expected to read one row, and reads hundreds.
+    [Test]
+    public async Task Look_up_turns_to_its_table_when_it_has_cost_more_than_expected()
+    {
+        string plan = await AskAsync("create table skewed (g int, id int, n int, primary key (g, id))",
+            "insert into skewed select least(i, 2000), i, i from generate_series(1, 4000) i", "analyze skewed",
+            "explain analyze select (select sum(n) from skewed where g = 2000 + a.id * 0 and n > a.id % 2) from a where id <= 50");
+        Assert.That(plan, Does.Match(@"Key Range Scan on skewed.*loops=\d\)"));
+    }
+
+    [Test]
+    public async Task Aggregate_that_holds_more_than_the_session_may_spills_or_is_refused()
+    {
+        using TempFolder folder = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { DataDirectory = folder, ShardCount = 1, Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } });
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        Task<string> OfAsync(string call) => SqlAnswers.AnswerAsync(
+            connection, $"select {call} from generate_series(1, 3000) i, repeat((i % 2000)::text, 2000) s");
+
+        Assert.That(await OfAsync("count(distinct s)"), Does.EndWith("\n2000"));
+        Assert.That(await OfAsync("(array_agg(i order by s desc, i))[2]"), Does.EndWith("\n2999"));
+        Assert.That(await OfAsync("cardinality(array_agg(s))"), Is.EqualTo("ERROR 53200"));
+        Assert.That(await OfAsync("length(string_agg(s, ''))"), Is.EqualTo("ERROR 53200"));
+        await SqlAnswers.AnswerAsync(connection, "set temp_file_limit = 8");
+        Assert.That(await OfAsync("count(distinct s)"), Is.EqualTo("ERROR 53400"));
+        Assert.That(await OfAsync("sum(i order by s)"), Is.EqualTo("ERROR 53400"));
+    }
+
     [GeneratedRegex(@"Seq Scan.*loops=(\d+)")]
     private static partial Regex FullScans();
 
@@ -90,6 +139,7 @@ public sealed partial class PlanTests
     [TestCase("select * from a full join b using (k)")]
     [TestCase("select * from a left join b on a.id = b.id and b.k > 5")]
     [TestCase("select k, count(*), string_agg(s, ',' order by s) from a group by k")]
+    [TestCase("select k % 600, count(distinct id % 7), array_agg(distinct id % 3), sum(distinct id % 4) from a group by 1")]
     [TestCase("select k in (select k from b), (select sum(n) from b where b.k = a.k) from a")]
     [TestCase("with w as (select * from a) select w.s, rank() over (partition by v.k order by v.id) from w join w v on v.k = w.id")]
     public async Task Query_gives_the_same_rows_when_it_spills(string query)

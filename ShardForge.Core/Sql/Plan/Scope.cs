@@ -15,12 +15,16 @@ namespace ShardForge.Sql.Plan;
 /// inner side of a join.</remarks>
 internal sealed class RowLayout
 {
+    private HashSet<int>? _unread;
+
     public int Count { get; private set; }
 
-    /// <summary>See <see cref="ReadPlaces"/>; null: any may be.</summary>
-    public IReadOnlySet<int>? Read { get; set; }
-
     public int Allocate() => Count++;
+
+    public bool IsUnread(int slot) => _unread?.Contains(slot) == true;
+
+    /// <summary>Of those that were given out so far; see <see cref="ReadPlaces"/>.</summary>
+    public void KeepOnly(HashSet<int> read) => _unread = [.. Enumerable.Range(0, Count).Where(slot => !read.Contains(slot))];
 }
 
 /// <summary>A column that a name can mean. It gets its place when it is first used, so scans read only what somebody wants.</summary>
@@ -83,7 +87,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public int UsedSlot => Original?.UsedSlot ?? _slot;
 
     /// <summary>The same once the statement is planned; -1: also if all who have asked turned out not to need it.</summary>
-    public int FilledSlot => layout.Read?.Contains(UsedSlot) == false ? -1 : UsedSlot;
+    public int FilledSlot => layout.IsUnread(UsedSlot) ? -1 : UsedSlot;
 
     public int Slot => Original?.Slot ?? (_slot >= 0 ? _slot : _slot = layout.Allocate());
 }

@@ -70,7 +70,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
 
         if (plan.Changes.Count > 0 || plan.HoldsWritesBack)
             query = query with { Node = new ChangesNode(query.Node, plan.Changes) };
-        plan.Layout.Read = statement is Query ? ReadPlaces.Of(query) : null;
+        if (statement is Query && ReadPlaces.Of(query) is { } read)
+            plan.Layout.KeepOnly(read);
 
         // What nothing has given a type is text.
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];

@@ -336,10 +336,10 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         }
 
         BigInteger digits = Digits;
-        while (places > 0 && BigInteger.DivRem(digits, 10, out BigInteger rest) is var shorter && rest.IsZero)
+        for (int step = 1 << BitOperations.Log2((uint)places); step > 0; step /= 2)
         {
-            digits = shorter;
-            places--;
+            if (step <= places && BigInteger.DivRem(digits, PowerOfTen(step), out BigInteger rest) is var shorter && rest.IsZero)
+                (digits, places) = (shorter, places - step);
         }
 
         return Create(digits, places);

@@ -91,7 +91,7 @@ internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, 
 internal sealed class DistinctTestValue(BoundExpression left, BoundExpression right, BoundExpression equality, bool isNegated)
     : BoundExpression(SqlTypes.Boolean)
 {
-    private readonly bool _isNegated = isNegated;
+    public bool IsNegated { get; } = isNegated;
 
     public override IReadOnlyList<BoundExpression> Operands { get; } = [left, right, equality];
 
@@ -100,8 +100,8 @@ internal sealed class DistinctTestValue(BoundExpression left, BoundExpression ri
         bool leftIsNull = Operands[0].Evaluate(row, run).IsNull;
         bool rightIsNull = Operands[1].Evaluate(row, run).IsNull;
         bool isDistinct = leftIsNull || rightIsNull ? leftIsNull != rightIsNull : !Operands[2].Evaluate(row, run).Boolean;
-        return SqlValue.From(isDistinct != _isNegated);
+        return SqlValue.From(isDistinct != IsNegated);
     }
 
-    protected override bool HasSameData(BoundExpression other) => ((DistinctTestValue)other)._isNegated == _isNegated;
+    protected override bool HasSameData(BoundExpression other) => ((DistinctTestValue)other).IsNegated == IsNegated;
 }

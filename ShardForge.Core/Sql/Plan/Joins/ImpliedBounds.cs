@@ -34,6 +34,7 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
     /// <remarks><code>
     /// $1 is null or a = $1       a = $1              unless $1 is null
     /// a = coalesce($1, a)        a = $1              unless $1 is null
+    /// a is not distinct from $1  a = $1              unless $1 is null
     /// a like $1                  a between two texts unless the pattern may begin with anything
     /// </code></remarks>
     public (BoundExpression Unless, IReadOnlyList<BoundExpression> Implied)? FindOptional(BoundExpression condition)
@@ -42,6 +43,12 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
         {
             return (new LogicValue(isAnd: false, [.. parts[true]]),
                 parts[false].ToArray() is var rest && rest is [var only] ? Conjunction.Split(only) : [new LogicValue(isAnd: false, rest)]);
+        }
+
+        if (condition is DistinctTestValue { IsNegated: true, Operands: [_, _, var equality] }
+            && Comparison.Of(equality, item.Owns) is { Value: { Type.IsRow: false } other } && item.IsFree(other))
+        {
+            return (new NullTestValue(other, isNegated: false), [equality]);
         }
 
         return Comparison.Of(condition, item.Owns) switch

@@ -9,7 +9,7 @@ internal static class SilentFunctions
     private static readonly string[] s_signatures =
     [
         // Where a connection comes from. A session inside the process has no address.
-        "inet_client_addr() text", "inet_client_port() int4", "inet_server_addr() text", "inet_server_port() int4",
+        "inet_client_addr() inet", "inet_client_port() int4", "inet_server_addr() inet", "inet_server_port() int4",
 
         // Sizes and files: tables share those of their shards.
         "pg_relation_size(regclass) int8", "pg_relation_size(regclass, text) int8", "pg_table_size(regclass) int8",

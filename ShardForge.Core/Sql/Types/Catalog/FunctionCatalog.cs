@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using ShardForge.Sql.SystemCatalog.Functions;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Json;
@@ -41,6 +42,9 @@ internal sealed class FunctionCatalog
     }
 
     public static FunctionCatalog BuiltIn { get; } = new();
+
+    /// <summary>What <see cref="OverloadResolver"/> has found for built-in types, of which there are only so many pairs.</summary>
+    public ConcurrentDictionary<(string Symbol, SqlType? Left, SqlType Right), ResolvedFunction> ResolvedOperators { get; } = new();
 
     public IEnumerable<SqlFunction> AllFunctions => _functions.Values.SelectMany(each => each);
 

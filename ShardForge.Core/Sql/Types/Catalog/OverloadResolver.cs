@@ -34,10 +34,15 @@ internal static class OverloadResolver
     /// <exception cref="SqlException">42883: there is none; 42725: there are several.</exception>
     public static ResolvedFunction ResolveOperator(FunctionCatalog table, string symbol, SqlType? left, SqlType right, int position)
     {
+        if (table.ResolvedOperators.TryGetValue((symbol, left, right), out ResolvedFunction? known))
+            return known;
         SqlType[] arguments = left is null ? [right] : [left, right];
         List<Candidate> candidates = Fit(table.GetOperators(symbol).Where(each => each.Arguments.Count == arguments.Length), arguments);
-        return ChooseLikeOther(candidates, arguments) ?? Choose(candidates, arguments, out bool isAmbiguous)
+        ResolvedFunction found = ChooseLikeOther(candidates, arguments) ?? Choose(candidates, arguments, out bool isAmbiguous)
             ?? throw Missing("operator", left is null ? $"{symbol} {right}" : $"{left} {symbol} {right}", isAmbiguous, position);
+        if (Array.TrueForAll(arguments, static type => SqlTypes.TryGet(type.Oid, out SqlType? builtIn) && ReferenceEquals(builtIn, type)))
+            table.ResolvedOperators[(symbol, left, right)] = found;
+        return found;
     }
 
     private static SqlException Missing(string kind, string call, bool isAmbiguous, int position)
