@@ -69,7 +69,7 @@ public sealed class DifferentialTests
             string report = reports.Next();
             Outcome expected = await Outcome.OfAsync(theirs, report), actual = await Outcome.OfAsync(ours, report);
             Assert.That(expected.Error, Is.Null, report);
-            Assert.That(actual.ToString().Split('\n'), Is.EquivalentTo(expected.ToString().Split('\n')), $"SHARDFORGE_SEED={seed}\n{report}");
+            Assert.That(actual.ToString().Split('\n'), Is.EquivalentTo(expected.ToString().Split('\n')), $"seed {seed}: {report}");
         }
     }
 

@@ -85,7 +85,8 @@ public sealed partial class PlanTests
 
     [TestCase("select s from (select * from a) v where s > 's998'", "Index Only Scan", 1)]
     [TestCase("select from b where id = 1 and exists (select * from a where s > b.n::text)", "Index Only Scan", 1)]
-    [TestCase("select rank() over w, lag(s) over w, count(*) over (partition by k) from a window w as (partition by k order by s)", "Sort", 1)]
+    [TestCase("select rank() over w, lag(s) over w, count(*) over (partition by k) from a window w as (partition by k order by s)",
+        "Sort", 1)]
     [TestCase("select count(*) from a join b on b.k = a.k where a.id = 7", "Hash Join", 1)]
     public async Task Plan_has_a_step_so_often(string query, string step, int count)
     {
@@ -96,7 +97,8 @@ public sealed partial class PlanTests
     [Test]
     public async Task Correlated_query_runs_once_for_the_same_outer_values()
     {
-        string plan = await AskAsync("explain analyze select (select max(n) from b where b.k < v.r) from (select id % 3 r from a offset 0) v");
+        string plan = await AskAsync(
+            "explain analyze select (select max(n) from b where b.k < v.r) from (select id % 3 r from a offset 0) v");
         Assert.That(plan, Does.Match(@"Aggregate.*loops=\d\d?\)"));
     }
 

@@ -15,7 +15,8 @@ internal sealed class ReportGenerator(int seed)
     public static IEnumerable<string> Setup => s_tables.SelectMany(static table => (string[])[
         $"create table {table.Name} (id int primary key, k int, j bigint, n numeric(8, 2), s varchar(20), t timestamptz, o jsonb)",
         $"""
-        insert into {table.Name} select i, nullif(i * 7 % {table.Rows / 2}, 3), nullif(i * 13 % 11, 5), case when i % 17 > 0 then i % 97 / 4.0 end,
+        insert into {table.Name} select i, nullif(i * 7 % {table.Rows / 2}, 3), nullif(i * 13 % 11, 5),
+            case when i % 17 > 0 then i % 97 / 4.0 end,
             case when i % 19 > 0 then (array['ab', 'abcdefghij', 'ä', '', '€x', 'abcdefghik'])[1 + i % 6] || i % 23 end,
             timestamptz '2024-03-01Z' + i % 211 * interval '5 hours', jsonb_build_object('a', i % 5, 'bc', array['x,"', 'y' || i % 3])
         from generate_series(1, {table.Rows}) i
@@ -34,7 +35,8 @@ internal sealed class ReportGenerator(int seed)
         }
 
         string rows = $"from {Relation(1 + _random.Next(2))} z";
-        return with + Pick($"select count(*) {rows}", $"select j, sum(n), max(s) {rows} group by 1", $"select count(distinct k), min(t) {rows}",
+        return with + Pick($"select count(*) {rows}", $"select j, sum(n), max(s) {rows} group by 1",
+            $"select count(distinct k), min(t) {rows}",
             $"select count(*), md5(string_agg(r::text, '' order by r::text)) from (select {Columns} {rows}) r");
     }
 
@@ -55,9 +57,10 @@ internal sealed class ReportGenerator(int seed)
         return _random.Next(12) switch
         {
             0 => $"(select * {from} where {InnerQuery(x)})",
-            1 => $"(select {Columns} {from} {Pick("union all", "union", "except")} select {Columns} from {Table()} {y} where {Condition(y)})",
-            2 or 3 => $"(select k, j, {Number()}::numeric(20, 2) n, {Pick("min(s)", "left(string_agg(distinct s, ''), 12)")} s, max(t) t {from} "
-                + $"group by {Pick("k, j", "rollup (j, k)", "k, j, t::date")})",
+            1 => $"(select {Columns} {from} {Pick("union all", "union", "except")} "
+                + $"select {Columns} from {Table()} {y} where {Condition(y)})",
+            2 or 3 => $"(select k, j, {Number()}::numeric(20, 2) n, {Pick("min(s)", "left(string_agg(distinct s, ''), 12)")} s, "
+                + $"max(t) t {from} group by {Pick("k, j", "rollup (j, k)", "k, j, t::date")})",
             4 => $"(select distinct k % 7 k, j, n, left(s, 2) s, date_trunc('week', t) t {from})",
             5 => $"(select distinct on (k) {Columns} {from} order by k, {Pick("n desc, s, j, t", "s desc nulls last, t, n, j")})",
             6 => "(select k, rank() over w j, sum(n) over (partition by j) n, min(s) over w s, t "
@@ -86,7 +89,8 @@ internal sealed class ReportGenerator(int seed)
             $"{x}.k in (select k from {Table()} {y} where {Condition(y)})", $"{x}.n > all (select n {rows})");
     }
 
-    private string Condition(string x) => Pick($"{x}.j < {_random.Next(11)}", $"{x}.k % 3 = 1", $"{x}.n > {_random.Next(24)}", $"{x}.k is null",
+    private string Condition(string x) => Pick(
+        $"{x}.j < {_random.Next(11)}", $"{x}.k % 3 = 1", $"{x}.n > {_random.Next(24)}", $"{x}.k is null",
         $"{x}.s like 'ab%'", $"{x}.t > timestamptz '2024-03-08' + interval '{_random.Next(30)} days'", $"{x}.t::date = '2024-03-10'",
         $"{x}.t < now() - interval '1 day'", $"{x}.j in (1, 2, 3)", $"{x}.k < {_random.Next(200)}");
 }

@@ -57,7 +57,9 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
             }
 
             IEnumerable<SqlValue[]> all = groups.InOrder.Select(group => group.Finish(packer));
-            foreach (List<SqlValue[]> rows in InBatches(spilled is null ? all : all.Concat(ReadSpilled(spilled, memory, run, seed.Length)), run))
+            if (spilled is not null)
+                all = all.Concat(ReadSpilled(spilled, memory, run, seed.Length));
+            foreach (List<SqlValue[]> rows in InBatches(all, run))
                 yield return rows;
         }
         finally

@@ -43,7 +43,8 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
             }
         }
 
-        foreach (List<SqlValue[]> rows in InBatches(tables.SelectMany(static table => table.InOrder).Select(group => group.Finish(packer)), run))
+        IEnumerable<GroupState> all = tables.SelectMany(static table => table.InOrder);
+        foreach (List<SqlValue[]> rows in InBatches(all.Select(group => group.Finish(packer)), run))
             yield return rows;
 
         GroupState Begin(int number, SqlValue[] row, SqlValue[] values)

@@ -33,7 +33,8 @@ internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, Boun
                 sorter.Add(packer is null ? row : Pack(packer, row, run));
         }
 
-        IEnumerable<SqlValue[]> sorted = packer is null ? sorter.Read() : sorter.Read().Select(row => packer.Unpack(row.AsSpan(keys.Count)));
+        IEnumerable<SqlValue[]> sorted =
+            packer is null ? sorter.Read() : sorter.Read().Select(row => packer.Unpack(row.AsSpan(keys.Count)));
         foreach (List<SqlValue[]> rows in InBatches(sorted, run))
             yield return rows;
     }

@@ -30,8 +30,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         ComputeAsync(input.ReadAsync(run, seed), run);
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        stage.ApplyAsync(ComputeAsync(
-            queries.Any(static query => query.HasSideEffects) ? input.ReadAsync(run, seed) : input.ReadInAnyOrderAsync(run, seed), run), run);
+        queries.Any(static query => query.HasSideEffects)
+            ? base.RunThroughAsync(stage, run, seed) : stage.ApplyAsync(ComputeAsync(input.ReadInAnyOrderAsync(run, seed), run), run);
 
     private async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {

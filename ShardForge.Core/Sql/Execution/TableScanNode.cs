@@ -273,14 +273,14 @@ internal sealed class TableScanNode : PlanNode
             asked[i].Value.Value = values[i];
         List<SqlValue[]> joined = new(seeds.Count);
         int foundCount = 0;
+        bool fillsSeeds = _range.IsSingle && !(isOuter && HasFilter);       // else they may be needed again
         for (int i = 0, next = 0; i < seeds.Count; i++)
         {
             int before = joined.Count;
             for (; next < wanted.Count && wanted[next].Seed == i; next++)
             {
-                // A row that is not needed again spares a copy.
-                bool isLastUse = _range.IsSingle && !(isOuter && HasFilter);
-                if (wanted[next].Value.Value is { } value && Fill(isLastUse ? seeds[i] : Copy(seeds[i]), wanted[next].Key, value, run) is { } row)
+                (byte[] key, StrongBox<byte[]?> stored, _) = wanted[next];
+                if (stored.Value is { } value && Fill(fillsSeeds ? seeds[i] : Copy(seeds[i]), key, value, run) is { } row)
                     joined.Add(row);
             }
 

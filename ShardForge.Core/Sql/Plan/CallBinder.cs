@@ -140,7 +140,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
                 CheckDistinct(call, arguments, order);
 
             // Equal values are found by sorting in PostgreSQL, which shows in lists.
-            if (call.IsDistinct && order.Length == 0 && function.Function.Name != "count" && arguments is [{ Type.Format.HasOrder: true }, ..])
+            if (call.IsDistinct && order.Length == 0 && call.Name.Name != "count" && arguments is [{ Type.Format.HasOrder: true }, ..])
                 order = [new SortKey(arguments[0], IsDescending: false, IsNullsFirst: false)];
             AggregateCall aggregate = new()
             {

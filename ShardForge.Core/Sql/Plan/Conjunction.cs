@@ -23,8 +23,8 @@ internal static class Conjunction
             : [.. common, new LogicValue(isAnd: false, [.. choices.Select(static choice => Of(choice))])];
     }
 
-    /// <summary>What an OR asks of some places alone: <c>a = 1 or a = 2</c> of <c>(a = 1 and b) or (a = 2 and c)</c>. It cannot fail.</summary>
-    /// <returns>Null: one of its choices asks nothing of them.</returns>
+    /// <summary>What an OR asks of some places alone: <c>a = 1 or a = 2</c> of <c>(a = 1 and b) or (a = 2 and c)</c>.</summary>
+    /// <returns>A test that cannot fail; null: one of its choices asks nothing of them.</returns>
     public static BoundExpression? Weaken(BoundExpression condition, Func<int, bool> isMeant)
     {
         if (condition is not LogicValue logic)
@@ -37,7 +37,8 @@ internal static class Conjunction
     private static bool IsPlainTest(BoundExpression test) =>
         test is NullTestValue or FunctionValue { Function: { Name: "=" or "<>" or "<" or "<=" or ">" or ">=", Schema: null } }
         && test.Operands.All(static operand => !operand.Type.IsRow && !operand.Type.IsArray
-            && (operand is CastValue { IsRelabelling: true } cast ? cast.Operand : operand) is SlotValue or ConstantValue or ParameterValue);
+            && (operand is CastValue { IsRelabelling: true } cast ? cast.Operand : operand)
+                is SlotValue or ConstantValue or ParameterValue);
 
     public static BoundExpression Of(IReadOnlyList<BoundExpression> parts) =>
         parts is [var only] ? only : new LogicValue(isAnd: true, parts);

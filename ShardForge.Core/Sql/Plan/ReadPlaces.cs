@@ -4,8 +4,8 @@ using ShardForge.Sql.Plan.Expressions;
 namespace ShardForge.Sql.Plan;
 
 /// <summary>Finds the places of the row on which the result of a planned query depends.</summary>
-/// <remarks>Views and inner queries name more columns than their readers want, and <c>exists (select * …)</c> wants none. These are neither
-/// decoded nor hashed, and an index that has the others is enough.</remarks>
+/// <remarks>Views and inner queries name more columns than their readers want, and <c>exists (select * …)</c> wants none. These are
+/// neither decoded nor hashed, and an index that has the others is enough.</remarks>
 internal static class ReadPlaces
 {
     /// <returns>Null: all that were named, as far as is known.</returns>

@@ -30,7 +30,8 @@ internal static class ErrorTranslation
         LimitExceededException { Limit: nameof(Limits.TransactionBytesMax) } large => new SqlException(SqlState.LimitExceeded,
             $"the transaction would write more than {large.Maximum:N0} bytes (Limits.TransactionBytesMax)", innerException: error)
         {
-            Hint = "Write in several transactions. INSERT and COPY take any amount where the same transaction has created or truncated the table.",
+            Hint = "Write in several transactions. INSERT and COPY take any amount "
+                + "where the same transaction has created or truncated the table.",
         },
         LimitExceededException => new SqlException(SqlState.LimitExceeded, error.Message, innerException: error),
         CorruptionException => new SqlException(RuntimeState.DataCorrupted, error.Message, innerException: error),

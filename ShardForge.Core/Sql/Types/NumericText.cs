@@ -12,7 +12,8 @@ internal static class NumericText
     public static string Format(BigInteger digits, int places)
     {
         BigInteger size = BigInteger.Abs(digits);
-        string text = size <= ulong.MaxValue ? ((ulong)size).ToString(CultureInfo.InvariantCulture) : size.ToString(CultureInfo.InvariantCulture);
+        string text = size <= ulong.MaxValue
+            ? ((ulong)size).ToString(CultureInfo.InvariantCulture) : size.ToString(CultureInfo.InvariantCulture);
         if (places > 0)
         {
             text = text.PadLeft(places + 1, '0');

@@ -114,7 +114,8 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     private static bool TryExtend(ref SqlNumeric value, Scale from, Scale to)
     {
-        if (to.Places - from.Places >= s_smallPowers.Length || !TryMultiply(value.Bits, s_smallPowers[to.Places - from.Places], out long digits))
+        int added = to.Places - from.Places;
+        if (added >= s_smallPowers.Length || !TryMultiply(value.Bits, s_smallPowers[added], out long digits))
             return false;
         value = new SqlNumeric(digits, to);
         return true;

@@ -65,7 +65,7 @@ internal sealed class GroupState
             ((PartialAccumulator)_accumulators[i]).Merge(row[at].Integer, row[at + 1]);
     }
 
-    /// <summary>No group that was begun before gets a row afterwards. <paramref name="packer"/>: has made its row; null: none has.</summary>
+    /// <summary>No group that is begun by now gets a row afterwards. <paramref name="packer"/>: has made its row, if one has.</summary>
     public SqlValue[] Finish(RowPacker? packer = null)
     {
         _memory?.Settle();

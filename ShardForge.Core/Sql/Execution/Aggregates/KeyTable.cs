@@ -31,7 +31,8 @@ internal sealed class KeyTable(BoundExpression[] keys)
         {
             SqlValue value = keys[i].Evaluate(row, run);
             value.CopyTo(ref Key[i]);
-            hash = unchecked((BitOperations.RotateLeft(hash, 29) ^ (value.IsNull ? 1 : (uint)_formats[i].Hash(value))) * 0x9E37_79B9_7F4A_7C15);
+            uint part = value.IsNull ? 1 : (uint)_formats[i].Hash(value);
+            hash = unchecked((BitOperations.RotateLeft(hash, 29) ^ part) * 0x9E37_79B9_7F4A_7C15);
         }
 
         _hash = (int)(hash >> 32);

@@ -50,7 +50,8 @@ internal sealed class JoinTable : IDisposable
 
     /// <remarks><paramref name="keepsNullKeys"/>: rows that can match nothing are among the <see cref="Entries"/>, too.
     /// <paramref name="keepsOrder"/>: rows are added in the order in which the side gives them to an ordinary reader.</remarks>
-    public static async ValueTask<JoinTable> BuildAsync(JoinSide side, bool keepsNullKeys, bool keepsOrder, StatementRun run, SqlValue[] seed)
+    public static async ValueTask<JoinTable> BuildAsync(
+        JoinSide side, bool keepsNullKeys, bool keepsOrder, StatementRun run, SqlValue[] seed)
     {
         JoinTable table = new(side, run);
         try

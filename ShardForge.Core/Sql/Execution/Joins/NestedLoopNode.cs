@@ -24,7 +24,8 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
         ? left.ReadAsync(run, seed).SelectMany(static rows => rows).SelectMany(row => right.ReadThroughAsync(stage, run, row))
         : stage.ApplyAsync(JoinAsync(left.ReadInAnyOrderAsync(run, seed), isInAnyOrder: true, run), run);
 
-    private async IAsyncEnumerable<List<SqlValue[]>> JoinAsync(IAsyncEnumerable<List<SqlValue[]>> outer, bool isInAnyOrder, StatementRun run)
+    private async IAsyncEnumerable<List<SqlValue[]>> JoinAsync(
+        IAsyncEnumerable<List<SqlValue[]>> outer, bool isInAnyOrder, StatementRun run)
     {
         await foreach (List<SqlValue[]> rows in outer.ConfigureAwait(false))
         {
@@ -39,18 +40,19 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
             foreach (SqlValue[] row in rows)
             {
                 await run.YieldIfDue();
-                int before = joined.Count;
+                int? before = joined.Count;     // null: rows have left since
                 AdaptiveLookupNode? lookup = right as AdaptiveLookupNode;
                 if (lookup?.TryAddMatches(run, row, isInAnyOrder, joined) != true)
                 {
-                    await foreach (List<SqlValue[]> matches in
-                        (isInAnyOrder && lookup is not null ? right.ReadInAnyOrderAsync(run, row) : right.ReadAsync(run, row)).ConfigureAwait(false))
+                    IAsyncEnumerable<List<SqlValue[]>> inner =
+                        isInAnyOrder && lookup is not null ? right.ReadInAnyOrderAsync(run, row) : right.ReadAsync(run, row);
+                    await foreach (List<SqlValue[]> matches in inner.ConfigureAwait(false))
                     {
                         joined.AddRange(matches);
                         if (joined.Count < BatchRowsMax)
                             continue;
                         yield return joined;
-                        (joined, before) = ([], -1);
+                        (joined, before) = ([], null);
                     }
                 }
 

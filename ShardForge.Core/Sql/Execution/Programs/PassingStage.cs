@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -13,6 +14,12 @@ internal abstract record PassingStage(RowStage Next) : RowStage
 
     public override IEnumerable<BoundExpression> Demands => Next.Demands;
 
+    protected RowSink BeginNext(StatementRun run)
+    {
+        StackGuard.Check();
+        return Next.Begin(run);
+    }
+
     protected abstract class PassingSink(RowSink next) : RowSink
     {
         protected RowSink Next { get; } = next;
@@ -26,7 +33,7 @@ internal abstract record PassingStage(RowStage Next) : RowStage
 /// <summary>Hands on the rows for which conditions hold.</summary>
 internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, RowStage Next) : PassingStage(Next)
 {
-    public override RowSink Begin(StatementRun run) => new Sink(Conditions, Next.Begin(run), run);
+    public override RowSink Begin(StatementRun run) => new Sink(Conditions, BeginNext(run), run);
 
     private sealed class Sink(IReadOnlyList<BoundExpression> conditions, RowSink next, StatementRun run) : PassingSink(next)
     {
@@ -41,11 +48,12 @@ internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, Ro
 /// <summary>Computes values of a row, and puts them into places of a copy of <paramref name="Seed"/>; null: of the row itself.</summary>
 internal sealed record ProjectStage(BoundExpression[] Values, int[] Slots, SqlValue[]? Seed, RowStage Next) : PassingStage(Next)
 {
-    public override IEnumerable<BoundExpression> Demands => Next.Demands
-        .Select(demand => SlotFinder.Replace(demand, slot => Array.IndexOf(Slots, slot) is >= 0 and int at ? Values[at] as SlotValue : null))
-        .OfType<BoundExpression>();
+    public override IEnumerable<BoundExpression> Demands =>
+        Next.Demands.Select(demand => SlotFinder.Replace(demand, SourceOf)).OfType<BoundExpression>();
 
-    public override RowSink Begin(StatementRun run) => new Sink(Values, Slots, Seed is null ? null : [.. Seed], Next.Begin(run), run);
+    public override RowSink Begin(StatementRun run) => new Sink(Values, Slots, Seed is null ? null : [.. Seed], BeginNext(run), run);
+
+    private SlotValue? SourceOf(int slot) => Values.ElementAtOrDefault(Array.IndexOf(Slots, slot)) as SlotValue;
 
     private sealed class Sink(BoundExpression[] values, int[] slots, SqlValue[]? own, RowSink next, StatementRun run) : PassingSink(next)
     {

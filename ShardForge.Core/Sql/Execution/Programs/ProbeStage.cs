@@ -22,13 +22,14 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
     public override IEnumerable<BoundExpression> Demands => Join.KeepsProbe || Table.Count > DemandedKeysMax
         ? Next.Demands : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.Demands);
 
-    public override RowSink Begin(StatementRun run) => new Sink(this, Next.Begin(run), run);
+    public override RowSink Begin(StatementRun run) => new Sink(this, BeginNext(run), run);
 
     // key = any (those of the table)
     private ArrayComparisonValue? TryDemand(BoundExpression key, int at)
     {
         SqlType type = Build.Keys[at].Type;
-        SqlFunction? equal = FunctionCatalog.BuiltIn.GetOperators("=").FirstOrDefault(each => each.Arguments.SequenceEqual([key.Type, type]));
+        SqlFunction? equal =
+            FunctionCatalog.BuiltIn.GetOperators("=").FirstOrDefault(each => each.Arguments.SequenceEqual([key.Type, type]));
         if (equal is null || key is not (SlotValue or CastValue { IsRelabelling: true, Operand: SlotValue }))
             return null;
         ConstantValue keys = new(type.Array, SqlValue.From(SqlArray.Of(type, [.. Table.Entries.Select(entry => entry[at])])));

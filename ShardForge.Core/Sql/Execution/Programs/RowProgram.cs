@@ -29,14 +29,11 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
     // A stage that cannot travel runs here, on the rows that the other node's filter has passed.
     private Traveller Travelling => field ??= ProgramCodec.TryEncode(this, Stage) is { } whole ? new(whole, Stage)
-        : new(Stage is null ? null : TryEncodeFilter([.. Filter, .. Stage.Demands.Where(demand => SlotFinder.All([demand]).All(Decoder.Fills))])
-            ?? TryEncodeFilter(Filter), CollectStage.Instance);
+        : new(Stage is null ? null : TryEncodeFilter([.. Filter, .. Demands]) ?? TryEncodeFilter(Filter), CollectStage.Instance);
 
-    // The columns that the filter reads, and those that are decoded only for rows that have passed it.
-    private Halves Split => field ??= Decoder.Stored.ToLookup(stored => Array.Exists(
-        Filter, condition => SlotFinder.Any(condition, place => place == stored.Place))) is var isRead && Filter.Length > 0 && isRead[false].Any()
-            ? new(Decoder with { Stored = [.. isRead[true]] }, new RowDecoder(Decoder.PrefixBytes, [], [.. isRead[false]]))
-            : new(Decoder, null);
+    private IEnumerable<BoundExpression> Demands => Stage!.Demands.Where(demand => SlotFinder.All([demand]).All(Decoder.Fills));
+
+    private Halves Split => field ??= SplitDecoder();
 
     public IScanResult Begin() => IsGuest ? new GuestPage(this) : new Page(this);
 
@@ -45,12 +42,23 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
         IEnumerable<SqlValue[]> rows = ProgramCodec.DecodeRows(this, Travelling.Stage, result.ToArray());
         return new Page(this)
         {
-            Received = Travelling.Stage is CollectStage ? Stage!.Apply(rows, Run) : [[.. rows.Select(static row => row.AsSpan().ToArray())]],
+            Received = Travelling.Stage is CollectStage ? Stage!.Apply(rows, Run)
+                : [[.. rows.Select(static row => row.AsSpan().ToArray())]],
         };
     }
 
     /// <summary>The same for many rows: the parts of the filter that are equal for all of them are computed now.</summary>
     public RowProgram WithConstants() => new(Decoder, Array.ConvertAll(Filter, Fold), Stage, Seed, Run);
+
+    // The columns that the filter reads, and those that are decoded only for rows that have passed it.
+    private Halves SplitDecoder()
+    {
+        StoredField[] later = Filter.Length == 0 ? [] : Array.FindAll(Decoder.Stored, stored => !IsFilteredBy(stored));
+        return later.Length == 0 ? new(Decoder, Rest: null)
+            : new(Decoder with { Stored = Array.FindAll(Decoder.Stored, IsFilteredBy) }, new RowDecoder(Decoder.PrefixBytes, [], later));
+    }
+
+    private bool IsFilteredBy(StoredField stored) => Array.Exists(Filter, each => SlotFinder.Any(each, place => place == stored.Place));
 
     private byte[]? TryEncodeFilter(BoundExpression[] filter) =>
         ProgramCodec.TryEncode(new RowProgram(Decoder, filter, CollectStage.Instance, Seed, Run), CollectStage.Instance);
@@ -127,7 +135,8 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
             _page = new(program, program.Stage is CollectStage ? _answer : null);
         }
 
-        public bool IsFull => _hasFailed || _page.IsFull || (_page.Count % 16 == 1 && TimeProvider.System.GetElapsedTime(_begun) > s_timeMax);
+        public bool IsFull =>
+            _hasFailed || _page.IsFull || (_page.Count % 16 == 1 && TimeProvider.System.GetElapsedTime(_begun) > s_timeMax);
 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
         {

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>Shortens rows for a step that keeps many: a large statement has hundreds of places, and a step's rows fill few of them.</summary>
+/// <summary>Shortens rows for a step that keeps many: a large statement has hundreds of places, and a step fills few.</summary>
 /// <remarks>A packed row has the places in which any row so far has differed from <paramref name="seed"/>, in the order in which they were
 /// noticed. One thread at a time.</remarks>
 internal sealed class RowPacker(SqlValue[] seed)

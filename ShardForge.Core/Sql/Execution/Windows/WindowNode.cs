@@ -12,7 +12,8 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
 
     public override IReadOnlyList<PlanNode> Inputs => [_sorted];
 
-    public override IEnumerable<BoundExpression?> Reads => [call.Filter, call.Frame.StartOffset, call.Frame.EndOffset, .. call.Arguments, .. KeysOf(call).Select(static key => key.Value)];
+    public override IEnumerable<BoundExpression?> Reads =>
+        [call.Filter, call.Frame.StartOffset, call.Frame.EndOffset, .. call.Arguments, .. KeysOf(call).Select(static key => key.Value)];
 
     public override string Describe() => "WindowAgg";
 
@@ -56,6 +57,9 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
 
     private static SortKey[] KeysOf(WindowCall call) => [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy];
 
-    private bool IsInOrderOf(SortKey[] keys) => KeysOf(call) is var own && own.Length >= keys.Length
-        && keys.Zip(own).All(static pair => pair.First.Value.Matches(pair.Second.Value) && pair.First with { Value = pair.Second.Value } == pair.Second);
+    private bool IsInOrderOf(SortKey[] keys) =>
+        KeysOf(call) is var own && own.Length >= keys.Length && keys.Zip(own).All(static pair => AreSame(pair.First, pair.Second));
+
+    private static bool AreSame(SortKey left, SortKey right) =>
+        left.Value.Matches(right.Value) && left.IsDescending == right.IsDescending && left.IsNullsFirst == right.IsNullsFirst;
 }

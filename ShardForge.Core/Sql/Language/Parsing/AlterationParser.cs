@@ -167,6 +167,8 @@ internal sealed class AlterationParser(Grammar grammar)
     private AlterAction ParseColumnAction(int position)
     {
         _tokens.Accept("column");
+        if (_tokens.Current.Kind == TokenKind.Integer)
+            throw SqlException.NotSupported("Statistics of a column of an index", _tokens.Position);
         string column = _tokens.Name();
         if (_tokens.Accept("drop"))
             return ParseDropOfColumn(position, column);

@@ -106,6 +106,8 @@ internal sealed class DefinitionParser(Grammar grammar)
 
         bool ifNotExists = _grammar.Options.AcceptIfNotExists();
         ObjectName name = _tokens.ObjectName();
+        if (_tokens.Is("of"))
+            throw SqlException.NotSupported("CREATE TABLE … OF a type", _tokens.Position);
         List<ColumnDefinition> columns = [];
         List<Constraint> constraints = [];
         List<LikeTable> likes = [];

@@ -18,7 +18,7 @@ internal static class CostModel
     /// <summary>An outer row that waits for its look-up by key: a hash join would not even make it, unless it has a partner.</summary>
     public const double BatchedRow = 3;
 
-    /// <summary>Look-ups in a loop run one after the other; the scan of a hash join runs on all shards at once, and makes few rows.</summary>
+    /// <summary>Look-ups run one after the other; the scan of a hash join runs on all shards at once, and makes few rows.</summary>
     public const double LookupFactor = 2.5;
 
     /// <summary>How often a correlated query is assumed to run.</summary>

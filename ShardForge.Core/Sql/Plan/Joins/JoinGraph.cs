@@ -121,7 +121,7 @@ internal sealed class JoinGraph
         return true;
     }
 
-    /// <summary>An OR over several relations can be checked only when all are joined; what follows from it for one of them at once.</summary>
+    /// <summary>An OR over several relations waits until all are joined; what follows from it for one of them need not.</summary>
     private void AddWeakened(BoundExpression choice, RelationSet all)
     {
         RelationSet reads = ReadBy(choice);

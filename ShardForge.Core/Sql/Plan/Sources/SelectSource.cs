@@ -112,7 +112,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
         if (!GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
-        return Finish(access, pending, isReadWhole: Limit is null && goal.IsAll) with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
+        Access finished = Finish(access, pending, isReadWhole: Limit is null && goal.IsAll);
+        return finished with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
     }
 
     private Access Finish(Access access, SubquerySet pending, bool isReadWhole)

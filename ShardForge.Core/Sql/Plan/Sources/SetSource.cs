@@ -20,10 +20,13 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
 
     public override bool Accepts(BoundExpression expression) => true;
 
-    public override ColumnEstimate? Describe(BoundExpression column) => Array.IndexOf(columns, column) is >= 0 and int at
-        ? new[] { left, right }.Select(side => side.Source?.Describe(side.Columns[at].Value)).MaxBy(static each => each?.Distinct) is { } most
-            ? most with { Statistics = null } : null
-        : null;
+    public override ColumnEstimate? Describe(BoundExpression column)
+    {
+        int at = Array.IndexOf(columns, column);
+        ColumnEstimate? most = at < 0 ? null
+            : new[] { left, right }.Select(side => side.Source?.Describe(side.Columns[at].Value)).MaxBy(static each => each?.Distinct);
+        return most is null ? null : most with { Statistics = null };
+    }
 
     public override Access Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {

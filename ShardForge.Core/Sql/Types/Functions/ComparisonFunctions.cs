@@ -114,7 +114,10 @@ internal static class ComparisonFunctions
     {
         TypeFormat format = type.Format;
         foreach ((string symbol, Orders holds) in s_symbols)
-            table.AddOperator($"{symbol}({type.Name}, {type.Name}) bool", (arguments, _) => Test(holds, format.Compare(arguments[0], arguments[1])));
+        {
+            table.AddOperator($"{symbol}({type.Name}, {type.Name}) bool",
+                (arguments, _) => Test(holds, format.Compare(arguments[0], arguments[1])));
+        }
     }
 
     private static void AddPairs(FunctionCatalog table, SqlType[] types, Comparison compare)

@@ -30,7 +30,7 @@ internal static class JsonText
     {
         for (int depth = 0; ;)
         {
-            at += text[at..].IndexOfAny(s_structure);
+            at += Require(text[at..].IndexOfAny(s_structure));
             char sign = text[at];
             if (depth == 0 && sign is ',' or '}')
                 return at;
@@ -41,8 +41,11 @@ internal static class JsonText
 
     private static int SkipString(ReadOnlySpan<char> text, int at)
     {
-        for (at++; text[at += text[at..].IndexOfAny('"', '\\')] == '\\';)
+        for (at++; text[at += Require(text[at..].IndexOfAny('"', '\\'))] == '\\';)
             at += 2;
         return at + 1;
     }
+
+    private static int Require(int found) =>
+        found >= 0 ? found : throw new CorruptionException("a row of a table", 0, "its bytes are no value of type jsonb.");
 }
