@@ -45,7 +45,7 @@ internal sealed class PaddedTextFormat : TextFormat
 {
     public override int Compare(SqlValue left, SqlValue right) => Texts.Compare(Trim(left), Trim(right));
 
-    public override int Hash(SqlValue value) => string.GetHashCode(Trim(value));
+    public override int Hash(SqlValue value) => string.GetHashCode(Trim(value), StringComparison.Ordinal);
 
     private static ReadOnlySpan<char> Trim(SqlValue value) => value.Text.AsSpan(0, value.Text.AsSpan().LastIndexOfAnyExcept(' ') + 1);
 }
