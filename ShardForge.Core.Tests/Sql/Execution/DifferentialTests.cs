@@ -103,7 +103,17 @@ public sealed class DifferentialTests
             $"select c from (select {Choice} as c from {Rows}, (select true as yes) p) q",
             $"with q as (select true as yes, n from {Rows}) select {Choice} from q where exists (select from q)",
             $"select coalesce(c, c) from (with w as (select true as yes, n from {Rows}) select {Choice} as c from w) q",
-            $"with q as (select null::numeric as nothing, n from {Rows}) select coalesce(nothing, n::numeric(3,1)) from q"])
+            $"with q as (select null::numeric as nothing, n from {Rows}) select coalesce(nothing, n::numeric(3,1)) from q",
+            $"select n from {Rows} where n > 0 and null union all select n::numeric(3,1) from {Rows}",
+            $"select n::numeric(3,1) from {Rows} union all select n from (select n from {Rows} where false) q "
+                + $"union all select n from {Rows} where 1 > 2",
+            $"select n::numeric(3,1) from {Rows} union all select 1.0 where false",
+            "create table t (n numeric)",
+            "select n::numeric(3,1) from t union all select n from (select n from t where n > 0) q where false",
+            $"select n from {Rows} join (select '{{}}'::int[] a) q on n > a[1] union all select n::numeric(3,1) from {Rows}",
+            $"select sum(n) from {Rows} where false union all select n::numeric(3,1) from {Rows}",
+            $"select 1 n where false union all select n::numeric(3,1) from {Rows}",
+            $"select n from {Rows} where false union select n::numeric(3,1) from {Rows}"])
         {
             Assert.That(await CompareAsync(ours, theirs, statement), Is.Null);
         }

@@ -61,7 +61,7 @@ internal sealed class ReportGenerator(int seed)
                 + $"select {Columns} from {Table()} {y} where {Condition(y)})",
             2 or 3 => $"(select k, j, {Number()}::numeric(20, 2) n, {Pick("min(s)", "left(string_agg(distinct s, ''), 12)")} s, "
                 + $"max(t) t {from} group by {Pick("k, j", "rollup (j, k)", "k, j, t::date")})",
-            4 => $"(select distinct k % 7 k, j, n, left(s, 2) s, date_trunc('week', t) t {from})",
+            4 => $"(select distinct k - k % 3 k, j, n, left(s, 2) s, date_trunc('week', t) t {from})",
             5 => $"(select distinct on (k) {Columns} {from} order by k, {Pick("n desc, s, j, t", "s desc nulls last, t, n, j")})",
             6 => "(select k, rank() over w j, sum(n) over (partition by j) n, min(s) over w s, t "
                 + $"{from} window w as (partition by j order by {Pick("n", "s desc", "t, k")}))",

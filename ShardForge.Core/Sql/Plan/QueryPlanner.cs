@@ -130,7 +130,11 @@ internal sealed class QueryPlanner(PlanContext plan)
         }
 
         SetSource source = new(plan, operation, WithValues(left, lefts), WithValues(right, rights),
-            [.. columns.Select(static column => (SlotValue)column.Value)]);
+            [.. columns.Select(static column => (SlotValue)column.Value)])
+        {
+            HasSameTypes = new[] { left, right }.All(side => side.Columns.Zip(columns).All(
+                static pair => pair.First.Value.Type == pair.Second.Value.Type || pair.First.Value.Type == SqlTypes.Unknown)),
+        };
         return new QueryPlan(source, columns, left.IsCorrelated || right.IsCorrelated);
 
         static QueryPlan WithValues(QueryPlan side, BoundExpression[] values) =>

@@ -81,7 +81,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IRea
 
         // What inner queries add decides types only: a wrong guess at PostgreSQL's planner must not fail a statement.
         ConstantChoices inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
-        int[] modifiers = [.. query.Columns.Select(column => inside.ModifierOf(column.Value))];
+        int[] modifiers = inside.ModifiersOf(query);
         return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
             Modifiers = modifiers,

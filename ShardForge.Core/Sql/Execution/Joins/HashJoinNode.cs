@@ -48,7 +48,7 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     {
         using JoinTable table = await JoinTable.BuildAsync(build, KeepsBuild, keepsOrder: false, run, seed).ConfigureAwait(false);
         bool isStage = !KeepsBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
-            && table.MatchesMax * stage.FanOut <= ProbeStage.FanOutMax
+            && table.MatchesMax <= stage.FanOutMax
             && (_isSteady ??= PureExpressions.AreSteady(keys) && PureExpressions.AreSteady(conditions));
         IAsyncEnumerable<List<SqlValue[]>> batches = isStage
             ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage), run, seed)

@@ -26,6 +26,8 @@ internal sealed record GroupStage(BoundExpression[] Keys, AggregateCall[] Calls)
 
     public override bool Reduces => true;
 
+    public override int FanOutMax => Keys.Length == 0 ? FanOutOfFewMax : base.FanOutMax;
+
     public override RowSink Begin(StatementRun run) => _isInVain ? new CollectStage.Sink() : new Sink(this, run);
 
     private sealed class Sink(GroupStage stage, StatementRun run) : RowSink

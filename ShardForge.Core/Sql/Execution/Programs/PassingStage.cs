@@ -10,7 +10,7 @@ internal abstract record PassingStage(RowStage Next) : RowStage
 {
     public override bool Reduces => Next.Reduces;
 
-    public override long FanOut => Next.FanOut;
+    public override int FanOutMax => Next.FanOutMax;
 
     public override IEnumerable<BoundExpression> Demands => Next.Demands;
 

@@ -9,15 +9,12 @@ namespace ShardForge.Sql.Execution.Programs;
 /// <remarks><paramref name="Seed"/>: has the NULLs for a row of an outer join that finds nothing.</remarks>
 internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide Build, SqlValue[] Seed, RowStage Next) : PassingStage(Next)
 {
-    /// <summary>Of a chain of stages. A join that multiplies rows more than that gives them a batch at a time instead.</summary>
-    public const int FanOutMax = 4_096;
-
     // They are sent for each page.
     private const int DemandedKeysMax = 4_096;
 
     private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
 
-    public override long FanOut => Table.MatchesMax * Next.FanOut;
+    public override int FanOutMax => Next.FanOutMax / Table.MatchesMax;
 
     public override IEnumerable<BoundExpression> Demands => Join.KeepsProbe || Table.Count > DemandedKeysMax
         ? Next.Demands : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.Demands);

@@ -7,6 +7,9 @@ namespace ShardForge.Sql.Execution.Programs;
 /// its expressions are steady, see <see cref="PureExpressions"/>.</summary>
 internal abstract record RowStage
 {
+    /// <summary>Of a stage that holds a few rows however many it gets: only its time counts.</summary>
+    protected const int FanOutOfFewMax = 65_536;
+
     // A query without an end has to give rows all the same.
     private const int ReducedRowsMax = 16_384;
 
@@ -19,8 +22,9 @@ internal abstract record RowStage
     /// <summary>It gives less than it gets, and so the less the more rows a sink sees.</summary>
     public virtual bool Reduces => false;
 
-    /// <summary>How many rows may come of one. A sink cannot stop between them.</summary>
-    public virtual long FanOut => 1;
+    /// <summary>How many rows it may get for one that is read: a sink cannot stop between them. A join that would give it more makes its
+    /// rows a batch at a time instead.</summary>
+    public virtual int FanOutMax => 4_096;
 
     /// <summary>Conditions that cannot fail, and without which a row comes to nothing here: another node need not send it.</summary>
     public virtual IEnumerable<BoundExpression> Demands => [];

@@ -12,6 +12,8 @@ internal sealed record TopStage(IReadOnlyList<SortKey> Keys, int Count) : RowSta
 
     public override bool Reduces => true;
 
+    public override int FanOutMax => FanOutOfFewMax;
+
     public override RowSink Begin(StatementRun run) => new Sink([.. Keys], Count, run);
 
     private sealed record Kept(SqlValue[] Key, SqlValue[] Row, int Number);

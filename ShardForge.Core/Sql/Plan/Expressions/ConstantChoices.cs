@@ -6,8 +6,9 @@ namespace ShardForge.Sql.Plan.Expressions;
 
 /// <summary>What clients notice of PostgreSQL's planner, which computes constants and drops the branches that they rule out.</summary>
 /// <remarks><code>
-/// case when true then a::varchar(2) else b end     is a varchar(2)
-/// coalesce(a, 1 / 0)                               fails even if no row needs the division
+/// case when true then a::varchar(2) else b end             is a varchar(2)
+/// coalesce(a, 1 / 0)                                       fails even if no row needs the division
+/// select a where false union all select b::varchar(2)      is a varchar(2)
 /// </code>
 /// The expression stays as it is: a view, a table and the description of a prepared statement have its type as written.</remarks>
 internal sealed class ConstantChoices(int width, int parameterCount)
@@ -26,6 +27,21 @@ internal sealed class ConstantChoices(int width, int parameterCount)
     public bool LooksInside { get; init; }
 
     public int ModifierOf(BoundExpression expression) => Fold(expression).Modifier;
+
+    /// <summary>Of the columns of a query. Of a UNION ALL with one branch that may have rows, they are those of that branch.</summary>
+    public int[] ModifiersOf(QueryPlan query)
+    {
+        QueryPlan[]? open = (query.Source as Sources.SetSource)?.FindBranches()
+            ?.Where(branch => branch.Source?.IsKnownEmpty(this) != true).Take(2).ToArray();
+        return [.. (open is [var only] ? only : query).Columns.Select(column => ModifierOf(column.Value))];
+    }
+
+    public bool NeverHolds(BoundExpression condition) => condition switch
+    {
+        LogicValue { IsAnd: true } => condition.Operands.Any(NeverHolds),
+        LogicValue => condition.Operands.All(NeverHolds),
+        _ => Fold(condition).Value is { IsNull: true } or { Boolean: false },
+    };
 
     private Folded Fold(BoundExpression expression)
     {

@@ -27,7 +27,8 @@ internal static class PureExpressions
         FunctionValue call => call.Function is { Volatility: Volatility.Immutable, Schema: null },
         CastValue cast => cast.Cast.Volatility == Volatility.Immutable,
         _ => expression is ConstantValue or ParameterValue or SlotValue or LogicValue or NotValue or NullTestValue or BooleanTestValue
-            or DistinctTestValue or CaseValue or CoalesceValue or ExtremeValue or NullIfValue or ArrayValue or PatternBound,
+            or DistinctTestValue or CaseValue or CoalesceValue or ExtremeValue or NullIfValue or ArrayValue or ArrayElementValue
+            or PatternBound,
     };
 
     // Other stable functions, and the texts of other types, may ask the session about the server.

@@ -14,6 +14,8 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     /// <summary>The rows of a recursive query, used by itself.</summary>
     public bool IsRecursion => _query.Node is WorkingRowsNode;
 
+    public bool FiltersOneTable => _query.Source?.FiltersOneTable == true;
+
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
 
     public IReadOnlyList<int> LateralSlots { get; set; } = [];
@@ -34,6 +36,8 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
             DropUnread(plan, item.Parts);
         }
     }
+
+    public override bool IsKnownEmpty(ConstantChoices constants) => _query.Source?.IsKnownEmpty(constants) == true;
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {

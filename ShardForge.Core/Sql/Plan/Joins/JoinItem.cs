@@ -31,6 +31,9 @@ internal abstract class JoinItem
     public virtual ColumnEstimate? Describe(PlanContext plan, int slot) =>
         Parts.FirstOrDefault(part => part.Owns(slot))?.Describe(plan, slot);
 
+    /// <summary>See <see cref="Sources.QuerySource.IsKnownEmpty"/>.</summary>
+    public virtual bool IsKnownEmpty(ConstantChoices constants) => false;
+
     public virtual bool Owns(int slot)
     {
         for (int i = 0; i < Tables.Count; i++)

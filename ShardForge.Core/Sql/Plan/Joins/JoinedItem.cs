@@ -16,6 +16,9 @@ internal sealed class JoinedItem(IReadOnlyList<JoinItem> items, IReadOnlyList<Bo
     public static JoinItem Of(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> on) =>
         items.Count == 1 && on.Count == 0 ? items[0] : new JoinedItem(items, on);
 
+    public override bool IsKnownEmpty(ConstantChoices constants) =>
+        on.Any(constants.NeverHolds) || items.Any(item => item.IsKnownEmpty(constants));
+
     public override bool Owns(int slot) => items.Any(item => item.Owns(slot));
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>

@@ -17,6 +17,8 @@ internal sealed class OuterJoinItem(JoinItem left, JoinItem right, IReadOnlyList
 
     protected override IEnumerable<BoundExpression> Conditions => on;
 
+    public override bool IsKnownEmpty(ConstantChoices constants) => left.IsKnownEmpty(constants);
+
     public override bool Owns(int slot) => left.Owns(slot) || right.Owns(slot);
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>

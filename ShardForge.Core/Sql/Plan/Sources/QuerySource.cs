@@ -14,6 +14,12 @@ internal abstract class QuerySource
     /// <summary>PostgreSQL puts its expressions in the place of its columns. Known once the whole statement is bound.</summary>
     public virtual bool IsPlain => false;
 
+    /// <summary>It <see cref="IsPlain"/>, and is no more than a table with a condition.</summary>
+    public virtual bool FiltersOneTable => false;
+
+    /// <summary>PostgreSQL's planner sees that it has no rows.</summary>
+    public virtual bool IsKnownEmpty(ConstantChoices constants) => false;
+
     /// <summary>Whether filtering by an expression over its columns gives the same rows early as it does at the end.</summary>
     public abstract bool Accepts(BoundExpression expression);
 

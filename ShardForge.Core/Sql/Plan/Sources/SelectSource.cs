@@ -57,6 +57,13 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             };
     }
 
+    public override bool FiltersOneTable => IsPlain && items is [TableItem] && conditions.Count > 0;
+
+    // A false condition is noticed only where it is the one condition of a table, or that of a join.
+    public override bool IsKnownEmpty(ConstantChoices constants) => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null
+        && (items.Any(item => item.IsKnownEmpty(constants))
+            || (items is not ([] or [DerivedItem { FiltersOneTable: true }]) && conditions.Any(constants.NeverHolds)));
+
     public override ColumnEstimate? Describe(BoundExpression column) => _selectivity.Describe(column);
 
     public override bool Accepts(BoundExpression expression) => Limit is null && !IsVolatile

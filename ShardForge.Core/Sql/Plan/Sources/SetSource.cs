@@ -16,9 +16,19 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
 
     private readonly int[] _slots = Array.ConvertAll(columns, static column => column.Slot);
 
+    /// <summary>No column of a side had to be cast.</summary>
+    public bool HasSameTypes { get; init; }
+
     public override Access Whole => field ??= Narrow([], RowGoal.All);
 
     public override bool Accepts(BoundExpression expression) => true;
+
+    /// <summary>The queries of a chain of UNION ALL that PostgreSQL plans as one; null: it is another operation.</summary>
+    public IEnumerable<QueryPlan>? FindBranches() =>
+        operation is { Kind: SetOperationKind.Union, IsAll: true } && HasSameTypes
+        && BranchesOf(left) is { } first && BranchesOf(right) is { } second ? first.Concat(second) : null;
+
+    private static IEnumerable<QueryPlan>? BranchesOf(QueryPlan side) => side.Source is SetSource inner ? inner.FindBranches() : [side];
 
     public override ColumnEstimate? Describe(BoundExpression column)
     {

@@ -12,6 +12,10 @@ internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : Q
 
     public override bool IsPlain => query.IsPlain && shared.ReaderCount == 1;
 
+    public override bool FiltersOneTable => IsPlain && query.FiltersOneTable;
+
+    public override bool IsKnownEmpty(ConstantChoices constants) => shared.ReaderCount == 1 && query.IsKnownEmpty(constants);
+
     public override bool Accepts(BoundExpression expression) => query.Accepts(expression);
 
     public override Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
