@@ -354,7 +354,8 @@ internal sealed class TableScanNode : PlanNode
             if (RangeOf(prefix, run, seed) is not { } range)
                 continue;
             IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? entries = run.Store.ScanAsync(range, options, run.Cancellation);
-            for (long readCount = 0, passedCount = 0; entries is { } reading;)
+            bool isFiltered = false;
+            for (long readCount = 0, passedCount = 0; entries is { } reading; isFiltered = true)
             {
                 entries = null;
                 await foreach ((byte[] key, byte[] value) in reading.ConfigureAwait(false))
@@ -373,7 +374,7 @@ internal sealed class TableScanNode : PlanNode
                         (rows, keys, batchBytes) = ([], null, 0);
                     }
 
-                    if (++readCount < RareOneIn * ProgramScans.FirstRows)
+                    if (isFiltered || ++readCount < RareOneIn * ProgramScans.FirstRows)
                         continue;
                     if (passedCount < ProgramScans.FirstRows && (entries = TryFilterAtShards(range, key, run, seed)) is not null)
                         break;

@@ -1,0 +1,70 @@
+using ShardForge.Replication.Reads;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Tests.Sql.Execution;
+
+/// <summary>What a scan asks of its store, which its rows do not show.</summary>
+public sealed class TableScanTests
+{
+    private const int Rows = 30_000;
+
+    [TestCase("@ % 100 = 0", 300, 1)]
+    [TestCase("@ / 9000 = 0 or @ % 100 = 0", 9_210, 1)]
+    [TestCase("@ % 2 = 0", 15_000, 0)]
+    public async Task A_filter_goes_to_the_shards_once_when_it_passes_few_rows(string filter, int rows, int programs)
+    {
+        Table table = SystemTables.Version with { Schema = "public", Name = "t" };
+        string key = table.Columns[0].Name, query = $"select {key} from t where {filter.Replace("@", key, StringComparison.Ordinal)}";
+        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(query)[0].Statement, new CatalogImage(Guid.Empty, 0, [], [table], [], []),
+            EvaluationContext.Default, new ParameterTable([], names: null));
+        KeysAlone store = new([.. Enumerable.Range(0, Rows).Select(i => table.Storage.KeyOf([SqlValue.From((long)i), default, default]))]);
+        StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = store, Width = plan.Width };
+
+        int count = await plan.Rows.Node.ReadAsync(run, new SqlValue[plan.Width]).SelectMany(static batch => batch).CountAsync();
+        Assert.That((count, store.ProgramCount), Is.EqualTo((rows, programs)));
+    }
+
+    private sealed class KeysAlone(byte[][] stored) : IRowStore
+    {
+        public int ProgramCount { get; private set; }
+
+        public bool LocksRows => false;
+
+        public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+            PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
+            stored.Select(static key => KeyValuePair.Create(key, Array.Empty<byte>())).ToAsyncEnumerable();
+
+        public IAsyncEnumerable<IScanResult> TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken)
+        {
+            ProgramCount++;
+            IScanResult page = program.Begin();
+            foreach (byte[] key in stored.Where(key => range.Contains(key)))
+                page.Add(key, []);
+            return new[] { page }.ToAsyncEnumerable();
+        }
+
+        public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+            throw new NotSupportedException();
+
+        public ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+            throw new NotSupportedException();
+
+        public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
+            byte[] key, bool isShared, bool waits, CancellationToken cancellationToken) =>
+            throw new NotSupportedException();
+
+        public void Put(byte[] key, byte[]? value) => throw new NotSupportedException();
+
+        public void KeepUnchanged(byte[] key) => throw new NotSupportedException();
+
+        public void KeepUnchanged(PlacedRange range) => throw new NotSupportedException();
+
+        public void NoteChange(Table table, byte[] rowKey) => throw new NotSupportedException();
+
+        public Guid NextRowId() => throw new NotSupportedException();
+    }
+}
