@@ -18,7 +18,8 @@ public sealed class TableScanTests
     public async Task A_filter_goes_to_the_shards_once_when_it_passes_few_rows(string filter, int rows, int programs)
     {
         Table table = SystemTables.Version with { Schema = "public", Name = "t" };
-        string key = table.Columns[0].Name, query = $"select {key} from t where {filter.Replace("@", key, StringComparison.Ordinal)}";
+        string key = $"\"{table.Columns[0].Name}\"";
+        string query = $"select {key} from t where {filter.Replace("@", key, StringComparison.Ordinal)}";
         StatementPlan plan = StatementPlan.Create(SqlParser.Parse(query)[0].Statement, new CatalogImage(Guid.Empty, 0, [], [table], [], []),
             EvaluationContext.Default, new ParameterTable([], names: null));
         KeysAlone store = new([.. Enumerable.Range(0, Rows).Select(i => table.Storage.KeyOf([SqlValue.From((long)i), default, default]))]);
