@@ -1,6 +1,4 @@
-using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution.Aggregates;
-using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -13,11 +11,12 @@ namespace ShardForge.Sql.Execution;
 internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpression>? keys, IReadOnlyList<AggregateCall> calls) : PlanNode
 {
     private readonly BoundExpression[] _keys = [.. keys ?? []];
-    private StrongBox<GroupStage?>? _parts;
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
     private AggregateCall[] Calls => field ??= [.. calls];
+
+    private GroupInput Source => field ??= new(input, _keys, calls);
 
     public override IEnumerable<BoundExpression?> Reads => [.. _keys, .. calls.SelectMany(static call => call.Reads)];
 
@@ -33,8 +32,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
         {
             if (keys is null)
                 groups.Add(new GroupState(Copy(seed), Calls, memory));
-            GroupStage? parts = (_parts ??= new(GroupStage.TryCreate(_keys, calls))).Value;
-            await foreach (List<SqlValue[]> rows in ReadInputAsync(input, parts, calls, run, seed).ConfigureAwait(false))
+            await foreach (List<SqlValue[]> rows in Source.ReadAsync(run, seed).ConfigureAwait(false))
             {
                 foreach (SqlValue[] row in rows)
                 {
@@ -45,7 +43,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
                     else if (memory.IsFull)
                     {
                         spilled ??= new KeyedRows(run, Array.ConvertAll(_keys, static key => key.Type));
-                        spilled.Add(groups.Key, WithWidth(row, seed.Length + (parts is null ? 0 : 2 * calls.Count)));
+                        spilled.Add(groups.Key, WithWidth(row, seed.Length + Source.AddedWidth));
                     }
                     else
                     {
@@ -67,12 +65,6 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
             spilled?.Dispose();
         }
     }
-
-    /// <summary>Rows, or partial groups of them, in as much of their order as the aggregates need.</summary>
-    public static IAsyncEnumerable<List<SqlValue[]>> ReadInputAsync(
-        PlanNode input, GroupStage? parts, IReadOnlyList<AggregateCall> calls, StatementRun run, SqlValue[] seed) =>
-        parts is not null ? input.ReadThroughAsync(parts.Fresh(), run, seed)
-        : calls.All(static call => call.IsOrderFree) ? input.ReadInAnyOrderAsync(run, seed) : input.ReadAsync(run, seed);
 
     // Groups for which there was no room: their rows come one group after the other.
     private IEnumerable<SqlValue[]> ReadSpilled(KeyedRows spilled, GroupMemory memory, StatementRun run, int width)

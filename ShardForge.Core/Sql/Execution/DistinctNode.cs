@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution.Aggregates;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
@@ -14,12 +13,13 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
 {
     private readonly BoundExpression[] _values = [.. values];
     private readonly SqlType[] _types = [.. values.Select(static value => value.Type)];
-    private StrongBox<GroupStage?>? _parts;
 
     /// <summary>No LIMIT is known to follow, so it need not give its first rows soon.</summary>
     public bool IsReadWhole { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
+
+    private GroupInput Source => field ??= new(input, values, []);
 
     public override IEnumerable<BoundExpression?> Reads => values;
 
@@ -29,8 +29,7 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
         IsReadWhole ? RunThroughAsync(CollectStage.Instance, run, seed) : DeduplicateAsync(input.ReadAsync(run, seed), run);
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        stage.ApplyAsync(DeduplicateAsync(
-            AggregateNode.ReadInputAsync(input, (_parts ??= new(GroupStage.TryCreate(values, []))).Value, [], run, seed), run), run);
+        stage.ApplyAsync(DeduplicateAsync(Source.ReadAsync(run, seed), run), run);
 
     private async IAsyncEnumerable<List<SqlValue[]>> DeduplicateAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {

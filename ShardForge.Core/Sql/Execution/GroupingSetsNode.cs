@@ -1,5 +1,4 @@
 using ShardForge.Sql.Execution.Aggregates;
-using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Groups;
@@ -13,6 +12,8 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
     private AggregateCall[] Calls => field ??= [.. calls];
+
+    private GroupInput Source => field ??= new(input, groups.Values, calls);
 
     public override IEnumerable<BoundExpression?> Reads => [.. groups.Values, .. calls.SelectMany(static call => call.Reads)];
 
@@ -31,8 +32,7 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
         // The group of everything is there without rows, too.
         foreach (int number in Enumerable.Range(0, sets.Length).Where(number => sets[number].Length == 0))
             Begin(number, seed, []);
-        GroupStage? parts = GroupStage.TryCreate(groups.Values, calls);
-        await foreach (List<SqlValue[]> rows in AggregateNode.ReadInputAsync(input, parts, calls, run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in Source.ReadAsync(run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {

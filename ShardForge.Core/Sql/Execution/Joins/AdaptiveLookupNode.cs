@@ -42,18 +42,21 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
             return false;
         if (!JoinTable.TryEvaluate(keys, seed, run, state.Key))
             return true;
-        SqlValue[]? row = null;
+        SqlValue[]? spare = null;
         foreach (SqlValue[] entry in table.Find(state.Key))
-        {
-            run.Work++;
-            table.CopyTo(entry, row ??= Copy(seed));
-            if (!FilterNode.Holds(conditions, row, run))
-                continue;
-            rows.Add(row);
-            row = null;
-        }
-
+            spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run);
         return true;
+    }
+
+    /// <returns>Null: <paramref name="row"/> has met the conditions and was added. Else it serves for the next entry.</returns>
+    private SqlValue[]? AddMatch(List<SqlValue[]> rows, JoinTable table, SqlValue[] entry, SqlValue[] row, StatementRun run)
+    {
+        run.Work++;
+        table.CopyTo(entry, row);
+        if (!FilterNode.Holds(conditions, row, run))
+            return row;
+        rows.Add(row);
+        return null;
     }
 
     // A table in another order would not do for a reader who expects that of the direct way.
@@ -97,15 +100,10 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         // Batches start small: EXISTS and LIMIT stop after the first.
         int batchRows = 1;
         List<SqlValue[]> rows = [];
-        SqlValue[]? row = null;
+        SqlValue[]? spare = null;
         foreach (SqlValue[] entry in table.Find(key))
         {
-            run.Work++;
-            table.CopyTo(entry, row ??= Copy(seed));
-            if (!FilterNode.Holds(conditions, row, run))
-                continue;
-            rows.Add(row);
-            row = null;
+            spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run);
             if (rows.Count < batchRows)
                 continue;
             yield return rows;
