@@ -4,6 +4,7 @@ using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
@@ -71,6 +72,30 @@ public sealed class ProgramTests
             there.Add([], RowEncoding.Encode(0, [2], [column.Type], [SqlValue.From(value)]));
         Assert.That(ProgramCodec.DecodeRows(program, CollectStage.Instance, there.TryEncode()!).Select(static row => row[0].Integer),
             Is.EqualTo(isOuter ? Enumerable.Range(1, 10) : [7]));
+    }
+
+    // No limit of the statement sees what a page holds, and every shard has one.
+    [Test]
+    public void A_page_of_large_values_ends_early_and_loses_none([Values] bool isTop)
+    {
+        SlotValue column = new(SqlTypes.Text, TypeModifier.None, 0);
+        StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 1 };
+        RowStage stage = isTop ? new TopStage([SortKey.OfPlace(column.Type, 0)], 300) : new GroupStage([column], []);
+        List<SqlValue[]>[] pages =
+            [.. stage.Apply(Enumerable.Range(0, 300).Select(static i => new[] { SqlValue.From(new string('x', 50_000) + i) }), run)];
+
+        Assert.That(pages.Select(static page => page.Sum(StatementMemory.SizeOf)), Has.All.LessThan(5 * 1024 * 1024));
+        Assert.That(pages.SelectMany(static page => page).Select(static row => row[0].Text[50_000..]),
+            Is.EquivalentTo(Enumerable.Range(0, 300).Select(static i => $"{i}")));
+    }
+
+    [TestCase("select id from t order by repeat(id::text, 10000) desc limit 150", "150|32014")]
+    [TestCase("select min(id) id from t group by repeat((id % 200)::text, 10000)", "200|20100")]
+    public async Task A_scan_goes_on_behind_a_page_of_large_values(string query, string expected)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync("create table t (id int primary key); insert into t select generate_series(1, 400)");
+        Assert.That(await node.RunAsync($"select count(*), sum(id) from ({query}) q"), Is.EqualTo(expected));
     }
 
     [Test]

@@ -5,8 +5,8 @@ namespace ShardForge.Sql.Execution;
 
 /// <summary>What a correlated query has given for the outer values that it has met. Gives up where they seldom come again.</summary>
 /// <remarks><paramref name="places"/>: all that the query reads. Values that are equal and look different, as 1.0 and 1.00, count as
-/// different.</remarks>
-internal sealed class KnownResults(int[] places) : IEqualityComparer<SqlValue[]>
+/// different. <paramref name="queryCount"/>: so many queries share the room.</remarks>
+internal sealed class KnownResults(int[] places, int queryCount) : IEqualityComparer<SqlValue[]>
 {
     private const int BytesMax = 4 * 1024 * 1024, MissesBeforeJudging = 1_024, MissesPerHitMax = 16;
 
@@ -34,7 +34,7 @@ internal sealed class KnownResults(int[] places) : IEqualityComparer<SqlValue[]>
         if (IsInVain)
             return;
         _missCount++;
-        if ((_bytes += StatementMemory.SizeOf(_key) + result.HeapBytes) <= BytesMax)
+        if ((_bytes += StatementMemory.SizeOf(_key) + result.HeapBytes) <= BytesMax / queryCount)
             Results[[.. _key]] = result;
     }
 

@@ -43,7 +43,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
             {
                 await run.YieldIfDue();
                 if (++rowCount == RowsBeforeKeeping)
-                    known = Array.ConvertAll(Places, static places => places is null ? null : new KnownResults(places));
+                    known = Array.ConvertAll(Places, places => places is null ? null : new KnownResults(places, queries.Count));
                 for (int i = 0; i < queries.Count; i++)
                 {
                     if (FilterNode.Holds(queries[i].Guards, row, run))

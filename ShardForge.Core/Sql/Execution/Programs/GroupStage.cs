@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution.Aggregates;
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -34,17 +35,24 @@ internal sealed record GroupStage(BoundExpression[] Keys, AggregateCall[] Calls)
     {
         private readonly GroupTable _groups = new(stage.Keys);
         private readonly CollectStage.Sink _others = new();
+        private long _bytes;
 
         public override bool IsFull => _others.IsFull;
 
         public override void Add(SqlValue[] row)
         {
-            if (_groups.Find(row, run) is { } group)
+            if ((_groups.Find(row, run) ?? TryBegin(row)) is { } group)
                 group.Add(row, run);
-            else if (_groups.Count < GroupsMax)
-                _groups.Add(new GroupState([.. row], stage.Calls, memory: null)).Add(row, run);
             else
                 _others.Add(row);
+        }
+
+        private GroupState? TryBegin(SqlValue[] row)
+        {
+            if (_groups.Count == GroupsMax || _bytes >= HeldBytesMax)
+                return null;
+            _bytes += StatementMemory.SizeOf(row) + StatementMemory.SizeOf(_groups.Key);
+            return _groups.Add(new GroupState([.. row], stage.Calls, memory: null));
         }
 
         public override List<SqlValue[]> Finish()

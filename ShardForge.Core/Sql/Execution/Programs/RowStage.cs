@@ -10,6 +10,9 @@ internal abstract record RowStage
     /// <summary>Of a stage that holds a few rows however many it gets: only its time counts.</summary>
     protected const int FanOutOfFewMax = 65_536;
 
+    /// <summary>What the sink of a stage that <see cref="Reduces"/> may hold of rows and keys. No limit of the statement sees it.</summary>
+    protected const int HeldBytesMax = 4 * PlanNode.BatchBytesMax;
+
     // A query without an end has to give rows all the same.
     private const int ReducedRowsMax = 16_384;
 

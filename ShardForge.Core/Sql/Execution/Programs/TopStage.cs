@@ -1,3 +1,4 @@
+using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;
@@ -16,14 +17,18 @@ internal sealed record TopStage(IReadOnlyList<SortKey> Keys, int Count) : RowSta
 
     public override RowSink Begin(StatementRun run) => new Sink([.. Keys], Count, run);
 
-    private sealed record Kept(SqlValue[] Key, SqlValue[] Row, int Number);
+    private sealed record Kept(SqlValue[] Key, SqlValue[] Row, int Number)
+    {
+        public long Bytes { get; } = StatementMemory.SizeOf(Key) + StatementMemory.SizeOf(Row);
+    }
 
     private sealed class Sink(SortKey[] keys, int count, StatementRun run) : RowSink, IComparer<Kept>
     {
         private readonly SqlValue[] _key = new SqlValue[keys.Length];
         private int _number;
+        private long _bytes;
 
-        public override bool IsFull => false;
+        public override bool IsFull => _bytes >= HeldBytesMax;
 
         // The last of the order is on top.
         private PriorityQueue<Kept, Kept> Best => field ??= new(this);
@@ -35,8 +40,9 @@ internal sealed record TopStage(IReadOnlyList<SortKey> Keys, int Count) : RowSta
             if (Best.Count == count && Compare(_key, Best.Peek().Key) >= 0)
                 return;
             Kept kept = new([.. _key], [.. row], _number++);
+            _bytes += kept.Bytes;
             if (Best.Count == count)
-                Best.DequeueEnqueue(kept, kept);
+                _bytes -= Best.DequeueEnqueue(kept, kept).Bytes;
             else
                 Best.Enqueue(kept, kept);
         }
