@@ -2,6 +2,7 @@ using Npgsql;
 using ShardForge.Sql;
 using ShardForge.Tests.Sql.Definitions;
 using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Objects;
@@ -15,6 +16,18 @@ public sealed class ObjectTests
         Sad,
         Fine,
         Happy,
+    }
+
+    [TestCase("create table u of pair")]
+    [TestCase("create table if not exists public.u of pair (primary key (a))")]
+    [TestCase("create table u partition of t for values in (1)")]
+    [TestCase("create table u (c int) inherits (t)")]
+    [TestCase("alter index sums alter column 1 set statistics 100")]
+    public async Task Form_that_only_PostgreSQL_has_is_refused_as_such(string statement)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create type pair as (a int, b int); create table t (a int, b int); create index sums on t ((a + b))");
+        Assert.That(await SqlCalls.StateAsync(node.RunAsync(statement)), Is.EqualTo("0A000"));
     }
 
     [Test]

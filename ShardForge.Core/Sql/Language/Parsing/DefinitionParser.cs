@@ -100,14 +100,14 @@ internal sealed class DefinitionParser(Grammar grammar)
         while (_tokens.Peek(distance + 1).Is("."))
             distance += 2;
         Token behindName = _tokens.Peek(distance + 1);
+        if (behindName.Is("of"))
+            throw SqlException.NotSupported("CREATE TABLE … OF a type", position);
         Token behindColumn = _tokens.Peek(distance + 3);
         if (!behindName.Is("(") || (TokenReader.IsName(_tokens.Peek(distance + 2)) && (behindColumn.Is(",") || behindColumn.Is(")"))))
             return ParseTableAs(position, persistence, isMaterializedView: false);
 
         bool ifNotExists = _grammar.Options.AcceptIfNotExists();
         ObjectName name = _tokens.ObjectName();
-        if (_tokens.Is("of"))
-            throw SqlException.NotSupported("CREATE TABLE … OF a type", _tokens.Position);
         List<ColumnDefinition> columns = [];
         List<Constraint> constraints = [];
         List<LikeTable> likes = [];
