@@ -17,7 +17,7 @@ namespace ShardForge.Tests.Sql.Execution;
 public sealed class ProgramTests
 {
     private const string Rows = "select i as id, i % 7 as grp, nullif(i % 1500, 3) as many, (i * 1.25)::numeric(12, 2) as price, "
-        + "'n' || i % 100 as name, 9223372036854775807 - i as big from generate_series(1, 10000) i";
+        + "'n' || i % 100 as name, 9223372036854775807 - i as big, to_timestamp(i * 60) as at from generate_series(1, 10000) i";
 
     private static readonly string[] s_queries =
     [
@@ -29,6 +29,12 @@ public sealed class ProgramTests
         "select k.x, count(*) from @ left join (values (1, 'a'), (1, 'b'), (2, 'c')) k (g, x) on g = grp and id > 9 group by 1 order by 1",
         "select o, (select max(id + o) from @ where grp < o) from (values (0), (3)) v (o)",
         "select sum(greatest(id, 70)) from @ where grp = any ('{1,5}')",
+        "select distinct id, grp from @ order by id",
+        "select distinct on (id) id, name from @ where grp > 0 order by id",
+        "select id from (select id from @ order by id offset 0) o where id % 100 = 0",
+        "select at::date, count(*) from @ group by 1 order by 1",
+        "select count(*), min(id) from @ where date_part('hour', at) = 3",
+        "select count(*), min(id) from @ where at::text like '02.01.1970%'",
         "select sum(1 / (id - 9000)) from @",
     ];
 
@@ -72,6 +78,17 @@ public sealed class ProgramTests
             there.Add([], RowEncoding.Encode(0, [2], [column.Type], [SqlValue.From(value)]));
         Assert.That(ProgramCodec.DecodeRows(program, CollectStage.Instance, there.TryEncode()!).Select(static row => row[0].Integer),
             Is.EqualTo(isOuter ? Enumerable.Range(1, 10) : [7]));
+    }
+
+    [Test]
+    public async Task A_join_gives_the_many_partners_of_one_row_in_batches()
+    {
+        StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 1 };
+        BoundExpression[] one = [new ConstantValue(SqlTypes.Int8, SqlValue.From(1L))];
+        HashJoinNode join = new(new SingleRowNode(), [], new JoinSide(new ValuesNode([.. Enumerable.Repeat(one, 5_000)], [0]), [], []), []);
+        int[] counts = await join.ReadAsync(run, new SqlValue[1]).Select(static rows => rows.Count).ToArrayAsync();
+        Assert.That(counts, Has.All.AtMost(1_024));
+        Assert.That(counts.Sum(), Is.EqualTo(5_000));
     }
 
     // No limit of the statement sees what a page holds, and every shard has one.
@@ -123,9 +140,11 @@ public sealed class ProgramTests
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[1].Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(
-            connection, "create table t (id int primary key, grp int, many int, price numeric(12, 2), name text, big bigint)");
+            connection,
+            "create table t (id int primary key, grp int, many int, price numeric(12, 2), name text, big bigint, at timestamptz)");
         Assert.That(await SqlAnswers.AnswerAsync(connection, $"insert into t {Rows}"), Is.EqualTo("10000 rows"));
         Assert.That(await SqlAnswers.AnswerAsync(connection, "set work_mem = '64kB'"), Is.EqualTo("done"));
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "set time zone 'Asia/Tokyo'; set datestyle = German"), Is.EqualTo("done"));
         foreach (string query in s_queries)
         {
             string expected = await SqlAnswers.AnswerAsync(connection, query.Replace("@", $"({Rows}) t", StringComparison.Ordinal));

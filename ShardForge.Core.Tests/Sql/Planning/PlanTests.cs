@@ -10,12 +10,14 @@ public sealed partial class PlanTests
 {
     private const int Rows = 3_000;
 
+    private static readonly ShardForgeConfig s_limited = new() { Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } };
+
     private ShardForgeCluster _node = null!;
 
     [OneTimeSetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } });
+        _node = await ShardForgeCluster.OpenAsync(s_limited);
         await using System.Data.Common.DbCommand setup = _node.Sql.CreateCommand($"""
             create table a (id int primary key, k int, s text);
             create table b (id int primary key, k int, n numeric);
@@ -102,6 +104,12 @@ public sealed partial class PlanTests
         Assert.That(plan, Does.Match(@"Aggregate.*loops=\d\d?\)"));
     }
 
+    [Test]
+    public async Task Volatile_query_runs_for_each_row([Values("nextval('numbers')", "gen_random_uuid()")] string call) => Assert.That(
+        await AskAsync("create sequence if not exists numbers",
+            $"select count(distinct (select {call} from b where b.id = v.r)) from (select id % 3 + 1 r from a where id <= 99 offset 0) v"),
+        Does.EndWith("\n99"));
+
     // Each look-up is expected to read one row, and reads hundreds.
     [Test]
     public async Task Look_up_turns_to_its_table_when_it_has_cost_more_than_expected()
@@ -116,8 +124,7 @@ public sealed partial class PlanTests
     public async Task Aggregate_that_holds_more_than_the_session_may_spills_or_is_refused()
     {
         using TempFolder folder = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { DataDirectory = folder, ShardCount = 1, Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_limited with { DataDirectory = folder, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         Task<string> OfAsync(string call) => SqlAnswers.AnswerAsync(
             connection, $"select {call} from generate_series(1, 3000) i, repeat((i % 2000)::text, 2000) s");
@@ -227,8 +234,7 @@ public sealed partial class PlanTests
     public async Task Cursor_with_hold_keeps_its_rows_in_a_file()
     {
         using TempFolder folder = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { DataDirectory = folder, ShardCount = 1, Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_limited with { DataDirectory = folder, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(connection, "declare c cursor with hold for select n, repeat('x', 10000 + n) from generate_series(1, 3000) n");
         Assert.That(await SqlAnswers.AnswerAsync(connection, "fetch last from c"), Does.Contain("\n3000|x"));

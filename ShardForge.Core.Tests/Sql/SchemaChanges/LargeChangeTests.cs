@@ -53,6 +53,20 @@ public sealed class LargeChangeTests
     }
 
     [Test]
+    public async Task A_load_that_is_too_large_names_the_limit_and_a_way_that_works()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
+        await node.RunAsync("create table t (id int primary key, a int, b text)");
+        const string Load = $"insert into t {Rows}(1, 3000) i";
+        ShardForgeSqlException refusal = Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync(Load))!;
+
+        Assert.That(refusal.SqlState, Is.EqualTo("54000"));
+        Assert.That(refusal.Message, Does.Contain("Limits.TransactionBytesMax"));
+        Assert.That(refusal.Hint, Does.Contain("truncated"));
+        Assert.That(await node.RunAsync($"truncate t; {Load}; select count(*) from t"), Is.EqualTo("3000"));
+    }
+
+    [Test]
     public async Task A_function_sees_the_rows_that_it_has_loaded()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
