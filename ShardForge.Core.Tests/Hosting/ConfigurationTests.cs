@@ -28,7 +28,7 @@ public sealed class ConfigurationTests
           "PartitionRule": "UpTo(/)", "HistoryWindow": "01:00:00", "OperationTimeout": "00:00:02", "StorageEngine": "Sqlite",
           "Limits": { "KeyBytesMax": 100, "ValueBytesMax": 101, "TransactionBytesMax": 102, "ScanPageBytesMax": 103, "FeedBufferBytesMax": 104, "ProposalBytesMax": 105,
                       "ShardLocksMax": 106, "TransactionLocksMax": 107, "PeerRequestsMax": 108, "PeerQueueBytesMax": 109,
-                      "StatementBytesMax": 110, "AllStatementsBytesMax": 111 },
+                      "StatementBytesMax": 110, "AllStatementsBytesMax": 111, "RangeCacheBytesMax": 112 },
           "StorageResources": { "BlockCacheBytes": 1, "WriteBufferBytes": 2, "BackgroundJobs": 3, "CompactionBytesPerSecond": 4 },
           "PeerTls": { "CertificateFile": "a.pem", "KeyFile": "a.key", "TrustedRootsFile": "roots.pem", "Revocation": "Offline" }
         }
@@ -92,6 +92,7 @@ public sealed class ConfigurationTests
                 PeerQueueBytesMax = 109,
                 StatementBytesMax = 110,
                 AllStatementsBytesMax = 111,
+                RangeCacheBytesMax = 112,
             }));
             Assert.That(read.StorageResources,
                 Is.EqualTo(new StorageResourceOptions

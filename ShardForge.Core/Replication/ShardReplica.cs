@@ -238,6 +238,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Makes the <see cref="TryOpenRange"/> that follows a little quicker.</summary>
     public void PrefetchRange(KeyPrefixes prefixes, ulong prefixHash) => _core.Leader?.Prefixes.Prefetch(prefixes, prefixHash);
 
+    /// <summary>See <see cref="ShardListening.TryBegin"/>.</summary>
+    public ShardListening? TryListen(Epoch epoch, IWriteListener listener) => ShardListening.TryBegin(_core, epoch, listener);
+
     /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
     public void HurryDecision(byte[] primary)
     {

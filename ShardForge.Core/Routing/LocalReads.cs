@@ -103,6 +103,25 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         }
     }
 
+    /// <summary>Has a listener told of the writes to all slots. The caller disposes of each part.</summary>
+    /// <returns>Null: this node does not lead every shard.</returns>
+    public ShardListening[]? TryListen(IWriteListener listener)
+    {
+        if (maps.Current is not { } map)
+            return null;
+        List<ShardListening> parts = [];
+        while (parts.Count < map.Shards.Count && map.Shards[parts.Count] is var route
+            && findReplica(route.Shard)?.TryListen(route.Epoch, listener) is { } part)
+        {
+            parts.Add(part);
+        }
+
+        if (parts.Count == map.Shards.Count)
+            return [.. parts];
+        parts.ForEach(static part => part.Dispose());
+        return null;
+    }
+
     // No branch depends on a key's shard, which nobody could foresee.
     private static int TakeAllOfFirst(Span<int> shards, int firstPlace, Span<int> places)
     {

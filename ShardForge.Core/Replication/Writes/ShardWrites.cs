@@ -1,3 +1,5 @@
+using ShardForge.Replication.Reads;
+
 namespace ShardForge.Replication.Writes;
 
 /// <summary>The way of a write on the leader, from its arrival to its answer.</summary>
@@ -136,6 +138,7 @@ internal sealed class ShardWrites(
         hasLatches = false;
         if (RefuseForRoom(write) is { } full)
             return full;
+        IWriteListener[] listeners;
         lock (Core.Gate)
         {
             if (write.Leader.IsLost)
@@ -143,8 +146,11 @@ internal sealed class ShardWrites(
             if (!proposals.TryChargeLocked(write.ChargedBytes, out long charged))
                 return Responses.Overloaded("the queue of proposals", Options.Limits.ProposalBytesMax, charged, OverloadReason.ShardWrites);
             hasLatches = write.Leader.RegisterLocked(write);
+            listeners = write.Leader.Listeners;
         }
 
+        foreach (IWriteListener listener in listeners)
+            write.Tell(listener);
         return null;
     }
 

@@ -79,7 +79,7 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
             else if (field.IsNumeric)
                 SqlValue.From(StoredValue.ReadNumeric(bytes)).CopyTo(ref target[field.Place]);
             else
-                target[field.Place] = field.IsText ? SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes))
+                target[field.Place] = field.IsText ? SqlValue.From(Texts.FromUtf8(bytes))
                     : StoredValue.Read(bytes, field.Type);
         }
 

@@ -1,16 +1,14 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
-using ShardForge.Mvcc;
-using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Execution.Caching;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
-using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution;
 
@@ -23,7 +21,7 @@ namespace ShardForge.Sql.Execution;
 /// </code></remarks>
 internal sealed class TableScanNode : PlanNode
 {
-    private const int RowsKeptMax = 65_536, RowsAtOnceMax = 256;
+    private const int RowsKeptMax = 65_536;
 
     // A filter that passes fewer than one of so many rows goes to the shards.
     private const int RareOneIn = 8;
@@ -33,6 +31,8 @@ internal sealed class TableScanNode : PlanNode
     private readonly IndexRange _range;
     private readonly BoundExpression[] _filter;
     private int[]? _places;
+    private BoundExpression[] _shown = [];
+    private bool _showsAsDecoded;
     private bool? _isCovered, _isFilterPure, _isFilterSteady, _isPureLookup;
 
     /// <param name="table">Which one.</param>
@@ -64,14 +64,24 @@ internal sealed class TableScanNode : PlanNode
         };
 
     /// <summary>The same scan for a reader that computes nothing but these pure expressions: other columns are not decoded.</summary>
-    public TableScanNode Showing(BoundExpression[] shown) => new(_table, _names, _range, _filter)
+    public TableScanNode Showing(BoundExpression[] shown)
     {
-        IsReverse = IsReverse,
-        Wanted = Wanted,
-        _places = Array.ConvertAll(Places, place => shown.Concat(_filter).Any(expression => Uses(expression, place)) ? place : -1),
-    };
+        // Where it shows plain columns, each once, they are decoded right into the row that is shown.
+        int[] positions = Array.ConvertAll(Places, place => Array.FindIndex(shown, each => each is SlotValue slot && slot.Slot == place));
+        bool isPlain = _filter.Length == 0 && _names.TransactionSlot < 0 && positions.Count(static at => at >= 0) == shown.Length;
+        return new(_table, _names, _range, _filter)
+        {
+            IsReverse = IsReverse,
+            Wanted = Wanted,
+            _shown = shown,
+            _showsAsDecoded = isPlain,
+            _places = isPlain ? positions
+                : Array.ConvertAll(Places, place => shown.Concat(_filter).Any(expression => Uses(expression, place)) ? place : -1),
+        };
+    }
 
-    private int? CountWanted(StatementRun run, SqlValue[] seed)
+    /// <summary>Null: all, or a number that has to be judged elsewhere.</summary>
+    public int? CountWanted(StatementRun run, SqlValue[] seed)
     {
         if (Wanted.Limit?.Evaluate(seed, run) is not { IsNull: false } limit)
             return null;
@@ -154,50 +164,24 @@ internal sealed class TableScanNode : PlanNode
         .SelectMany(static condition => condition.Values)
         .Concat(new[] { _range.Low?.Value, _range.High?.Value, Wanted.Limit, Wanted.Offset }.OfType<BoundExpression>()));
 
-    /// <summary>Of one that <see cref="IsPureRange"/>: what is shown of all rows, read on the caller's thread.</summary>
-    /// <returns>Null: something would have to be waited for, or they are more than a small batch.</returns>
-    public List<SqlValue[]>? TryReadNow(SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed, BoundExpression[] shown)
+    /// <summary>Of one that is <see cref="Showing"/> something: that of a stored row; null: it does not pass the filter.</summary>
+    public SqlValue[]? Show(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] seed, StatementRun run)
     {
-        int? wanted = CountWanted(run, seed);
-        if ((Wanted.Limit is not null && wanted is not (> 0 and <= RowsAtOnceMax))
-            || !_range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix))
-        {
-            return null;
-        }
-
-        using ReadBatch batch = ReadBatch.Rent();
-        bool namesRows = !_range.Index.IsPrimary && !IsCovered;
-        EntriesToBatch entries = new(batch, namesRows ? Layout : null, wanted ?? RowsAtOnceMax);
-        if (_range.IsExact && _range.Index.IsUnique && Layout.KeyOf(prefix) is var only)
-        {
-            if (!reads.TryGet(only, readAt, out byte[]? entry))
-                return null;
-            if (entry is not null)
-                entries.Add(only, entry);
-        }
-        else if (RangeOf(prefix, run, seed) is { } range
-            && (!reads.TryScan(range, readAt, IsReverse, entries, out bool hasMore) || (hasMore && batch.Count != wanted)))
-        {
-            return null;
-        }
-
-        return !namesRows || reads.TryRead(batch, readAt) ? TryShow(batch, run, seed, shown) : null;
+        SqlValue[] row = _showsAsDecoded ? new SqlValue[_shown.Length] : seed;
+        return !TryRead(key, value, row, run) ? null : _showsAsDecoded ? row : BoundExpression.EvaluateAll(_shown, row, run);
     }
 
-    private List<SqlValue[]>? TryShow(ReadBatch batch, StatementRun run, SqlValue[] seed, BoundExpression[] shown)
-    {
-        List<SqlValue[]> rows = new(batch.Count);
-        long bytes = 0;
-        for (int i = 0; i < batch.Count; i++)
-        {
-            if (!batch.TryGetValue(i, out ReadOnlySpan<byte> value) || (bytes += value.Length) > BatchBytesMax)
-                return null;
-            if (TryRead(batch.KeyAt(i), value, seed, run))
-                rows.Add(BoundExpression.EvaluateAll(shown, seed, run));
-        }
+    /// <summary>Its entries name the rows that are read; null: they have all that is needed.</summary>
+    public IndexLayout? Naming => _range.Index.IsPrimary || IsCovered ? null : Layout;
 
-        return rows;
-    }
+    /// <summary>It has one entry at most.</summary>
+    public bool IsUniqueLookup => _range.IsExact && _range.Index.IsUnique;
+
+    public CachedIndex? FindIn(RangeCache cache) => cache.Find(_table, Layout, namesRows: Naming is not null);
+
+    /// <summary>Of one that <see cref="IsPureRange"/> and is no look-up; null: nothing is within.</summary>
+    public PlacedRange? SingleRangeOf(StatementRun run, SqlValue[] seed) =>
+        _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix) ? RangeOf(prefix, run, seed) : null;
 
     /// <summary>A value of the primary key or of a unique index has one entry, in one shard.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)
@@ -408,18 +392,4 @@ internal sealed class TableScanNode : PlanNode
         Decoder with { Stored = Array.FindAll(Decoder.Stored, stored => _filter.Any(condition => Uses(condition, stored.Place))) };
 
     private static bool Uses(BoundExpression expression, int place) => SlotFinder.Any(expression, slot => slot == place);
-
-    /// <summary>Puts entries into a batch; with a <paramref name="naming"/> index, the keys of the rows that they name.</summary>
-    private sealed class EntriesToBatch(ReadBatch batch, IndexLayout? naming, int countMax) : IScanResult
-    {
-        public bool IsFull => batch.Count >= countMax;
-
-        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
-        {
-            if (naming is null)
-                batch.Add(key, value);
-            else
-                naming.AddRowKey(key, value, batch);
-        }
-    }
 }

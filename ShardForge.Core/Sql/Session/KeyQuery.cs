@@ -16,7 +16,7 @@ namespace ShardForge.Sql.Session;
 /// else                    both side by side, one round trip; a row that may be younger than the call needs the version once more
 /// </code>
 /// A query for a few rows of one index has a short way too, where this node leads their shards and has the oracle: it reads them at a
-/// fresh timestamp, all at once, and so has no snapshot to keep open.
+/// fresh timestamp, all at once, and so has no snapshot to keep open. What is cached it takes as it takes one row: rows, then version.
 /// <para>Where anything else comes up it gives no result, and the statement takes the ordinary way. Safe for concurrent use.</para>
 /// </remarks>
 internal sealed class KeyQuery
@@ -29,15 +29,15 @@ internal sealed class KeyQuery
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
     private readonly SqlType[] _plannedTypes;
-    private readonly BoundExpression[] _shown;
     private readonly bool _isOneRow, _mayReadClock;
+    private ShortScan? _range;
     private int _callsToSkip;       // about right is enough
     private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
 
     private KeyQuery(StatementPlan plan, TableScanNode scan, SqlType[] givenTypes, string settings)
     {
-        _shown = [.. plan.Rows.Columns.Select(static column => column.Value)];
-        (_plan, _scan, _givenTypes, _settings) = (plan, scan.Showing(_shown), givenTypes, settings);
+        (_plan, _givenTypes, _settings) = (plan, givenTypes, settings);
+        _scan = scan.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
         _plannedTypes = [.. plan.ParameterTypes];
         _isOneRow = scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
@@ -123,14 +123,20 @@ internal sealed class KeyQuery
             return null;
         }
 
-        TransactionContext context = session.Engine.Client.Context;
-        if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, now)
-            || TryBegin(session, parameters) is not ({ } run, { } seed, _))
-        {
+        if (TryBegin(session, parameters) is not ({ } run, { } seed, _))
             return null;
+        TransactionContext context = session.Engine.Client.Context;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        ShortScan range = _range ??= new(_scan, session.Engine.Ranges);
+        if (range.Cached is { } cached && range.TryFind(cached, run, seed) is { } found
+            && catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max) && range.TryShow(cached, found, run, seed) is { } shown)
+        {
+            return ResultOf(shown);
         }
 
-        if (_scan.TryReadNow(context.Reads, now, run, seed, _shown) is { } rows)
+        if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !catalogs.IsCurrent(_plan.Catalog, context, now))
+            return null;
+        if (range.TryRead(context.Reads, now, run, seed) is { } rows)
             return ResultOf(rows);
         _callsToSkip = CallsSkippedAfterFailure;
         return null;
@@ -152,7 +158,7 @@ internal sealed class KeyQuery
     }
 
     private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value) =>
-        ResultOf(value is not null && _scan.TryRead(key, value, row, run) ? [BoundExpression.EvaluateAll(_shown, row, run)] : []);
+        ResultOf(value is not null && _scan.Show(key, value, row, run) is { } shown ? [shown] : []);
 
     private StatementResult ResultOf(List<SqlValue[]> rows) =>
         new() { Tag = _plan.Tag, Columns = ResultRows.Describe(_plan), HasRows = true, Rows = rows.ToBatches() };

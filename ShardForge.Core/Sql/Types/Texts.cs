@@ -57,6 +57,10 @@ internal static class Texts
         return index;
     }
 
+    /// <summary>Most texts are ASCII, which needs neither counting nor decoding.</summary>
+    public static string FromUtf8(ReadOnlySpan<byte> bytes) => Ascii.IsValid(bytes)
+        ? string.Create(bytes.Length, bytes, static (text, bytes) => Ascii.ToUtf16(bytes, text, out _)) : Encoding.UTF8.GetString(bytes);
+
     public static byte[] ToUtf8(string text) => Encoding.UTF8.GetBytes(text);
 
     /// <summary>What lies before the first character counts for the length, but is not there.</summary>

@@ -154,8 +154,16 @@ internal sealed class ReadState : IRetired
             read = seek.In(_memtables[i], key);
         for (int i = 0; i < _runs.Length && read == VersionRead.NotHere; i++)
         {
-            if (tables[i] < _runs[i].Count && _runs[i][tables[i]].Reader is var table && table.MayContain(hash))
-                read = seek.In(table, table.FindBlock(key, seek.Trailer), key, hash);
+            if (tables[i] == _runs[i].Count)
+                continue;
+
+            // A key that has come so far is mostly in the oldest run: its block is fetched while the filter is on its way.
+            TableReader table = _runs[i][tables[i]].Reader;
+            int block = i == _runs.Length - 1 ? table.FindBlock(key, seek.Trailer) : -1;
+            if (block >= 0)
+                table.TryPrefetchTags(block);
+            if (table.MayContain(hash))
+                read = seek.In(table, block >= 0 ? block : table.FindBlock(key, seek.Trailer), key, hash);
         }
 
         return read;

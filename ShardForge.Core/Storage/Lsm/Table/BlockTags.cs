@@ -78,6 +78,7 @@ internal static unsafe class BlockTags
                 if (entry >= count)
                     return false;
                 int restart = entry - (entry % view.RestartInterval);
+                PrefetchAround(block, entry, restart);
                 if (search.TryStand(view, entry, view.Start + offsets[entry], view.Start + offsets[restart], key, suffixBytes))
                     return search.ToAtOrAfter(view, key, trailer, suffixBytes);
             }
@@ -91,15 +92,8 @@ internal static unsafe class BlockTags
     public static void Prefetch(CachedBlock* block, ulong hash)
     {
         int entry = new ReadOnlySpan<ushort>(CachedBlock.Tags(block), block->EntryCount).IndexOf(Tag(hash));
-        if (!Sse.IsSupported || entry < 0)
-            return;
-        byte* content = CachedBlock.Content(block);
-        byte* at = content + Offsets(block)[entry];
-        Sse.Prefetch0(at);
-        Sse.Prefetch0(at + 64);
-        Sse.Prefetch0(at + 128);
-        Sse.Prefetch0(content + Offsets(block)[entry - (entry % block->RestartInterval)]);
-        Sse.Prefetch0(content + block->TrailersAt + (entry * block->TrailerWidth));
+        if (entry >= 0)
+            PrefetchAround(block, entry, entry - (entry % block->RestartInterval));
     }
 
     /// <summary>The first entry at or after (key, trailer); the count: none. Tags are built.</summary>
@@ -144,6 +138,21 @@ internal static unsafe class BlockTags
 
     /// <summary>Where an entry is.</summary>
     public static byte* Entry(CachedBlock* block, in BlockView view, int entry) => view.Start + Offsets(block)[entry];
+
+    // The entry with a usual value, its restart and its trailer lie apart, and none tells where the next is.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static void PrefetchAround(CachedBlock* block, int entry, int restart)
+    {
+        if (!Sse.IsSupported)
+            return;
+        byte* content = CachedBlock.Content(block);
+        byte* at = content + Offsets(block)[entry];
+        Sse.Prefetch0(at);
+        Sse.Prefetch0(at + 64);
+        Sse.Prefetch0(at + 128);
+        Sse.Prefetch0(content + Offsets(block)[restart]);
+        Sse.Prefetch0(content + block->TrailersAt + (entry * block->TrailerWidth));
+    }
 
     private static ushort* Offsets(CachedBlock* block) => (ushort*)CachedBlock.Tags(block) + block->TagRoom;
 
