@@ -8,9 +8,10 @@ namespace ShardForge.Benchmarks.Sql;
 
 /// <summary>The same statements on one node of ours, on SQLite in the process, and on a PostgreSQL server, in turns.</summary>
 /// <remarks><code>
-/// sql [--rows=1000000] [--seconds=3] [--runs=3] [--only=WORD,…] [--alone=1]
+/// sql [--rows=1000000] [--seconds=3] [--runs=3] [--only=WORD,…] [--alone=1] [--shuffled=1]
 /// </code>
-/// Rows have some 100 bytes. Statements are prepared, commits are flushed. Each figure is the median of the runs.</remarks>
+/// Rows have some 100 bytes. Statements are prepared, commits are flushed. Each figure is the median of the runs. The indexed column falls
+/// as the key rises; shuffled, its order has nothing to do with that of the rows.</remarks>
 internal static class SqlBenchmark
 {
     private static int s_seed;
@@ -35,7 +36,7 @@ internal static class SqlBenchmark
             }
 
             Console.WriteLine($"{"a second",-41} callers {string.Concat(databases.Select(static database => $"{database.Name,14}"))}");
-            await LoadAsync(databases, rows);
+            await LoadAsync(databases, rows, options.ContainsKey("shuffled"));
             foreach (SqlWorkload workload in SqlWorkload.All(rows))
             {
                 if (options.TryGetValue("only", out string? word) && !word.Split(',').Any(workload.Name.Contains))
@@ -67,7 +68,7 @@ internal static class SqlBenchmark
         return 0;
     }
 
-    private static async Task LoadAsync(List<SqlDatabase> databases, int rows)
+    private static async Task LoadAsync(List<SqlDatabase> databases, int rows, bool isShuffled)
     {
         async Task<List<double>> InTurnsAsync(int count, Func<DbConnection, Task> work)
         {
@@ -95,17 +96,20 @@ internal static class SqlBenchmark
         foreach ((string table, int count, string state) in
             ((string, int, string)[])[("cold_items", rows / 8, ", cold"), ("warm_items", rows / 8, ", warming"), ("items", rows, "")])
         {
+            int[] codes = [.. Enumerable.Range(0, count).Reverse()];
+            if (isShuffled)
+                new Random(3).Shuffle(codes);
             await WaitForCompilerAsync();
             await InTurnsAsync(0, connection => RunAsync(connection, SqlWorkload.ItemsTable(table)));
             List<double> asText = await InTurnsAsync(count / 2, connection =>
             {
                 Random random = new(1);
                 return SqlWorkload.FillAsync(connection, table, count / 2,
-                    id => $"({id},{count - 1 - id},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
+                    id => $"({id},{codes[id]},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
             });
             Print($"rows loaded, 1,000 in one text{state}", 1, asText);
             Print($"rows loaded, prepared{state}", 1, await InTurnsAsync(count - (count / 2),
-                connection => SqlWorkload.FillPreparedAsync(connection, table, count / 2, count, new Random(2))));
+                connection => SqlWorkload.FillPreparedAsync(connection, table, count / 2, codes, new Random(2))));
             Print($"rows indexed{state}", 1,
                 await InTurnsAsync(count, connection => RunAsync(connection, $"create index {table}_by_code on {table} (code)")));
         }

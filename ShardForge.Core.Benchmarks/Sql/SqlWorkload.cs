@@ -15,6 +15,8 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
 
     private const int PerStatement = 1_000, PerCommit = 10_000;
 
+    private const string InOrder = "select code, note from items where code >= @code order by code limit 100";
+
     private static readonly int[] s_one = [1], s_both = [1, 16];
 
     private static long s_next = 1_000_000_000;
@@ -33,7 +35,7 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         }),
         new("100 rows in order of an index", s_one, (connection, random) =>
         {
-            Statement select = new(connection, "select code, note from items where code >= @code order by code limit 100", "code");
+            Statement select = new(connection, InOrder, "code");
             return () => select.ReadAsync(100, (long)random.Next(rows - 100));
         }),
         new("count, sum, group by over all rows", s_one, (connection, _) =>
@@ -49,6 +51,17 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         }),
 
         // Last, so that all have the same rows for the queries above.
+        new("the 100 rows, an update after every 20", s_one, (connection, random) =>
+        {
+            Statement select = new(connection, InOrder, "code"), update = new(connection, "update items set amount = 7 where id = @id", "id");
+            int count = 0;
+            return async () =>
+            {
+                await select.ReadAsync(100, (long)random.Next(rows - 100));
+                if (++count % 20 == 0)
+                    await update.ChangeAsync(1, (long)random.Next(rows));
+            };
+        }),
         new("insert", s_both, (connection, random) =>
         {
             Statement insert = new(connection, "insert into items (id, code, grp, amount, note) values (@id, @id, @grp, 5, @note)",
@@ -117,15 +130,15 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
     }
 
     /// <summary>Fills the items by a prepared statement of one row, in transactions of 10,000. A server gets 1,000 in one batch.</summary>
-    public static async Task FillPreparedAsync(DbConnection connection, string table, int from, int rows, Random random)
+    public static async Task FillPreparedAsync(DbConnection connection, string table, int from, int[] codes, Random random)
     {
         Statement insert = new(connection, $"insert into {table} values (@id, @code, @grp, @amount, @note)", "id", "code", "grp", "amount", "note");
-        foreach (int[] ids in Enumerable.Range(from, rows - from).Chunk(PerCommit))
+        foreach (int[] ids in Enumerable.Range(from, codes.Length - from).Chunk(PerCommit))
         {
             await using DbTransaction transaction = await connection.BeginTransactionAsync();
             insert.Transaction = transaction;
             IEnumerable<object[]> items = ids.Select(
-                id => new object[] { (long)id, rows - 1L - id, random.NextInt64(GroupCount), random.NextInt64(1_000), Note(random) });
+                id => new object[] { (long)id, (long)codes[id], random.NextInt64(GroupCount), random.NextInt64(1_000), Note(random) });
             if (connection is NpgsqlConnection server)
             {
                 foreach (object[][] some in items.Chunk(PerStatement))

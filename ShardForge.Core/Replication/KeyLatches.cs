@@ -1,5 +1,3 @@
-using System.Runtime.InteropServices;
-
 namespace ShardForge.Replication;
 
 /// <summary>Which writes are registered on which keys, and which of them hold the latches (R09). Guarded by the replica's gate.</summary>
@@ -9,22 +7,19 @@ namespace ShardForge.Replication;
 /// </remarks>
 internal sealed class KeyLatches
 {
-    // After a larger transaction the table gives its memory back.
-    private const int CapacityKeptMax = 64 * 1024;
-
-    private readonly Dictionary<ulong, object> _byHash = [];
+    private readonly LatchTable _byHash = new();
 
     /// <summary>Queues a write for all its keys; <see cref="RegisteredWrite.BlockedKeyCount"/> says for how many it has to wait.</summary>
     public void Add(RegisteredWrite write)
     {
-        foreach (ulong hash in write.KeyHashes)
+        for (int i = 0; i < write.KeyHashes.Length; i++)
         {
-            ref object? there = ref CollectionsMarshal.GetValueRefOrAddDefault(_byHash, hash, out _);
-            there ??= write;
+            _byHash.PrefetchBehind(write.KeyHashes, i);
+            ref object? there = ref _byHash.GetOrAdd(write.KeyHashes[i], write);
             if (there == write)
                 continue;
             if (there is not KeyQueue queue)
-                there = queue = new KeyQueue((RegisteredWrite)there);
+                there = queue = new KeyQueue((RegisteredWrite)there!);
             queue.Add(write);
         }
     }
@@ -32,21 +27,20 @@ internal sealed class KeyLatches
     /// <summary>Takes a write out, and passes its latches on.</summary>
     public void Remove(RegisteredWrite write, ReleasedWaiters released)
     {
-        foreach (ulong hash in write.KeyHashes)
+        for (int i = 0; i < write.KeyHashes.Length; i++)
         {
-            if (write.IsQueued && _byHash.GetValueOrDefault(hash) is KeyQueue queue)
+            _byHash.PrefetchBehind(write.KeyHashes, i);
+            ulong hash = write.KeyHashes[i];
+            if (write.IsQueued && _byHash[hash] is KeyQueue queue)
             {
                 queue.Remove(write, released);
                 if (!queue.IsEmpty)
                     continue;
             }
 
-            _byHash.Remove(hash, out object? removed);
+            object? removed = _byHash.Remove(hash);
             Invariant.Check(removed is null or KeyQueue { IsEmpty: true } || removed == write);
         }
-
-        if (_byHash.Count == 0 && _byHash.Capacity > CapacityKeptMax)
-            _byHash.TrimExcess();
     }
 
     /// <summary>The write has got its commit timestamp.</summary>
@@ -62,17 +56,17 @@ internal sealed class KeyLatches
     }
 
     /// <summary>The highest commit timestamp that was fixed on a key since it last had no write.</summary>
-    public Timestamp HighestFixed(ulong hash) => _byHash.GetValueOrDefault(hash) switch
+    public Timestamp HighestFixed(ulong hash) => _byHash[hash] switch
     {
         KeyQueue queue => queue.HighestFixed,
         RegisteredWrite only => only.CommitTimestamp,
         _ => default,
     };
 
-    public bool Contains(ReadOnlySpan<byte> key) => _byHash.ContainsKey(KeyComparer.Hash(key));
+    public bool Contains(ReadOnlySpan<byte> key) => _byHash[KeyComparer.Hash(key)] is not null;
 
     /// <summary>The writes on a key, in their order.</summary>
-    public IReadOnlyList<RegisteredWrite> On(ReadOnlySpan<byte> key) => _byHash.GetValueOrDefault(KeyComparer.Hash(key)) switch
+    public IReadOnlyList<RegisteredWrite> On(ReadOnlySpan<byte> key) => _byHash[KeyComparer.Hash(key)] switch
     {
         KeyQueue queue => queue.Writes,
         RegisteredWrite only => new[] { only },

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Sql.Execution.Caching;
 using ShardForge.Sql.Types;
@@ -65,7 +66,7 @@ internal sealed class ShortScan(TableScanNode scan, RangeCache cache)
         foreach ((byte[] packed, int first, int end) in slices)
         {
             RangePiece piece = new(packed);
-            RangePiece.Prefetch(piece.RowsOf(first, end));
+            Prefetch.Lines(piece.RowsOf(first, end));
             for (int i = first; i < end; i++)
             {
                 ReadOnlySpan<byte> value = piece.RowAt(scan.IsReverse ? first + end - 1 - i : i, out ReadOnlySpan<byte> key);

@@ -36,7 +36,7 @@ internal abstract unsafe class EntryCursor : IDisposable
     public abstract void SeekLast();
 
     /// <summary>
-    /// Has fetched what <see cref="Seek"/> will look at, so that several cursors wait for their memory at once. Stands nowhere then.
+    /// Has fetched what <see cref="Seek"/> will look at, so that several cursors wait for their memory at once. That seek comes next.
     /// </summary>
     public virtual void PrepareSeek(ReadOnlySpan<byte> key, ulong trailer) { }
 

@@ -42,6 +42,8 @@ internal sealed class LsmShared : IDisposable
 
     public RateLimit RateLimit { get; }
 
+    public MergePace MergePace { get; } = new(static () => ThreadPool.PendingWorkItemCount > 0);
+
     /// <summary>Told when a job met a full disk.</summary>
     public Action? DiskIsFull { get; init; }
 

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using System.Runtime.Intrinsics.X86;
 using ShardForge.Common;
 using ShardForge.Mvcc;
 
@@ -17,7 +16,7 @@ internal readonly record struct PieceSlice(byte[] Piece, int First, int End);
 /// All that a search looks at lies at the beginning.</remarks>
 internal readonly ref struct RangePiece
 {
-    private const int FirstKeyItem = 2, LineBytes = 64;
+    private const int FirstKeyItem = 2;
 
     private readonly byte[] _bytes;
     private readonly ReadOnlySpan<int> _bounds;
@@ -76,16 +75,6 @@ internal readonly ref struct RangePiece
         }
     }
 
-    /// <summary>Has the lines fetched, side by side, that would else be waited for one by one.</summary>
-    public static unsafe void Prefetch(ReadOnlySpan<byte> bytes)
-    {
-        fixed (byte* first = bytes)
-        {
-            for (int at = 0; Sse.IsSupported && at < bytes.Length; at += LineBytes)
-                Sse.Prefetch0(first + at);
-        }
-    }
-
     public ReadOnlySpan<byte> RowAt(int entry, out ReadOnlySpan<byte> key)
     {
         ReadOnlySpan<byte> row = RowsOf(entry, entry + 1);
@@ -99,7 +88,7 @@ internal readonly ref struct RangePiece
     /// <summary>How many entries lie before a key that is between its start and its end.</summary>
     public int CountBefore(ReadOnlySpan<byte> key)
     {
-        Prefetch(_bytes.AsSpan(0, _bounds[FirstKeyItem + Count]));
+        Prefetch.Lines(_bytes.AsSpan(0, _bounds[FirstKeyItem + Count]));
         key = key[Items(0, 1).CommonPrefixLength(Items(1, 2))..];
         int low = 0, high = Count;
         while (low < high)

@@ -172,7 +172,8 @@ internal sealed class CompactionRunner(
             TableBytes = environment.Options.TableBytes,
             VersionSuffixBytes = contents.SuffixBytes,
             Filter = snapshots.Length > 0 && snapshots[0] < filterSequence ? null : filter,
-            Yield = workers.RunUrgent,
+            Yield = environment.Context.Resources is null ? workers.RunUrgent
+                : environment.Shared.MergePace.CreateYield(workers.RunUrgent, job.Stop),
             Start = part.Start,
             End = part.End,
         };

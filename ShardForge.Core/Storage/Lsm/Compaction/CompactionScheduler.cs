@@ -36,7 +36,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     private readonly List<CompactionPick> _running = [];    // with the places that an ingestion has taken
     private int _jobCount;                                  // in the queue and running
     private int _comingRanges;                              // asked for; the flush before them is under way
-    private bool _isQueued;
+    private bool _isQueued, _isBehind, _isDisposed;
 
     public CompactionScheduler(
         LsmEnvironment environment, LsmContents contents, TableOutputs outputs, WritePath writes, LsmJobs jobs, LsmHealth health)
@@ -109,6 +109,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
 
     public void ScheduleLocked()
     {
+        NoteBehindLocked();
         if (!_jobs.MayRunLocked || _isQueued || _health.IsHinderedLocked || _jobCount >= _environment.Shared.Workers.CompactionsMax)
             return;
         if (!IsDueLocked() || !_jobs.StartLocked(_run, urgent: false))
@@ -139,7 +140,25 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     }
 
     /// <summary>Stops what would begin by itself; running compactions are the jobs' to wait for.</summary>
-    public ValueTask DisposeAsync() => _first?.DisposeAsync() ?? ValueTask.CompletedTask;
+    public ValueTask DisposeAsync()
+    {
+        lock (_gate)
+        {
+            _isDisposed = true;
+            NoteBehindLocked();
+        }
+
+        return _first?.DisposeAsync() ?? ValueTask.CompletedTask;
+    }
+
+    /// <summary>Behind: somebody waits for a merge, or level 0 is twice as long as it should be, or halfway to where writers pause.</summary>
+    private void NoteBehindLocked()
+    {
+        int tablesMax = Math.Min(2 * _options.LevelZeroTables, (_options.LevelZeroTables + _options.LevelZeroSlowdownTables) / 2);
+        bool isBehind = !_isDisposed && (_manual.Count > 0 || _contents.LevelZeroCount >= tablesMax);
+        if (isBehind != _isBehind)
+            _environment.Shared.MergePace.NoteBehind(_isBehind = isBehind);
+    }
 
     private void BeginLate()
     {

@@ -89,7 +89,7 @@ internal static unsafe class BlockTags
 
     /// <summary>Has fetched what <see cref="Find"/> reads of its first candidate: the entry, its restart and its trailer.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public static void Prefetch(CachedBlock* block, ulong hash)
+    public static void PrefetchEntry(CachedBlock* block, ulong hash)
     {
         int entry = new ReadOnlySpan<ushort>(CachedBlock.Tags(block), block->EntryCount).IndexOf(Tag(hash));
         if (entry >= 0)
@@ -101,9 +101,13 @@ internal static unsafe class BlockTags
     public static int FindAtOrAfter(CachedBlock* block, in BlockView view, ReadOnlySpan<byte> key, ulong trailer)
     {
         int count = block->EntryCount, common = block->CommonBytes;
+        Prefetch.Lines(Offsets(block), (2 * block->TagRoom) + (4 * count));
         if (common > 0)
         {
-            ReadOnlySpan<byte> prefix = view.RestartKey(0)[..common];
+            // The first entry, not by way of the restarts at the far end of the block.
+            byte* first = view.Start;
+            view.DecodeEntry(ref first, out _, out int firstBytes, out _);
+            ReadOnlySpan<byte> prefix = new ReadOnlySpan<byte>(first, firstBytes)[..common];
             if (!key.StartsWith(prefix))
                 return key.SequenceCompareTo(prefix) < 0 ? 0 : count;
         }
@@ -122,6 +126,8 @@ internal static unsafe class BlockTags
 
         // Behind the last entry are the highest words: an equal one may be one of them.
         low = Math.Min(low, count);
+        if (low < count)
+            PrefetchAround(block, low, low - (low % view.RestartInterval));
         for (high = low; high < count && words[high] == word;)
             high++;
         while (low < high)

@@ -9,12 +9,13 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     private TableReader? _table;
     private BlockPin _pin;
     private int _block = -1;    // pinned; -1: none
+    private int _prepared = -1; // of the seek that follows; -1: none
 
     /// <summary>Takes a table, of which the caller holds the version; stands nowhere.</summary>
     public void Open(TableReader table)
     {
         Unpin();
-        _table = table;
+        (_table, _prepared) = (table, -1);
     }
 
     /// <summary>Whether the blocks that it reads from now on come into the cache.</summary>
@@ -26,10 +27,11 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     public override void Seek(ReadOnlySpan<byte> key, ulong trailer)
     {
-        int block = _table!.FindBlock(key, trailer);
+        int block = _prepared >= 0 ? _prepared : _table!.FindBlock(key, trailer);
+        _prepared = -1;
         if (OpenBlock(block))
         {
-            if (_table.TryBuildTags(_pin.Block))
+            if (_table!.TryBuildTags(_pin.Block))
                 _data.Seek(_pin.Block, key, trailer);
             else
                 _data.Seek(key, trailer);
@@ -45,7 +47,8 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
         ToFirstFrom(block);
     }
 
-    public override void PrepareSeek(ReadOnlySpan<byte> key, ulong trailer) => _table!.PrefetchBlock(_table.FindBlock(key, trailer));
+    public override void PrepareSeek(ReadOnlySpan<byte> key, ulong trailer) =>
+        _table!.PrefetchBlock(_prepared = _table.FindBlock(key, trailer));
 
     public override void SeekBefore(ReadOnlySpan<byte> key, ulong trailer)
     {

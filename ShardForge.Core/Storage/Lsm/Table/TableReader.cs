@@ -168,7 +168,7 @@ internal sealed unsafe class TableReader : IDisposable
     {
         CachedBlock* block = Peek(number);
         if (block != null && BlockTags.IsBuilt(block))
-            BlockTags.Prefetch(block, hash);
+            BlockTags.PrefetchEntry(block, hash);
     }
 
     /// <summary>The first block that can have an entry at or after (key, trailer); <see cref="BlockCount"/>: none.</summary>
