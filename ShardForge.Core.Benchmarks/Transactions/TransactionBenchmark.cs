@@ -10,12 +10,12 @@ namespace ShardForge.Benchmarks.Transactions;
 /// ours alone or with etcd in the same minute.
 /// </summary>
 /// <remarks><code>
-/// transactions [--etcd[=BINARY]] [--sql] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
+/// transactions [--etcd[=BINARY] | --sql] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
 /// </code>
-/// One run of each. The sum over all accounts is checked after each.</remarks>
+/// One run of each; with SQL, five of it and of the keys in turns, over shards. The sum over all accounts is checked after each.</remarks>
 internal static class TransactionBenchmark
 {
-    private const int Accounts = 2_000, ContendedAccounts = 10, ShardCount = 8;
+    private const int Accounts = 2_000, ContendedAccounts = 10, ShardCount = 8, Turns = 5;
     private static readonly byte[][] s_accounts = [.. Enumerable.Range(0, Accounts).Select(
         static account => Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"account{account:00000}")))];
     private static readonly int[][] s_byShard = [.. Enumerable.Range(0, ShardCount).Select(
@@ -35,15 +35,11 @@ internal static class TransactionBenchmark
             + $"{Accounts:N0} accounts, {ContendedAccounts} where contended");
         Console.WriteLine(
             $"{"",-22} {"callers",8} {"commits/s",10} {"runs/commit",12} {"p50 ms",8} {"p99 ms",8} {"max ms",8} {"CPU us",7}");
+        if (options.ContainsKey("sql"))
+            return await CompareWithSqlAsync(callers, warmUp, length);
         Dictionary<(string Case, int Callers), double> ours = [];
         await using (ShardForgeTransfers cluster = new(ShardCount))
             await MeasureAsync(cluster, cases, callers, warmUp, length, (name, count, perSecond) => ours[(name, count)] = perSecond);
-        if (options.ContainsKey("sql"))
-        {
-            await using SqlTransfers cluster = new(ShardCount);
-            await MeasureAsync(cluster, ["over"], callers, warmUp, length, static (_, _, _) => { });
-        }
-
         if (!options.TryGetValue("etcd", out string? binary))
             return 0;
         Dictionary<(string Case, int Callers), double> theirs = [];
@@ -57,37 +53,63 @@ internal static class TransactionBenchmark
         return 0;
     }
 
+    // The machine's speed drifts within a minute by more than the two differ, so they take turns.
+    private static async Task<int> CompareWithSqlAsync(int[] callers, TimeSpan warmUp, TimeSpan length)
+    {
+        await using ShardForgeTransfers keys = new(ShardCount);
+        await using SqlTransfers sql = new(ShardCount);
+        await WarmAsync(keys, ["over"], warmUp);
+        await WarmAsync(sql, ["over"], warmUp);
+        foreach (int count in callers)
+        {
+            List<double> ratios = [];
+            for (int turn = 0; turn < Turns; turn++)
+                ratios.Add(await MeasureOnceAsync(sql, "over", count, length) / await MeasureOnceAsync(keys, "over", count, length));
+            ratios.Sort();
+            Console.WriteLine(string.Create(
+                CultureInfo.InvariantCulture, $"SQL / keys, {count} callers: {ratios[Turns / 2]:0.00} ({ratios[0]:0.00} to {ratios[^1]:0.00})"));
+        }
+
+        return 0;
+    }
+
     private static async Task MeasureAsync(
         ITransfers cluster, string[] cases, int[] callers, TimeSpan warmUp, TimeSpan length, Action<string, int, double> report)
     {
-        await cluster.StartAsync(s_accounts);
+        await WarmAsync(cluster, cases, warmUp);
 
-        // Compiled code is warm: the just-in-time compiler's share of the first seconds is larger than the database's.
-        foreach (string name in cases)
-            await LoadAsync(cluster, name, callers: 32, warmUp);
-        foreach (string name in cases)
+        // Where there are no shards, one shard and several are the same.
+        foreach (string name in cases.Where(name => name != "one" || cluster.HasShards || !cases.Contains("over")))
         {
-            // Where there are no shards, one shard and several are the same.
-            if (name == "one" && !cluster.HasShards && cases.Contains("over"))
-                continue;
             foreach (int count in callers)
-            {
-                await LoadAsync(cluster, name, count, length / 3);
-                TimeSpan cpu = cluster.HasShards ? Process.GetCurrentProcess().TotalProcessorTime : default;
-                (long runs, List<double> milliseconds, double seconds) = await LoadAsync(cluster, name, count, length);
-                cpu = cluster.HasShards ? Process.GetCurrentProcess().TotalProcessorTime - cpu : default;
-                long sum = await cluster.SumAsync(s_accounts);
-                if (sum != 0)
-                    throw new InvalidOperationException($"{cluster.Name}: the sum over all accounts is {sum}.");
-                int commits = milliseconds.Count;
-                milliseconds.Sort();
-                Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
-                    $"{cluster.Name + ", " + name,-22} {count,8} {commits / seconds,10:0} {(double)runs / commits,12:0.00} "
-                        + $"{milliseconds[commits / 2],8:0.00} {milliseconds[commits * 99 / 100],8:0.00} {milliseconds[^1],8:0} "
-                        + $"{cpu.TotalMicroseconds / commits,7:0}"));
-                report(name, count, commits / seconds);
-            }
+                report(name, count, await MeasureOnceAsync(cluster, name, count, length));
         }
+    }
+
+    // The just-in-time compiler's share of the first seconds is larger than the database's.
+    private static async Task WarmAsync(ITransfers cluster, string[] cases, TimeSpan length)
+    {
+        await cluster.StartAsync(s_accounts);
+        foreach (string name in cases)
+            await LoadAsync(cluster, name, callers: 32, length);
+    }
+
+    private static async Task<double> MeasureOnceAsync(ITransfers cluster, string name, int callers, TimeSpan length)
+    {
+        await LoadAsync(cluster, name, callers, length / 3);
+        TimeSpan cpu = cluster.HasShards ? Process.GetCurrentProcess().TotalProcessorTime : default;
+        (long runs, List<double> milliseconds, double seconds) = await LoadAsync(cluster, name, callers, length);
+        cpu = cluster.HasShards ? Process.GetCurrentProcess().TotalProcessorTime - cpu : default;
+        long sum = await cluster.SumAsync(s_accounts);
+        if (sum != 0)
+            throw new InvalidOperationException($"{cluster.Name}: the sum over all accounts is {sum}.");
+        int commits = milliseconds.Count;
+        milliseconds.Sort();
+        Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
+            $"{cluster.Name + ", " + name,-22} {callers,8} {commits / seconds,10:0} {(double)runs / commits,12:0.00} "
+                + $"{milliseconds[commits / 2],8:0.00} {milliseconds[commits * 99 / 100],8:0.00} {milliseconds[^1],8:0} "
+                + $"{cpu.TotalMicroseconds / commits,7:0}"));
+        return commits / seconds;
     }
 
     private static async Task<(long Runs, List<double> Milliseconds, double Seconds)> LoadAsync(
