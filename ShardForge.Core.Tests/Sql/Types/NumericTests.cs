@@ -1,6 +1,9 @@
+using System.Buffers;
 using System.Globalization;
 using System.Numerics;
+using ShardForge.Sql;
 using ShardForge.Sql.Types;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Types;
 
@@ -36,6 +39,47 @@ public sealed class NumericTests
 
             Assert.That(all.Where(other => !Agree(left, SqlNumeric.Create(other.Digits, other.Places))), Is.Empty, $"{left}");
         }
+    }
+
+    [Test]
+    public void Long_numbers_keep_their_digits_as_text_and_on_the_wire([Values(20, 1_023, 1_024, 1_025, 2_048, 2_049, 9_001)] int count)
+    {
+        Random random = new(count);
+        string mixed = string.Concat(Enumerable.Range(0, count).Select(i => i == 0 ? 7 : i / 700 % 2 == 1 ? 0 : random.Next(10)));
+        foreach (string digits in (string[])[mixed, new('9', count), "1".PadRight(count, '0')])
+        {
+            foreach (int places in (int[])[0, 3, count - 1])
+            {
+                string text = places == 0 ? "-" + digits : digits.Insert(count - places, ".");
+                SqlNumeric value = NumericText.Parse(text);
+                ArrayBufferWriter<byte> sent = new();
+                SqlTypes.Numeric.Format.Write(SqlValue.From(value), sent);
+
+                Assert.That(SqlNumeric.CountDigits(BigInteger.Abs(value.Digits)), Is.EqualTo(count));
+                Assert.That(value.ToString(), Is.EqualTo(text));
+                Assert.That(PartsOf(SqlTypes.Numeric.Format.Read(sent.WrittenSpan).Numeric), Is.EqualTo(PartsOf(value)));
+            }
+        }
+    }
+
+    [Test]
+    public async Task The_product_with_the_most_places_is_read_back_from_its_row()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+
+        await node.RunAsync("create table t (id int primary key, n numeric); insert into t values (1, 2e-8192 * 3e-8192), (2, 1e-9000 * 1e-9000)");
+
+        Assert.That(await node.RunAsync("select n = 1e-16383, scale(n) from t order by id"), Is.EqualTo("t|16383 f|16383"));
+    }
+
+    [TestCase("log(1 + 1e-16000, 2 * g)")]
+    [TestCase("power(1.0001, 2147483647 + 0 * g)")]
+    public async Task A_function_that_takes_long_for_one_value_is_cancelled(string expression)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync("set statement_timeout = 50");
+
+        Assert.That(await connection.RunAsync($"select {expression} > 0 from generate_series(1, 1) g").StateAsync(), Is.EqualTo("57014"));
     }
 
     private static (BigInteger, int) PartsOf(SqlNumeric value) => (value.Digits, value.DecimalPlaces);

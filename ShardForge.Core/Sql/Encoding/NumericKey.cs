@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Globalization;
 using System.Numerics;
 using ShardForge.Sql.Types;
 
@@ -32,7 +31,7 @@ internal static class NumericKey
 
         key.Write([value.Sign > 0 ? Positive : Negative]);
         int start = key.WrittenCount;
-        string digits = BigInteger.Abs(value.Digits).ToString(CultureInfo.InvariantCulture);
+        string digits = NumericText.DigitsOf(BigInteger.Abs(value.Digits));
         int pointAt = digits.Length - value.DecimalPlaces;                     // digits before the point, or zeros behind it
         int exponent = (int)Math.Ceiling(pointAt / 2.0);
         if (pointAt % 2 != 0)

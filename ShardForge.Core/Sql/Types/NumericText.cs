@@ -9,11 +9,12 @@ internal static class NumericText
 {
     private const int ExponentMax = 140_000;
 
+    // Up to here the library's own way, whose time grows with the square, is as quick as halving.
+    private const int WholeDigitsMax = 1_024;
+
     public static string Format(BigInteger digits, int places)
     {
-        BigInteger size = BigInteger.Abs(digits);
-        string text = size <= ulong.MaxValue
-            ? ((ulong)size).ToString(CultureInfo.InvariantCulture) : size.ToString(CultureInfo.InvariantCulture);
+        string text = DigitsOf(BigInteger.Abs(digits));
         if (places > 0)
         {
             text = text.PadLeft(places + 1, '0');
@@ -21,6 +22,35 @@ internal static class NumericText
         }
 
         return digits.Sign < 0 ? "-" + text : text;
+    }
+
+    public static string DigitsOf(BigInteger size)
+    {
+        if (size <= ulong.MaxValue)
+            return ((ulong)size).ToString(CultureInfo.InvariantCulture);
+        int count = SqlNumeric.CountDigits(size);
+        if (count <= WholeDigitsMax)
+            return size.ToString(CultureInfo.InvariantCulture);
+        List<BigInteger> powers = [SqlNumeric.PowerOfTen(WholeDigitsMax)];
+        while (WholeDigitsMax << powers.Count < count)
+            powers.Add(powers[^1] * powers[^1]);
+        return string.Create(count, (size, powers), static (text, state) => WriteHalves(text, state.size, state.powers));
+    }
+
+    /// <summary><paramref name="places"/>: how many of the digits are behind the point; negative: so many zeros follow.</summary>
+    /// <exception cref="SqlException">22003, before anything is computed: it is too long on either side of the point.</exception>
+    public static SqlNumeric FromDigits(ReadOnlySpan<char> digits, int places, bool isNegative)
+    {
+        digits = digits.TrimStart('0');
+        if (places > SqlNumeric.PlacesMax || (!digits.IsEmpty && digits.Length - places > SqlNumeric.DigitsBeforePointMax))
+            throw SqlNumeric.Overflow();
+        if (digits.IsEmpty)
+            return SqlNumeric.Create(0, Math.Max(places, 0));
+        BigInteger size = long.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out long small)
+            ? small : BigInteger.Parse(digits, NumberStyles.None, CultureInfo.InvariantCulture);
+        if (places < 0)
+            size *= SqlNumeric.PowerOfTen(-places);
+        return SqlNumeric.Create(isNegative ? -size : size, Math.Max(places, 0));
     }
 
     public static SqlNumeric Parse(string text) => TryParse(text, out SqlNumeric value)
@@ -45,7 +75,7 @@ internal static class NumericText
             if (digits.Length == 0 || !int.TryParse(digits, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out exponent))
                 return false;
             if (Math.Abs(exponent) > ExponentMax)
-                throw new SqlException(SqlState.NumberOutOfRange, "value overflows numeric format");
+                throw SqlNumeric.Overflow();
             rest = rest[..exponentAt];
         }
 
@@ -53,17 +83,23 @@ internal static class NumericText
         string all = point < 0 ? rest.ToString() : string.Concat(rest[..point], rest[(point + 1)..]);
         if (all.Length == 0 || all.AsSpan().ContainsAnyExceptInRange('0', '9'))
             return false;
-        BigInteger unscaled = long.TryParse(all, NumberStyles.None, CultureInfo.InvariantCulture, out long small)
-            ? small : BigInteger.Parse(all, NumberStyles.None, CultureInfo.InvariantCulture);
-        int places = (point < 0 ? 0 : rest.Length - point - 1) - exponent;
-        if (places < 0)
+        value = FromDigits(all, (point < 0 ? 0 : rest.Length - point - 1) - exponent, isNegative);
+        return true;
+    }
+
+    // Fills all of the text, with zeros in front. Each of the powers of ten is the square of the one before.
+    private static void WriteHalves(Span<char> text, BigInteger size, List<BigInteger> powers)
+    {
+        if (text.Length <= WholeDigitsMax)
         {
-            unscaled *= SqlNumeric.PowerOfTen(-places);
-            places = 0;
+            size.ToString(CultureInfo.InvariantCulture).PadLeft(text.Length, '0').CopyTo(text);
+            return;
         }
 
-        value = SqlNumeric.Create(isNegative ? -unscaled : unscaled, places);
-        return true;
+        int level = BitOperations.Log2((uint)((text.Length - 1) / WholeDigitsMax)), lowDigits = WholeDigitsMax << level;
+        (BigInteger high, BigInteger low) = BigInteger.DivRem(size, powers[level]);
+        WriteHalves(text[..^lowDigits], high, powers);
+        WriteHalves(text[^lowDigits..], low, powers);
     }
 
     private static bool TryParseSpecial(ReadOnlySpan<char> word, bool isNegative, bool hasNoSign, out SqlNumeric value)

@@ -18,8 +18,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     /// <summary>Digits behind the point that a result may get.</summary>
     public const int ScaleMax = 1000;
 
+    /// <summary>Digits that a value can have before its point, and behind it.</summary>
+    public const int DigitsBeforePointMax = 131_072, PlacesMax = 16_383;
+
     private const int SharedScaleCount = 64;
-    private const int DigitsBeforePointMax = 131_072;
+    private const double LogErrorMax = 1e-7, DoubleLogMax = 400;
 
     private static readonly Scale[] s_scales = [.. Enumerable.Range(0, SharedScaleCount).Select(scale => new Scale(scale))];
     private static readonly BigInteger[] s_powers = [.. Enumerable.Range(0, SharedScaleCount).Select(power => BigInteger.Pow(10, power))];
@@ -71,15 +74,16 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         if (places < SharedScaleCount && digits >= long.MinValue && digits <= long.MaxValue)
             return new SqlNumeric((long)digits, s_scales[places]);
-        return digits.GetBitLength() > DigitsBeforePointMax * 3.33 && CountDigits(digits) - places > DigitsBeforePointMax
-            ? throw new SqlException(SqlState.NumberOutOfRange, "value overflows numeric format")
-            : new SqlNumeric(0, new Large(digits, places));
+        return digits.GetBitLength() > DigitsBeforePointMax * 3.32 && CountDigits(BigInteger.Abs(digits)) - places > DigitsBeforePointMax
+            ? throw Overflow() : new SqlNumeric(0, new Large(digits, places));
     }
 
     public static SqlNumeric Create(long digits, int places) =>
         places < SharedScaleCount ? new SqlNumeric(digits, s_scales[places]) : Create((BigInteger)digits, places);
 
     public static SqlNumeric From(long value) => new(value, s_scales[0]);
+
+    public static SqlException Overflow() => new(SqlState.NumberOutOfRange, "value overflows numeric format");
 
     // ---- arithmetic
 
@@ -146,7 +150,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         if (left.Reference is Scale first && right.Reference is Scale second && TryMultiply(left.Bits, right.Bits, out long product))
             return Create(product, first.Places + second.Places);
         if (left.IsFinite && right.IsFinite)
-            return Create(left.Digits * right.Digits, left.DecimalPlaces + right.DecimalPlaces);
+        {
+            SqlNumeric exact = Create(left.Digits * right.Digits, left.DecimalPlaces + right.DecimalPlaces);
+            return exact.DecimalPlaces > PlacesMax ? exact.Round(PlacesMax) : exact;
+        }
+
         return left.IsNaN || right.IsNaN || left.Sign == 0 || right.Sign == 0 ? NaN : left.Sign == right.Sign ? Infinity : NegativeInfinity;
     }
 
@@ -225,7 +233,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         if (!IsFinite)
             return this;
-        places = Math.Clamp(places, -DigitsBeforePointMax, 16_383);
+        places = Math.Clamp(places, -DigitsBeforePointMax, PlacesMax);
         if (places >= DecimalPlaces)
             return Create(DigitsAt(places), places);
         if (places < -CountDigits(BigInteger.Abs(Digits)) - 1)
@@ -256,8 +264,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         if (positive.IsZero)
             return 1;
-        int estimate = (int)((positive.GetBitLength() - 1) * 0.30102999566398120);
-        return positive >= PowerOfTen(estimate + 1) ? estimate + 2 : positive >= PowerOfTen(estimate) ? estimate + 1 : estimate;
+
+        // A long power of ten takes milliseconds, so it is asked only where the logarithm is too close to tell.
+        double log = BigInteger.Log10(positive);
+        int nearest = (int)Math.Round(log);
+        return Math.Abs(log - nearest) > LogErrorMax ? (int)log + 1 : positive >= PowerOfTen(nearest) ? nearest + 1 : nearest;
     }
 
     // ---- order
@@ -353,6 +364,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         // Both are exact as doubles, so the division is the only rounding.
         Scale scale when Bits is > -(1L << 53) and < 1L << 53 && scale.Places < s_smallPowers.Length =>
             (double)Bits / s_smallPowers[scale.Places],
+        Large large when BigInteger.Log10(BigInteger.Abs(large.Digits)) - large.Places > DoubleLogMax => Sign * double.PositiveInfinity,
         _ => double.Parse(ToString(), CultureInfo.InvariantCulture),
     };
 

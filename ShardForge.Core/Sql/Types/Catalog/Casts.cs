@@ -85,7 +85,7 @@ internal static class Casts
         double number = value.ToDouble();
         if (target == SqlTypes.Float4)
             number = (float)number;
-        return value.IsFinite && double.IsInfinity(number)
+        return value.IsFinite && (double.IsInfinity(number) || (number == 0 && value.Sign != 0))
             ? throw new SqlException(SqlState.NumberOutOfRange, $"\"{value}\" is out of range for type {target}")
             : number;
     }

@@ -118,7 +118,7 @@ internal sealed class NumericFormat : TypeFormat
     private const ushort NaNSign = 0xC000;
     private const ushort InfinitySign = 0xD000;
     private const ushort NegativeInfinitySign = 0xF000;
-    private const int DigitBase = 10_000;
+    private const int DigitBase = 10_000, GroupDigits = 4;
 
     public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(NumericText.Parse(text));
 
@@ -143,20 +143,12 @@ internal sealed class NumericFormat : TypeFormat
 
         // Filled up to whole groups of four digits behind the point.
         int groups = (number.DecimalPlaces + 3) / 4;
-        BigInteger rest = BigInteger.Abs(number.Digits) * SqlNumeric.PowerOfTen((groups * 4) - number.DecimalPlaces);
-        List<ushort> digits = [];
-        while (!rest.IsZero)
-        {
-            rest = BigInteger.DivRem(rest, DigitBase, out BigInteger digit);
-            digits.Add((ushort)digit);
-        }
-
-        int weight = digits.Count == 0 ? 0 : digits.Count - groups - 1;
-        int last = digits.FindIndex(digit => digit != 0);
-        digits.RemoveRange(0, Math.Max(last, 0));
-        WriteHeader(output, digits.Count, weight, number.Sign < 0 ? NegativeSign : (ushort)0, number.DecimalPlaces);
-        for (int i = digits.Count - 1; i >= 0; i--)
-            WriteDigit(output, digits[i]);
+        string text = number.Sign == 0 ? ""
+            : NumericText.DigitsOf(BigInteger.Abs(number.Digits)) + new string('0', (groups * GroupDigits) - number.DecimalPlaces);
+        int all = (text.Length + GroupDigits - 1) / GroupDigits, count = all - ((text.Length - text.AsSpan().TrimEnd('0').Length) / GroupDigits);
+        WriteHeader(output, count, all == 0 ? 0 : all - groups - 1, number.Sign < 0 ? NegativeSign : (ushort)0, number.DecimalPlaces);
+        for (int i = 0, end = text.Length - ((all - 1) * GroupDigits); i < count; i++, end += GroupDigits)
+            WriteDigit(output, ushort.Parse(text.AsSpan(Math.Max(0, end - GroupDigits)..end), CultureInfo.InvariantCulture));
     }
 
     private static void WriteHeader(IBufferWriter<byte> output, int count, int weight, ushort sign, int places)
@@ -189,22 +181,37 @@ internal sealed class NumericFormat : TypeFormat
                 return SqlValue.From(SqlNumeric.Infinity);
             case NegativeInfinitySign:
                 return SqlValue.From(SqlNumeric.NegativeInfinity);
-            case 0 or NegativeSign when places < 16_384:
+            case 0 or NegativeSign when places <= SqlNumeric.PlacesMax:
                 break;
             default:
                 throw InvalidBinary("invalid sign or scale in external \"numeric\" value");
         }
 
-        BigInteger digits = BigInteger.Zero;
-        for (int i = 0; i < count; i++)
-        {
-            int digit = BinaryPrimitives.ReadUInt16BigEndian(bytes[(8 + (2 * i))..]);
-            digits = digit < DigitBase ? (digits * DigitBase) + digit : throw InvalidBinary("invalid digit in external \"numeric\" value");
-        }
+        BigInteger digits = ReadGroups(bytes[8..]);
 
         // The last digit read stands for this power of ten; the scale asks for another one.
         int shift = ((weight - count + 1) * 4) + places;
         digits = shift >= 0 ? digits * SqlNumeric.PowerOfTen(shift) : digits / SqlNumeric.PowerOfTen(-shift);
         return SqlValue.From(SqlNumeric.Create(sign == NegativeSign ? -digits : digits, places));
+    }
+
+    // By halves: one group after the other would take the square of their number.
+    private static BigInteger ReadGroups(ReadOnlySpan<byte> groups)
+    {
+        const int BytesOfLongMax = 8;
+        if (groups.Length > BytesOfLongMax)
+        {
+            int low = groups.Length / 4;
+            return (ReadGroups(groups[..^(2 * low)]) * SqlNumeric.PowerOfTen(GroupDigits * low)) + ReadGroups(groups[^(2 * low)..]);
+        }
+
+        long digits = 0;
+        for (; !groups.IsEmpty; groups = groups[2..])
+        {
+            int digit = BinaryPrimitives.ReadUInt16BigEndian(groups);
+            digits = digit < DigitBase ? (digits * DigitBase) + digit : throw InvalidBinary("invalid digit in external \"numeric\" value");
+        }
+
+        return digits;
     }
 }

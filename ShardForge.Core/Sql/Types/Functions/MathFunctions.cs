@@ -81,15 +81,17 @@ internal static class MathFunctions
     private static void AddNumerics(FunctionCatalog catalog)
     {
         AddNumeric(catalog, "sqrt", NumericSeries.Sqrt);
-        AddNumeric(catalog, "exp", NumericSeries.Exp);
-        AddNumeric(catalog, "ln", NumericSeries.Ln);
-        AddNumeric(catalog, "log", static value => NumericSeries.Log(SqlNumeric.From(10), value));
-        AddNumeric(catalog, "log10", static value => NumericSeries.Log(SqlNumeric.From(10), value));
+        AddSeries(catalog, "exp", NumericSeries.Exp);
+        AddSeries(catalog, "ln", NumericSeries.Ln);
+        AddSeries(catalog, "log", static (value, cancellation) => NumericSeries.Log(SqlNumeric.From(10), value, cancellation));
+        AddSeries(catalog, "log10", static (value, cancellation) => NumericSeries.Log(SqlNumeric.From(10), value, cancellation));
         AddNumeric(catalog, "sign", static value => value.IsNaN ? value : SqlNumeric.From(value.Sign));
         AddNumeric(catalog, "trim_scale", static value => value.WithoutTrailingZeros());
         catalog.Add("log(numeric, numeric) numeric",
-            static (arguments, _) => SqlValue.From(NumericSeries.Log(arguments[0].Numeric, arguments[1].Numeric)));
-        FunctionBody power = static (arguments, _) => SqlValue.From(NumericSeries.Power(arguments[0].Numeric, arguments[1].Numeric));
+            static (arguments, context) =>
+                SqlValue.From(NumericSeries.Log(arguments[0].Numeric, arguments[1].Numeric, context.GetCancellation())));
+        FunctionBody power = static (arguments, context) =>
+            SqlValue.From(NumericSeries.Power(arguments[0].Numeric, arguments[1].Numeric, context.GetCancellation()));
         catalog.Add("power(numeric, numeric) numeric", power);
         catalog.Add("pow(numeric, numeric) numeric", power);
         catalog.AddOperator("^(numeric, numeric) numeric", power);
@@ -101,6 +103,10 @@ internal static class MathFunctions
         catalog.Add("factorial(int8) numeric", static (arguments, _) => SqlValue.From(Factorial(arguments[0].Integer)));
     }
 
+    private static void AddSeries(FunctionCatalog catalog, string name, Func<SqlNumeric, CancellationToken, SqlNumeric> compute) =>
+        catalog.Add($"{name}(numeric) numeric",
+            (arguments, context) => SqlValue.From(compute(arguments[0].Numeric, context.GetCancellation())));
+
     private static SqlNumeric Divide(SqlNumeric dividend, SqlNumeric divisor) =>
         dividend.IsFinite ? ((dividend - (dividend % divisor)) / divisor).Round(0) : dividend / divisor;
 
@@ -109,7 +115,7 @@ internal static class MathFunctions
         if (number < 0)
             throw new SqlException(SqlState.NumberOutOfRange, "factorial of a negative number is undefined");
         if (number > 32_177)
-            throw new SqlException(SqlState.NumberOutOfRange, "value overflows numeric format");
+            throw SqlNumeric.Overflow();
         return SqlNumeric.Create(Product(1, Math.Max(number, 1)), 0);
 
         // Factors of equal length are multiplied far faster than a long one with many short ones.

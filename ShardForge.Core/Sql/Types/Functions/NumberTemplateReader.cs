@@ -24,11 +24,11 @@ internal sealed class NumberTemplateReader(string text, NumberTemplate template)
             Read(piece);
         if (_digits.Length == 0)
             throw new SqlException(SqlState.InvalidText, $"invalid input syntax for type numeric: \"{text}\"");
-        BigInteger digits = BigInteger.Parse(_digits.ToString(), System.Globalization.CultureInfo.InvariantCulture);
-        SqlNumeric value = SqlNumeric.Create(_isNegative == true ? -digits : digits, _fractionDigits ?? 0);
-        if (digits >= SqlNumeric.PowerOfTen(template.WholePlaces + (_fractionDigits ?? 0)))
+        SqlNumeric value = NumericText.FromDigits(_digits.ToString(), _fractionDigits ?? 0, _isNegative == true);
+        if (BigInteger.Abs(value.Digits) >= SqlNumeric.PowerOfTen(template.WholePlaces + (_fractionDigits ?? 0)))
             throw new SqlException(SqlState.NumberOutOfRange, "numeric field overflow");
-        return template.Shift == 0 ? value : value * NumericSeries.Power(SqlNumeric.From(10), SqlNumeric.From(-template.Shift));
+        return template.Shift == 0 ? value
+            : value * NumericSeries.Power(SqlNumeric.From(10), SqlNumeric.From(-template.Shift), CancellationToken.None);
     }
 
     private void Read(string piece)

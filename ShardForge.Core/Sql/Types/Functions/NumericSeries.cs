@@ -48,29 +48,30 @@ internal static class NumericSeries
         }
     }
 
-    public static SqlNumeric Exp(SqlNumeric value)
+    public static SqlNumeric Exp(SqlNumeric value, CancellationToken cancellationToken)
     {
         if (!value.IsFinite)
             return value.IsNaN || value.Sign > 0 ? value : SqlNumeric.Zero;
         if (value.ToDouble() >= ArgumentMax)
-            throw new SqlException(SqlState.NumberOutOfRange, "value overflows numeric format");
+            throw SqlNumeric.Overflow();
         double magnitude = Math.Max(value.ToDouble(), -ArgumentMax) * LogOfE;
         int places = ToPlaces(SignificantDigits - (int)magnitude, value.DecimalPlaces);
         int digits = places + GuardDigits + Math.Max((int)magnitude, 0);
-        return SqlNumeric.Create(ExpFixed(Shift(value.Digits, digits - value.DecimalPlaces), digits), digits).Round(places);
+        BigInteger result = ExpFixed(Shift(value.Digits, digits - value.DecimalPlaces), digits, cancellationToken);
+        return SqlNumeric.Create(result, digits).Round(places);
     }
 
-    public static SqlNumeric Ln(SqlNumeric value)
+    public static SqlNumeric Ln(SqlNumeric value, CancellationToken cancellationToken)
     {
         CheckLogarithm(value);
         if (!value.IsFinite)
             return value;
         int places = ToPlaces(SignificantDigits - WeightOfLn(value), value.DecimalPlaces);
         int digits = places + GuardDigits;
-        return SqlNumeric.Create(LnFixed(value, digits), digits).Round(places);
+        return SqlNumeric.Create(LnFixed(value, digits, cancellationToken), digits).Round(places);
     }
 
-    public static SqlNumeric Log(SqlNumeric @base, SqlNumeric value)
+    public static SqlNumeric Log(SqlNumeric @base, SqlNumeric value, CancellationToken cancellationToken)
     {
         if (@base.IsNaN || value.IsNaN)
             return SqlNumeric.NaN;
@@ -80,11 +81,13 @@ internal static class NumericSeries
             return @base.IsFinite ? SqlNumeric.Infinity : value.IsFinite ? SqlNumeric.Zero : SqlNumeric.NaN;
         int places = ToPlaces(SignificantDigits - (WeightOfLn(value) - WeightOfLn(@base)),
             Math.Max(@base.DecimalPlaces, value.DecimalPlaces));
-        int digits = places + GuardDigits + 8;
-        BigInteger divisor = LnFixed(@base, digits);
+
+        // The error of a small divisor counts by its square.
+        int digits = places + GuardDigits + 8 + (2 * Math.Max(-WeightOfLn(@base), 0));
+        BigInteger divisor = LnFixed(@base, digits, cancellationToken);
         if (divisor.IsZero)
             throw new SqlException(SqlState.DivisionByZero, "division by zero");
-        return SqlNumeric.Create(Shift(LnFixed(value, digits), digits) / divisor, digits).Round(places);
+        return SqlNumeric.Create(Shift(LnFixed(value, digits, cancellationToken), digits) / divisor, digits).Round(places);
     }
 
     private static void CheckLogarithm(SqlNumeric value)
@@ -96,7 +99,7 @@ internal static class NumericSeries
         }
     }
 
-    public static SqlNumeric Power(SqlNumeric @base, SqlNumeric exponent)
+    public static SqlNumeric Power(SqlNumeric @base, SqlNumeric exponent, CancellationToken cancellationToken)
     {
         SqlNumeric one = SqlNumeric.From(1);
         if (@base.IsNaN || exponent.IsNaN)
@@ -113,26 +116,44 @@ internal static class NumericSeries
         int placesMin = Math.Max(@base.DecimalPlaces, exponent.DecimalPlaces);
         if (@base.Sign == 0)
             return exponent.Sign == 0 ? one.Round(SignificantDigits) : SqlNumeric.Zero.Round(SignificantDigits);
-        double magnitude = exponent.ToDouble() * LogTen(@base.Abs());
-        double magnitudeMax = isWhole ? 131_072 : ArgumentMax * LogOfE;
+        bool isNegative = @base.Sign < 0 && !exponent.Truncate(0).Digits.IsEven;
+        isWhole &= exponent >= SqlNumeric.From(int.MinValue) && exponent <= SqlNumeric.From(int.MaxValue);
+        double magnitude = MagnitudeOfPower(@base.Abs(), exponent);
+        double magnitudeMax = isWhole ? SqlNumeric.DigitsBeforePointMax : ArgumentMax * LogOfE;
         if (magnitude > magnitudeMax)
-            throw new SqlException(SqlState.NumberOutOfRange, "value overflows numeric format");
-        // With a whole exponent the scale does not follow the size of the result.
+            throw SqlNumeric.Overflow();
+        // With a whole exponent of 32 bits the scale does not follow the size of the result.
         int wanted = isWhole ? SignificantDigits : SignificantDigits - (int)Math.Max(magnitude, -100_000);
         int places = ToPlaces(wanted, placesMin);
         if (magnitude < -places - 1)
             return SqlNumeric.Create(BigInteger.Zero, places);
         if (isWhole)
-            return PowerByWhole(@base, exponent.Truncate(0).Digits, places, (int)magnitude);
+            return PowerByWhole(@base, exponent.Truncate(0).Digits, places, (int)magnitude, cancellationToken);
 
+        if (@base.Abs() == one)
+            return (isNegative ? -one : one).Round(places);
+
+        // The exponent multiplies the error of the logarithm.
+        int exponentDigits = Math.Max(SqlNumeric.CountDigits(BigInteger.Abs(exponent.Digits)) - exponent.DecimalPlaces, 0);
         int digits = places + GuardDigits + Math.Max((int)magnitude, 0) + 10;
-        BigInteger product = LnFixed(@base, digits) * exponent.Digits / SqlNumeric.PowerOfTen(exponent.DecimalPlaces);
-        return SqlNumeric.Create(ExpFixed(product, digits), digits).Round(places);
+        BigInteger ln = LnFixed(@base.Abs(), digits + exponentDigits, cancellationToken);
+        BigInteger size = ExpFixed(Shift(ln * exponent.Digits, -exponent.DecimalPlaces - exponentDigits), digits, cancellationToken);
+        return SqlNumeric.Create(isNegative ? -size : size, digits).Round(places);
+    }
+
+    // The logarithm to base ten of the result. Close to one a double would see nothing of the base.
+    private static double MagnitudeOfPower(SqlNumeric positive, SqlNumeric exponent)
+    {
+        const double Close = 1e-5;
+        SqlNumeric distance = positive - SqlNumeric.From(1);
+        return distance.ToDouble() is > -Close and < Close and double small
+            ? (distance * exponent).ToDouble() * (1 - (small / 2)) * LogOfE : exponent.ToDouble() * LogTen(positive);
     }
 
     /// <summary>By squaring, with no more digits than the result has: the exact power of a long number could keep a processor for
     /// minutes.</summary>
-    private static SqlNumeric PowerByWhole(SqlNumeric @base, BigInteger exponent, int places, int magnitude)
+    private static SqlNumeric PowerByWhole(
+        SqlNumeric @base, BigInteger exponent, int places, int magnitude, CancellationToken cancellationToken)
     {
         int digitsMax = Math.Abs(magnitude) + places + GuardDigits + SqlNumeric.CountDigits(BigInteger.Abs(exponent)) + 4;
         (BigInteger Digits, BigInteger Places) result = (BigInteger.One, BigInteger.Zero);
@@ -140,8 +161,9 @@ internal static class NumericSeries
         for (BigInteger rest = BigInteger.Abs(exponent); !rest.IsZero; rest >>= 1)
         {
             if (!rest.IsEven)
-                result = Cut((result.Digits * square.Digits, result.Places + square.Places), digitsMax);
-            square = Cut((square.Digits * square.Digits, square.Places * 2), digitsMax);
+                result = Cut((result.Digits * square.Digits, result.Places + square.Places), digitsMax, cancellationToken);
+            if (!rest.IsOne)
+                square = Cut((square.Digits * square.Digits, square.Places * 2), digitsMax, cancellationToken);
         }
 
         // Places may be negative here: zeros before the point that were cut off.
@@ -150,8 +172,10 @@ internal static class NumericSeries
         return SqlNumeric.Create(SqlNumeric.DivideRounded(Shift(result.Digits, (int)(places + 1 - result.Places)), 10), places);
     }
 
-    private static (BigInteger Digits, BigInteger Places) Cut((BigInteger Digits, BigInteger Places) number, int digitsMax)
+    private static (BigInteger Digits, BigInteger Places) Cut(
+        (BigInteger Digits, BigInteger Places) number, int digitsMax, CancellationToken cancellationToken)
     {
+        cancellationToken.ThrowIfCancellationRequested();
         int extra = SqlNumeric.CountDigits(BigInteger.Abs(number.Digits)) - digitsMax;
         return extra <= 0 ? number : (number.Digits / SqlNumeric.PowerOfTen(extra), number.Places - extra);
     }
@@ -183,7 +207,7 @@ internal static class NumericSeries
         places >= 0 ? digits * SqlNumeric.PowerOfTen(places) : digits / SqlNumeric.PowerOfTen(-places);
 
     /// <summary>The argument is halved until the series ends soon, and the result squared as often.</summary>
-    private static BigInteger ExpFixed(BigInteger value, int digits)
+    private static BigInteger ExpFixed(BigInteger value, int digits, CancellationToken cancellationToken)
     {
         BigInteger one = SqlNumeric.PowerOfTen(digits);
         int halvings = (int)Math.Max(0, BigInteger.Abs(value).GetBitLength() - one.GetBitLength() + 8);
@@ -194,6 +218,7 @@ internal static class NumericSeries
         BigInteger term = unit;
         for (int i = 1; !term.IsZero && i < 10_000; i++)
         {
+            cancellationToken.ThrowIfCancellationRequested();
             term = term * part / unit / i;
             sum += term;
             if (BigInteger.Abs(term) <= 1)
@@ -206,26 +231,32 @@ internal static class NumericSeries
     }
 
     /// <summary>Roots bring the number near one, where <c>ln x = 2 atanh((x - 1) / (x + 1))</c> needs few terms.</summary>
-    private static BigInteger LnFixed(SqlNumeric value, int digits)
+    private static BigInteger LnFixed(SqlNumeric value, int digits, CancellationToken cancellationToken)
     {
         const int Roots = 8;
         int exponent = SqlNumeric.CountDigits(value.Digits) - value.DecimalPlaces - 1;
         int places = digits + 10;
         BigInteger unit = SqlNumeric.PowerOfTen(places);
         BigInteger mantissa = Shift(value.Digits, places - value.DecimalPlaces - exponent);
-        BigInteger result = LnNearOne(mantissa, unit, Roots) + (exponent == 0 ? 0 : exponent * LnNearOne(10 * unit, unit, Roots));
+        BigInteger result = LnNearOne(mantissa, unit, Roots, cancellationToken)
+            + (exponent == 0 ? 0 : exponent * LnNearOne(10 * unit, unit, Roots, cancellationToken));
         return result / SqlNumeric.PowerOfTen(10);
     }
 
-    private static BigInteger LnNearOne(BigInteger value, BigInteger unit, int roots)
+    private static BigInteger LnNearOne(BigInteger value, BigInteger unit, int roots, CancellationToken cancellationToken)
     {
         for (int i = 0; i < roots; i++)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
             value = Root(value * unit);
+        }
+
         BigInteger ratio = (value - unit) * unit / (value + unit);
         BigInteger square = ratio * ratio / unit;
         BigInteger sum = BigInteger.Zero;
         for (int i = 1; !ratio.IsZero; i += 2)
         {
+            cancellationToken.ThrowIfCancellationRequested();
             sum += ratio / i;
             ratio = ratio * square / unit;
         }
