@@ -53,7 +53,8 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         // Last, so that all have the same rows for the queries above.
         new("the 100 rows, an update after every 20", s_one, (connection, random) =>
         {
-            Statement select = new(connection, InOrder, "code"), update = new(connection, "update items set amount = 7 where id = @id", "id");
+            Statement select = new(connection, InOrder, "code"),
+                update = new(connection, "update items set amount = 7 where id = @id", "id");
             int count = 0;
             return async () =>
             {

@@ -66,8 +66,8 @@ internal static class TransactionBenchmark
             for (int turn = 0; turn < Turns; turn++)
                 ratios.Add(await MeasureOnceAsync(sql, "over", count, length) / await MeasureOnceAsync(keys, "over", count, length));
             ratios.Sort();
-            Console.WriteLine(string.Create(
-                CultureInfo.InvariantCulture, $"SQL / keys, {count} callers: {ratios[Turns / 2]:0.00} ({ratios[0]:0.00} to {ratios[^1]:0.00})"));
+            Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
+                $"SQL / keys, {count} callers: {ratios[Turns / 2]:0.00} ({ratios[0]:0.00} to {ratios[^1]:0.00})"));
         }
 
         return 0;

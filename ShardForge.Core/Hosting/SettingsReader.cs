@@ -34,7 +34,8 @@ internal static class SettingsReader
         [nameof(ShardForge.Limits.StatementBytesMax)] = static (limits, value) => limits with { StatementBytesMax = value.Number<long>() },
         [nameof(ShardForge.Limits.AllStatementsBytesMax)] =
             static (limits, value) => limits with { AllStatementsBytesMax = value.Number<long>() },
-        [nameof(ShardForge.Limits.RangeCacheBytesMax)] = static (limits, value) => limits with { RangeCacheBytesMax = value.Number<long>() },
+        [nameof(ShardForge.Limits.RangeCacheBytesMax)] =
+            static (limits, value) => limits with { RangeCacheBytesMax = value.Number<long>() },
     };
 
     internal static readonly Dictionary<string, Setter<StorageResourceOptions>> Resources = new(StringComparer.OrdinalIgnoreCase)

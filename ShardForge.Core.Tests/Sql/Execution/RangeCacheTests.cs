@@ -15,7 +15,8 @@ public sealed class RangeCacheTests
 
     private const string Table = """
         create table t (id int primary key, code int, name text not null unique, grp int not null, price numeric, note text);
-        insert into t select i, nullif(i * 7 % 1000, 500), 'a long beginning ' || i, i % 10, i % 50, 'n' || i from generate_series(0, 999) i;
+        insert into t select i, nullif(i * 7 % 1000, 500), 'a long beginning ' || i, i % 10, i % 50, 'n' || i
+        from generate_series(0, 999) i;
         create index on t (code); create index on t (grp, price desc) include (code); analyze
         """;
 
@@ -61,7 +62,8 @@ public sealed class RangeCacheTests
             foreach (int bound in (int[])[id - 5, id + 5, (id * 7 % RowCount) - 5, (id * 7 % RowCount) + 5, value, id])
             {
                 Assert.That(await SqlAnswers.AnswerAsync(reader, s_queries[number], bound),
-                    Is.EqualTo(await SqlAnswers.AnswerAsync(ordinary, s_queries[number], bound)), $"seed {seed}, step {step}, $1 = {bound}");
+                    Is.EqualTo(await SqlAnswers.AnswerAsync(ordinary, s_queries[number], bound)),
+                    $"seed {seed}, step {step}, $1 = {bound}");
             }
 
             await ordinary.RunAsync("commit");
@@ -219,7 +221,8 @@ public sealed class RangeCacheTests
     {
         for (int i = 0, left = 100; left > 0; i++, left -= Math.Sign(BytesOf(node)))
         {
-            string answer = await SqlAnswers.AnswerAsync(reader, query, query.Contains('$', StringComparison.Ordinal) ? [i * 97 % 900] : []);
+            object?[] parameters = query.Contains('$', StringComparison.Ordinal) ? [i * 97 % 900] : [];
+            string answer = await SqlAnswers.AnswerAsync(reader, query, parameters);
             Assert.That(i, Is.LessThan(5_000), $"Nothing is cached of {query}: {answer}");
         }
     }

@@ -67,7 +67,8 @@ public sealed class NumericTests
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
 
-        await node.RunAsync("create table t (id int primary key, n numeric); insert into t values (1, 2e-8192 * 3e-8192), (2, 1e-9000 * 1e-9000)");
+        await node.RunAsync(
+            "create table t (id int primary key, n numeric); insert into t values (1, 2e-8192 * 3e-8192), (2, 1e-9000 * 1e-9000)");
 
         Assert.That(await node.RunAsync("select n = 1e-16383, scale(n) from t order by id"), Is.EqualTo("t|16383 f|16383"));
     }

@@ -8,7 +8,8 @@ public sealed class MergePaceTests
     [TestCase(false, false, false, ExpectedResult = 0)]
     [TestCase(true, true, false, ExpectedResult = 0)]
     [TestCase(true, false, true, ExpectedResult = 0)]
-    public int A_turn_is_followed_by_a_few_pauses_while_callers_wait_and_no_engine_is_behind(bool callersWait, bool isBehind, bool isStopped)
+    public int A_turn_is_followed_by_a_few_pauses_while_callers_wait_and_no_engine_is_behind(
+        bool callersWait, bool isBehind, bool isStopped)
     {
         MergePace pace = new(() => callersWait);
         pace.NoteBehind(isBehind: true);

@@ -43,7 +43,9 @@ internal sealed class ShortScan(TableScanNode scan, RangeCache cache)
             return null;
         }
 
-        if (batch.Count > RowsMax || (scan.Naming is not null && !reads.TryRead(batch, readAt)) || TryShow(batch, run, seed) is not { } rows)
+        if (batch.Count > RowsMax || (scan.Naming is not null && !reads.TryRead(batch, readAt)))
+            return null;
+        if (TryShow(batch, run, seed) is not { } rows)
             return null;
         if (NoteCount(batch.Count))
             (_cached ??= scan.FindIn(cache))?.NoteRead(batch.Count);

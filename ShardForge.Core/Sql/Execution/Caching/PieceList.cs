@@ -22,7 +22,8 @@ internal sealed class PieceList(byte[] head)
         ReadOnlySpan<byte> start = new RangePiece(piece).Start.Span;
         int at = CountStartingBefore(start, orAt: false);
         Invariant.Check(at == 0 || new RangePiece(_pieces[at - 1]).End.Span.SequenceCompareTo(start) <= 0);
-        Invariant.Check(at == _pieces.Count || new RangePiece(piece).End.Span.SequenceCompareTo(new RangePiece(_pieces[at]).Start.Span) <= 0);
+        Invariant.Check(at == _pieces.Count
+            || new RangePiece(piece).End.Span.SequenceCompareTo(new RangePiece(_pieces[at]).Start.Span) <= 0);
         _pieces.Insert(at, piece);
         _words.Insert(at, WordOf(start));
         Bytes += piece.Length;
@@ -61,7 +62,8 @@ internal sealed class PieceList(byte[] head)
             if (!reverse && startOrder > 0)
                 return KeyRange.Between(start, piece.Start.Span.SequenceCompareTo(end.Span) < 0 ? piece.Start : end);
 
-            int first = startOrder < 0 ? piece.CountBefore(start.Span) : 0, after = endOrder > 0 ? piece.CountBefore(end.Span) : piece.Count;
+            int first = startOrder < 0 ? piece.CountBefore(start.Span) : 0;
+            int after = endOrder > 0 ? piece.CountBefore(end.Span) : piece.Count;
             int count = Math.Min(wanted, after - first);
             found.Add(reverse ? new(_pieces[at], after - count, after) : new(_pieces[at], first, first + count));
             if ((wanted -= count) == 0 || (reverse ? startOrder <= 0 : endOrder >= 0))
@@ -83,7 +85,8 @@ internal sealed class PieceList(byte[] head)
         while (low < high)
         {
             int middle = (low + high) >>> 1;
-            int order = _words[middle] != word ? _words[middle].CompareTo(word) : new RangePiece(_pieces[middle]).Start.Span.SequenceCompareTo(key);
+            int order = _words[middle] != word ? _words[middle].CompareTo(word)
+                : new RangePiece(_pieces[middle]).Start.Span.SequenceCompareTo(key);
             if (order < 0 || (order == 0 && orAt))
                 low = middle + 1;
             else

@@ -40,7 +40,8 @@ internal sealed class RangeCache(TransactionContext context)
         lock (_gate)
         {
             _running.RemoveAll(static ranges => ranges.IsEnded);
-            if (index.TryBegin(() => _running.Count < IndexesMax && !IsFull ? CachedRanges.TryBegin(this, index, context) : null) is { } begun)
+            bool hasRoom = _running.Count < IndexesMax && !IsFull;
+            if (index.TryBegin(() => hasRoom ? CachedRanges.TryBegin(this, index, context) : null) is { } begun)
                 _running.Add(begun);
         }
     }

@@ -145,7 +145,8 @@ internal sealed class NumericFormat : TypeFormat
         int groups = (number.DecimalPlaces + 3) / 4;
         string text = number.Sign == 0 ? ""
             : NumericText.DigitsOf(BigInteger.Abs(number.Digits)) + new string('0', (groups * GroupDigits) - number.DecimalPlaces);
-        int all = (text.Length + GroupDigits - 1) / GroupDigits, count = all - ((text.Length - text.AsSpan().TrimEnd('0').Length) / GroupDigits);
+        int all = (text.Length + GroupDigits - 1) / GroupDigits;
+        int count = all - ((text.Length - text.AsSpan().TrimEnd('0').Length) / GroupDigits);
         WriteHeader(output, count, all == 0 ? 0 : all - groups - 1, number.Sign < 0 ? NegativeSign : (ushort)0, number.DecimalPlaces);
         for (int i = 0, end = text.Length - ((all - 1) * GroupDigits); i < count; i++, end += GroupDigits)
             WriteDigit(output, ushort.Parse(text.AsSpan(Math.Max(0, end - GroupDigits)..end), CultureInfo.InvariantCulture));

@@ -151,7 +151,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         return _first?.DisposeAsync() ?? ValueTask.CompletedTask;
     }
 
-    /// <summary>Behind: somebody waits for a merge, or level 0 is twice as long as it should be, or halfway to where writers pause.</summary>
+    /// <summary>Behind: somebody waits for a merge, or level 0 is twice its length, or halfway to where writers pause.</summary>
     private void NoteBehindLocked()
     {
         int tablesMax = Math.Min(2 * _options.LevelZeroTables, (_options.LevelZeroTables + _options.LevelZeroSlowdownTables) / 2);

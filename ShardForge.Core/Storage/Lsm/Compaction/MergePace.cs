@@ -15,6 +15,8 @@ internal sealed class MergePace(Func<bool> doCallersWait)
 
     private int _behindCount;
 
+    private bool MayPause => Volatile.Read(ref _behindCount) == 0 && doCallersWait();
+
     /// <summary>An engine has fallen behind, or has caught up again.</summary>
     public void NoteBehind(bool isBehind) => Interlocked.Add(ref _behindCount, isBehind ? 1 : -1);
 
@@ -29,7 +31,7 @@ internal sealed class MergePace(Func<bool> doCallersWait)
             meanwhile();
             if (Stopwatch.GetElapsedTime(resumed) < s_turn)
                 return;
-            for (int i = 0; i < PausesOfTurnMax && Volatile.Read(ref _behindCount) == 0 && doCallersWait() && !stop.WaitHandle.WaitOne(s_turn); i++)
+            for (int i = 0; i < PausesOfTurnMax && MayPause && !stop.WaitHandle.WaitOne(s_turn); i++)
                 meanwhile();
             resumed = Stopwatch.GetTimestamp();
         };
