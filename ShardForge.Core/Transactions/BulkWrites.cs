@@ -15,8 +15,6 @@ internal sealed class BulkWrites(TransactionContext context)
 
     private readonly List<Task> _underWay = [];
     private readonly Dictionary<ShardId, Part> _filling = [];
-    private PartitionRule? _rule;
-    private Part? _last;
     private long _written;
 
     /// <summary>A shard's log is busy with two large parts; more only wait there.</summary>
@@ -38,14 +36,13 @@ internal sealed class BulkWrites(TransactionContext context)
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public ValueTask AddAsync(in KeyWrite write, CancellationToken cancellationToken)
     {
-        // Neighbours are often of one shard.
-        if (_last is not { } part || !part.Route.Slots.Contains(_rule!.SlotOf(write.Key.Span)))
-            _last = part = FindPart(write.Key.Span);
+        ShardId shard = context.Router.Maps.Current!.Find(write.Key.Span).Shard;
+        if (!_filling.TryGetValue(shard, out Part? part))
+            _filling.Add(shard, part = new Part());
         part.Add(write);
         if (part.Count < PartKeysMax && part.Bytes < PartBytesMax)
             return default;
-        _filling.Remove(part.Route.Shard);
-        _last = null;
+        _filling.Remove(shard);
         return new ValueTask(StartAsync(part, cancellationToken));
     }
 
@@ -54,7 +51,6 @@ internal sealed class BulkWrites(TransactionContext context)
     {
         Part[] rest = [.. _filling.Values];
         _filling.Clear();
-        _last = null;
         foreach (Part part in rest)
             await StartAsync(part, cancellationToken).ConfigureAwait(false);
         await EndAsync().ConfigureAwait(false);
@@ -68,16 +64,6 @@ internal sealed class BulkWrites(TransactionContext context)
         Task[] underWay = [.. _underWay];
         _underWay.Clear();
         await Task.WhenAll(underWay).ConfigureAwait(false);
-    }
-
-    private Part FindPart(ReadOnlySpan<byte> key)
-    {
-        ShardMap map = context.Router.Maps.Current!;
-        ShardRoute route = map.Find(key);
-        _rule = map.PartitionRule;
-        if (!_filling.TryGetValue(route.Shard, out Part? part))
-            _filling.Add(route.Shard, part = new Part(route));
-        return part;
     }
 
     private async Task StartAsync(Part part, CancellationToken cancellationToken)
@@ -109,12 +95,10 @@ internal sealed class BulkWrites(TransactionContext context)
         }
     }
 
-    private sealed class Part(ShardRoute route)
+    private sealed class Part
     {
         // As many as a small part has: handed over as they are then.
         private KeyWrite[] _writes = new KeyWrite[1_000];
-
-        public ShardRoute Route => route;
 
         public int Count { get; private set; }
 

@@ -2,7 +2,9 @@ using System.Buffers;
 using System.Globalization;
 using System.Numerics;
 using ShardForge.Sql;
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Types;
@@ -71,6 +73,16 @@ public sealed class NumericTests
             "create table t (id int primary key, n numeric); insert into t values (1, 2e-8192 * 3e-8192), (2, 1e-9000 * 1e-9000)");
 
         Assert.That(await node.RunAsync("select n = 1e-16383, scale(n) from t order by id"), Is.EqualTo("t|16383 f|16383"));
+    }
+
+    [Test]
+    public void Short_powers_and_logarithms_end_under_the_planner_s_token()
+    {
+        CancellationToken planning = StatementRun.ForPlanning.Context.GetCancellation();
+        SqlNumeric two = SqlNumeric.From(2);
+
+        Assert.That(NumericSeries.Power(two, SqlNumeric.From(10), planning), Is.EqualTo(SqlNumeric.From(1_024)));
+        Assert.That(NumericSeries.Exp(NumericSeries.Ln(two, planning), planning).Round(10), Is.EqualTo(two));
     }
 
     [TestCase("log(1 + 1e-16000, 2 * g)")]

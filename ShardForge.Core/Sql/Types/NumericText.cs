@@ -74,7 +74,7 @@ internal static class NumericText
             ReadOnlySpan<char> digits = rest[(exponentAt + 1)..];
             if (digits.Length == 0 || !int.TryParse(digits, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out exponent))
                 return false;
-            if (Math.Abs(exponent) > ExponentMax)
+            if (exponent is > ExponentMax or < -ExponentMax)
                 throw SqlNumeric.Overflow();
             rest = rest[..exponentAt];
         }

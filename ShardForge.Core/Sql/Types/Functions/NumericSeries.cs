@@ -117,17 +117,17 @@ internal static class NumericSeries
         if (@base.Sign == 0)
             return exponent.Sign == 0 ? one.Round(SignificantDigits) : SqlNumeric.Zero.Round(SignificantDigits);
         bool isNegative = @base.Sign < 0 && !exponent.Truncate(0).Digits.IsEven;
-        isWhole &= exponent >= SqlNumeric.From(int.MinValue) && exponent <= SqlNumeric.From(int.MaxValue);
+        bool isInt32 = isWhole && exponent >= SqlNumeric.From(int.MinValue) && exponent <= SqlNumeric.From(int.MaxValue);
         double magnitude = MagnitudeOfPower(@base.Abs(), exponent);
-        double magnitudeMax = isWhole ? SqlNumeric.DigitsBeforePointMax : ArgumentMax * LogOfE;
+        double magnitudeMax = isInt32 ? SqlNumeric.DigitsBeforePointMax : ArgumentMax * LogOfE;
         if (magnitude > magnitudeMax)
             throw SqlNumeric.Overflow();
         // With a whole exponent of 32 bits the scale does not follow the size of the result.
-        int wanted = isWhole ? SignificantDigits : SignificantDigits - (int)Math.Max(magnitude, -100_000);
+        int wanted = isInt32 ? SignificantDigits : SignificantDigits - (int)Math.Max(magnitude, -100_000);
         int places = ToPlaces(wanted, placesMin);
         if (magnitude < -places - 1)
             return SqlNumeric.Create(BigInteger.Zero, places);
-        if (isWhole)
+        if (isInt32)
             return PowerByWhole(@base, exponent.Truncate(0).Digits, places, (int)magnitude, cancellationToken);
 
         if (@base.Abs() == one)
@@ -175,7 +175,7 @@ internal static class NumericSeries
     private static (BigInteger Digits, BigInteger Places) Cut(
         (BigInteger Digits, BigInteger Places) number, int digitsMax, CancellationToken cancellationToken)
     {
-        cancellationToken.ThrowIfCancellationRequested();
+        ThrowIfCancelled(number.Digits, cancellationToken);
         int extra = SqlNumeric.CountDigits(BigInteger.Abs(number.Digits)) - digitsMax;
         return extra <= 0 ? number : (number.Digits / SqlNumeric.PowerOfTen(extra), number.Places - extra);
     }
@@ -184,6 +184,14 @@ internal static class NumericSeries
     {
         double result = Math.Pow(@base.ToDouble(), exponent.ToDouble());
         return double.IsFinite(result) ? SqlNumeric.From((long)result) : result > 0 ? SqlNumeric.Infinity : SqlNumeric.NegativeInfinity;
+    }
+
+    // A short call ends in any case: the planner computes constants under a token that is cancelled already.
+    private static void ThrowIfCancelled(BigInteger operand, CancellationToken cancellationToken)
+    {
+        const int ShortBitsMax = 2_048;
+        if (cancellationToken.IsCancellationRequested && operand.GetBitLength() > ShortBitsMax)
+            cancellationToken.ThrowIfCancellationRequested();
     }
 
     private static int ToPlaces(int wanted, int placesMin) => Math.Clamp(Math.Max(wanted, placesMin), 0, SqlNumeric.ScaleMax);
@@ -218,7 +226,7 @@ internal static class NumericSeries
         BigInteger term = unit;
         for (int i = 1; !term.IsZero && i < 10_000; i++)
         {
-            cancellationToken.ThrowIfCancellationRequested();
+            ThrowIfCancelled(unit, cancellationToken);
             term = term * part / unit / i;
             sum += term;
             if (BigInteger.Abs(term) <= 1)
@@ -247,7 +255,7 @@ internal static class NumericSeries
     {
         for (int i = 0; i < roots; i++)
         {
-            cancellationToken.ThrowIfCancellationRequested();
+            ThrowIfCancelled(unit, cancellationToken);
             value = Root(value * unit);
         }
 
@@ -256,7 +264,7 @@ internal static class NumericSeries
         BigInteger sum = BigInteger.Zero;
         for (int i = 1; !ratio.IsZero; i += 2)
         {
-            cancellationToken.ThrowIfCancellationRequested();
+            ThrowIfCancelled(unit, cancellationToken);
             sum += ratio / i;
             ratio = ratio * square / unit;
         }
