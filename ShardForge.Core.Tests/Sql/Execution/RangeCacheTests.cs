@@ -1,5 +1,7 @@
 using System.Globalization;
 using Microsoft.Extensions.Time.Testing;
+using ShardForge.Replication;
+using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -118,6 +120,29 @@ public sealed class RangeCacheTests
     }
 
     [Test]
+    public async Task A_write_that_was_under_way_before_a_piece_was_read_in_is_not_lost_to_it([Values("asc", "desc")] string direction)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection reader = await node.OpenAsync("""
+            create table t (id int primary key, code int not null, note text); create index on t (code);
+            insert into t select i, 2 * i, 'old' from generate_series(0, 1000) i; set enable_seqscan = off
+            """);
+        string query = $"select code, note from t where code between $1 and $1 + 60 order by code {direction}";
+        await WarmAsync(node, reader, query);
+        using HeldWrite held = new();
+        using ShardListening listening = node.Node.Transactions.Local!.TryListen(held)!.Single();
+
+        // The cache has heard of it, and it has no timestamp yet.
+        Task insert = Task.Run(() => node.RunAsync("insert into t values (5000, 1511, 'new')"));
+        await held.Reached.WaitAsync(SqlCalls.Limit);
+        Assert.That(await SqlAnswers.AnswerAsync(reader, query, 1500), Does.Contain("1510|old").And.Not.Contain("new"));
+        held.Release();
+        await insert;
+
+        Assert.That(await SqlAnswers.AnswerAsync(reader, query, 1500), Does.Contain("1511|new"));
+    }
+
+    [Test]
     public async Task Cached_rows_follow_definitions_and_give_way_to_a_transaction_s_own_writes()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -153,7 +178,10 @@ public sealed class RangeCacheTests
         await WarmAsync(node, reader, ByCode);
 
         await node.SplitShardAsync(1);
+        await SqlAnswers.AnswerAsync(reader, "select count(*) from t");
+        await SqlAnswers.AnswerAsync(reader, ByCode, 0);
 
+        Assert.That(BytesOf(node), Is.Zero);
         await AssertEachUpdateIsSeenAsync(node, reader);
     }
 
@@ -234,6 +262,29 @@ public sealed class RangeCacheTests
             await SqlAnswers.AnswerAsync(reader, ByCode, code);
             await writer.RunAsync($"update t set note = 'new' where code = {code}");
             Assert.That(await SqlAnswers.AnswerAsync(reader, ByCode, code), Does.Contain($"\n{code}|new\n"));
+        }
+    }
+
+    /// <summary>Keeps the write of a table's keys between its registration and its timestamp.</summary>
+    private sealed class HeldWrite : IWriteListener, IDisposable
+    {
+        private readonly TaskCompletionSource _reached = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private readonly ManualResetEventSlim _released = new();
+
+        public Task Reached => _reached.Task;
+
+        public void Release() => _released.Set();
+
+        public void Hear(ReadOnlySpan<KeyWrite> writes)
+        {
+            if (writes.ToArray().Any(static write => write.Value?.Span.EndsWith("new"u8) == true) && _reached.TrySetResult())
+                _released.Wait(SqlCalls.Limit);
+        }
+
+        public void Dispose()
+        {
+            Release();
+            _released.Dispose();
         }
     }
 }

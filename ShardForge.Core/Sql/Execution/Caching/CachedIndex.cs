@@ -38,7 +38,11 @@ internal sealed class CachedIndex
     public IndexLayout? Naming { get; }
 
     /// <summary>Null: nothing is cached now.</summary>
-    public CachedRanges? Ranges => _ranges is { IsEnded: false } ranges ? ranges : null;
+    public CachedRanges? Ranges
+    {
+        get => _ranges is { IsEnded: false } ranges ? ranges : null;
+        set => _ranges = value;
+    }
 
     /// <summary>A query has read so many rows from the engines, <see cref="RowsOfQueryMin"/> at least.</summary>
     public void NoteRead(int rows)
@@ -49,15 +53,12 @@ internal sealed class CachedIndex
             _cache.Begin(this);
     }
 
-    /// <summary>By the cache, one at a time.</summary>
-    public CachedRanges? TryBegin(Func<CachedRanges?> begin)
+    /// <summary>The cache tries to begin: the rows for the next attempt are counted anew. Under the cache's lock.</summary>
+    public void NoteAttempt()
     {
-        if (Ranges is not null)
-            return null;
-        _rowsRead = 0;
         if (_ranges is { IsInDebt: true } && _rowsBefore < RowsBeforeMax)
             _rowsBefore *= 4;
-        return _ranges = begin();
+        (_rowsRead, _ranges) = (0, null);
     }
 
     /// <summary>A row that is deleted loses its entry too, by a write of its own.</summary>

@@ -64,26 +64,30 @@ internal sealed class CachedRanges : IWriteListener
         for (int fills = 0; ; fills++)
         {
             KeyRange? gap;
+            ShardListening[] shards;
+            bool fillsGap;
             lock (_gate)
             {
                 if (_pieces is not { } pieces)
                     return null;
-                if ((gap = pieces.Collect(range.Keys, reverse, wanted, found)) is null)
-                    break;
-                if (fills == FillsOfQueryMax || _filling is not null || pieces.IsFull || _cache.IsFull)
-                    return null;
-                (_filling, _fillsBackward) = (gap, reverse);
+                (gap, shards) = (pieces.Collect(range.Keys, reverse, wanted, found), _shards);
+                fillsGap = gap is not null && fills < FillsOfQueryMax && _filling is null && !pieces.IsFull && !_cache.IsFull;
+                if (fillsGap)
+                    (_filling, _fillsBackward) = (gap, reverse);
             }
 
-            if (!TryFill(new PlacedRange(gap.Value, range.Slots), reverse, wanted))
+            if (!Array.TrueForAll(shards, static shard => shard.IsUnbroken))
+            {
+                End();
+                return null;
+            }
+
+            if (gap is null)
+                return found;
+            if (!fillsGap || !TryFill(shards, new PlacedRange(gap.Value, range.Slots), reverse, wanted))
                 return null;
             found.Clear();
         }
-
-        if (Array.TrueForAll(_shards, static shard => shard.IsUnbroken))
-            return found;
-        End();
-        return null;
     }
 
     /// <summary>Rows that were read from here; negative: that could not be.</summary>
@@ -110,17 +114,19 @@ internal sealed class CachedRanges : IWriteListener
         }
     }
 
+    /// <summary>Lets go of the pieces, and of the leaders, whose terms may be over.</summary>
     public void End()
     {
+        ShardListening[] shards;
         lock (_gate)
         {
             if (_pieces is not { } pieces)
                 return;
-            _pieces = null;
+            (_pieces, shards, _shards) = (null, _shards, []);
             _cache.GiveBack(pieces.Bytes);
         }
 
-        Array.ForEach(_shards, static shard => shard.Dispose());
+        Array.ForEach(shards, static shard => shard.Dispose());
     }
 
     // Returns the number of entries that went.
@@ -137,11 +143,11 @@ internal sealed class CachedRanges : IWriteListener
         }
     }
 
-    private bool TryFill(PlacedRange gap, bool reverse, int wanted)
+    private bool TryFill(ShardListening[] shards, PlacedRange gap, bool reverse, int wanted)
     {
         try
         {
-            Array.ForEach(_shards, static shard => shard.TellRegistered());
+            Array.ForEach(shards, static shard => shard.TellRegistered());
             return TryReadPiece(gap, reverse, wanted) is { } piece && TryKeep(piece);
         }
         finally

@@ -17,7 +17,7 @@ internal sealed class RangeCache(TransactionContext context)
     // Each key that is written is compared with all of them.
     private const int IndexesMax = 16;
 
-    private static readonly TimeSpan s_look = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan s_sweepPeriod = TimeSpan.FromSeconds(30);
 
     private readonly Lock _gate = new();
     private readonly ConditionalWeakTable<IndexLayout, CachedIndex> _withRows = [], _withoutRows = [];
@@ -27,7 +27,7 @@ internal sealed class RangeCache(TransactionContext context)
 
     public long Bytes => Volatile.Read(ref _bytes);
 
-    /// <summary>A piece did not fit, and since then nothing was given back and no look was due: no more are read in.</summary>
+    /// <summary>A piece did not fit, and since then nothing was given back and no sweep was due: no more are read in.</summary>
     public bool IsFull => _isFull;
 
     /// <returns>Null: the index is never cached. A writer would have to compute its expressions once more.</returns>
@@ -40,9 +40,11 @@ internal sealed class RangeCache(TransactionContext context)
         lock (_gate)
         {
             _running.RemoveAll(static ranges => ranges.IsEnded);
-            bool hasRoom = _running.Count < IndexesMax && !IsFull;
-            if (index.TryBegin(() => hasRoom ? CachedRanges.TryBegin(this, index, context) : null) is { } begun)
-                _running.Add(begun);
+            if (index.Ranges is not null)
+                return;
+            index.NoteAttempt();
+            if (_running.Count < IndexesMax && !IsFull && CachedRanges.TryBegin(this, index, context) is { } begun)
+                _running.Add(index.Ranges = begun);
         }
     }
 
@@ -60,20 +62,20 @@ internal sealed class RangeCache(TransactionContext context)
         _isFull = false;
     }
 
-    /// <summary>Until the node stops: ends what was not read between two looks.</summary>
+    /// <summary>Until the node stops: ends what was not read between two sweeps.</summary>
     public async Task RunAsync()
     {
         try
         {
-            using PeriodicTimer timer = new(s_look, context.TimeProvider);
+            using PeriodicTimer timer = new(s_sweepPeriod, context.TimeProvider);
             while (await timer.WaitForNextTickAsync(context.Stopping).ConfigureAwait(false))
                 EndUnused();
         }
         catch (OperationCanceledException)
         {
-            // The node stops, and no query is left to use anything until the next look.
-            EndUnused();
-            EndUnused();
+            // The node stops; its host may keep the object for long.
+            lock (_gate)
+                _running.ForEach(static ranges => ranges.End());
         }
     }
 
