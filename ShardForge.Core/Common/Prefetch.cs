@@ -10,6 +10,13 @@ internal static unsafe class Prefetch
     private const int LineBytes = 64;
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static void Line(void* address)
+    {
+        if (Sse.IsSupported)
+            Sse.Prefetch0(address);
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static void Lines(void* first, int bytes)
     {
         for (int at = 0; Sse.IsSupported && at < bytes; at += LineBytes)

@@ -20,7 +20,7 @@ internal sealed class AppliedState
     private ClosePromise? _promise;         // under the gate: one whose index is not applied yet
 
     /// <summary>Highest index whose entry is in the engine.</summary>
-    public LogIndex Index => new(Volatile.Read(ref _index));
+    public LogIndex Index => new(Interlocked.Read(ref _index));
 
     /// <summary>The term of that entry. For the apply loop, and under the gate.</summary>
     public Term Term { get; private set; }
@@ -36,10 +36,11 @@ internal sealed class AppliedState
     public Timestamp DeletesLimit => Held.DeletesLimitAt(HistoryLimit);
 
     /// <summary>Reads below it fail (R28).</summary>
+    /// <remarks>Every read asks, so no interlocked read: that would take the cache line from all other readers.</remarks>
     public Timestamp HistoryLimit => new(Volatile.Read(ref _historyLimit));
 
     /// <summary>The closed timestamp (R13): no write at or below it comes in an entry that is not applied here.</summary>
-    public Timestamp Closed => new(Math.Max(Volatile.Read(ref _closed), Volatile.Read(ref _promised)));
+    public Timestamp Closed => new(Math.Max(Interlocked.Read(ref _closed), Interlocked.Read(ref _promised)));
 
     /// <summary>Reads what an engine's content covers; all zero in a new one.</summary>
     public static ReplicaStateRecord ReadRecord(IStorageEngine engine)

@@ -14,7 +14,7 @@ internal sealed class KeyLatches
     {
         for (int i = 0; i < write.KeyHashes.Length; i++)
         {
-            _byHash.PrefetchBehind(write.KeyHashes, i);
+            _byHash.PrefetchAhead(write.KeyHashes, i);
             ref object? there = ref _byHash.GetOrAdd(write.KeyHashes[i], write);
             if (there == write)
                 continue;
@@ -29,7 +29,7 @@ internal sealed class KeyLatches
     {
         for (int i = 0; i < write.KeyHashes.Length; i++)
         {
-            _byHash.PrefetchBehind(write.KeyHashes, i);
+            _byHash.PrefetchAhead(write.KeyHashes, i);
             ulong hash = write.KeyHashes[i];
             if (write.IsQueued && _byHash[hash] is KeyQueue queue)
             {

@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using System.Runtime.Intrinsics.X86;
+using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
@@ -21,10 +21,10 @@ internal sealed class LatchTable
 
     /// <summary>For a walk over hashes that stands at one of them: has the place of a later one fetched.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public unsafe void PrefetchBehind(ulong[] hashes, int at)
+    public unsafe void PrefetchAhead(ulong[] hashes, int at)
     {
-        if (Sse.IsSupported && at + Ahead < hashes.Length)
-            Sse.Prefetch0(Unsafe.AsPointer(ref _places[HomeOf(hashes[at + Ahead])].Hash));
+        if (at + Ahead < hashes.Length)
+            Prefetch.Line(Unsafe.AsPointer(ref _places[HomeOf(hashes[at + Ahead])].Hash));
     }
 
     /// <summary>Puts a value on a hash that has none.</summary>

@@ -30,6 +30,32 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
+    public async Task Merges_make_way_for_nobody_while_level_zero_is_long_or_one_was_asked_for([Values] bool isAsked)
+    {
+        using StorageResources resources = new(new StorageResourceOptions { CompactionBytesPerSecond = SlowBytesPerSecond });
+        Task asked = Task.CompletedTask;
+        await using (IStorageEngine engine = await OpenAsync(resources, TinyLsm.Options))
+        {
+            await FillScatteredAsync(engine, 0, 20);
+            await engine.FlushAsync();
+            Assert.That(resources.Lsm.MergePace.IsAnyBehind, Is.False);
+
+            await FillScatteredAsync(engine, 1000, 300);
+            asked = isAsked ? engine.CompactAsync().AsTask() : asked;
+            for (int round = 2; !isAsked && engine.GetStatistics().Levels[0].Files < 2 * TinyLsm.Options.LevelZeroTables; round++)
+            {
+                await FillScatteredAsync(engine, round * 1000, 20);
+                await engine.FlushAsync();
+            }
+
+            await WaitUntilAsync(() => resources.Lsm.MergePace.IsAnyBehind);
+        }
+
+        await asked.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Assert.That(resources.Lsm.MergePace.IsAnyBehind, Is.False, "an engine that is closed is not behind");
+    }
+
+    [Test]
     public async Task Compactions_that_do_not_conflict_run_side_by_side([Values] LsmCompactionStyle style)
     {
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 4, CompactionBytesPerSecond = 200_000 });

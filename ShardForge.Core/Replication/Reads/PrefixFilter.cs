@@ -1,6 +1,5 @@
 using System.Numerics;
 using System.Runtime.CompilerServices;
-using System.Runtime.Intrinsics.X86;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
 
@@ -48,8 +47,8 @@ internal sealed class PrefixFilter(KeyPrefixes prefixes, PrefixFilters owner)
     /// <summary>Has the word fetched that <see cref="Excludes"/> reads first.</summary>
     public unsafe void Prefetch(ulong hash)
     {
-        if (Sse.IsSupported && _segments is [var newest, ..])
-            Sse.Prefetch0(Unsafe.AsPointer(ref newest[WordOf(hash, newest)]));
+        if (_segments is [var newest, ..])
+            Common.Prefetch.Line(Unsafe.AsPointer(ref newest[WordOf(hash, newest)]));
     }
 
     /// <summary>A scan has read the engine and found nothing.</summary>

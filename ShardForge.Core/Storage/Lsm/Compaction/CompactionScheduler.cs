@@ -154,7 +154,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     /// <summary>Behind: somebody waits for a merge, or level 0 is twice its length, or halfway to where writers pause.</summary>
     private void NoteBehindLocked()
     {
-        int tablesMax = Math.Min(2 * _options.LevelZeroTables, (_options.LevelZeroTables + _options.LevelZeroSlowdownTables) / 2);
+        long usual = _options.LevelZeroTables, tablesMax = Math.Min(2 * usual, (usual + _options.LevelZeroSlowdownTables) / 2);
         bool isBehind = !_isDisposed && (_manual.Count > 0 || _contents.LevelZeroCount >= tablesMax);
         if (isBehind != _isBehind)
             _environment.Shared.MergePace.NoteBehind(_isBehind = isBehind);

@@ -15,7 +15,9 @@ internal sealed class MergePace(Func<bool> doCallersWait)
 
     private int _behindCount;
 
-    private bool MayPause => Volatile.Read(ref _behindCount) == 0 && doCallersWait();
+    public bool IsAnyBehind => Volatile.Read(ref _behindCount) > 0;
+
+    private bool MayPause => !IsAnyBehind && doCallersWait();
 
     /// <summary>An engine has fallen behind, or has caught up again.</summary>
     public void NoteBehind(bool isBehind) => Interlocked.Add(ref _behindCount, isBehind ? 1 : -1);

@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Runtime.Intrinsics;
-using System.Runtime.Intrinsics.X86;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Memtables;
 
@@ -109,22 +109,10 @@ internal static unsafe class SkipBlock
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public static void PrefetchLeaf(byte* block)
-    {
-        if (!Sse.IsSupported)
-            return;
-        for (int at = 0; at < LeafBytes; at += 64)
-            Sse.Prefetch0(block + at);
-    }
+    public static void PrefetchLeaf(byte* block) => Prefetch.Lines(block, LeafBytes);
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public static void PrefetchEntry(byte* entry)
-    {
-        if (!Sse.IsSupported)
-            return;
-        Sse.Prefetch0(entry);
-        Sse.Prefetch0(entry + 64);
-    }
+    public static void PrefetchEntry(byte* entry) => Prefetch.Lines(entry, 128);
 
     [MethodImpl(MethodImplOptions.NoInlining)]
     private static long ShortWord(ReadOnlySpan<byte> key, int skip)

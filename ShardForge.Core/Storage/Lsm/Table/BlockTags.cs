@@ -2,7 +2,6 @@ using System.IO.Hashing;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Runtime.Intrinsics;
-using System.Runtime.Intrinsics.X86;
 using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
@@ -149,15 +148,10 @@ internal static unsafe class BlockTags
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static void PrefetchAround(CachedBlock* block, int entry, int restart)
     {
-        if (!Sse.IsSupported)
-            return;
         byte* content = CachedBlock.Content(block);
-        byte* at = content + Offsets(block)[entry];
-        Sse.Prefetch0(at);
-        Sse.Prefetch0(at + 64);
-        Sse.Prefetch0(at + 128);
-        Sse.Prefetch0(content + Offsets(block)[restart]);
-        Sse.Prefetch0(content + block->TrailersAt + (entry * block->TrailerWidth));
+        Prefetch.Lines(content + Offsets(block)[entry], 192);
+        Prefetch.Line(content + Offsets(block)[restart]);
+        Prefetch.Line(content + block->TrailersAt + (entry * block->TrailerWidth));
     }
 
     private static ushort* Offsets(CachedBlock* block) => (ushort*)CachedBlock.Tags(block) + block->TagRoom;

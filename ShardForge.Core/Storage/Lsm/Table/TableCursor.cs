@@ -9,7 +9,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     private TableReader? _table;
     private BlockPin _pin;
     private int _block = -1;    // pinned; -1: none
-    private int _prepared = -1; // of the seek that follows; -1: none
+    private int _prepared = -1; // the block of the seek that follows; -1: none
 
     /// <summary>Takes a table, of which the caller holds the version; stands nowhere.</summary>
     public void Open(TableReader table)
@@ -28,6 +28,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     public override void Seek(ReadOnlySpan<byte> key, ulong trailer)
     {
         int block = _prepared >= 0 ? _prepared : _table!.FindBlock(key, trailer);
+        Invariant.Check(block == _table!.FindBlock(key, trailer));
         _prepared = -1;
         if (OpenBlock(block))
         {

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using System.Runtime.Intrinsics.X86;
 using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
@@ -87,8 +86,7 @@ internal sealed unsafe class TableIndex : IDisposable
         if (_buckets is null)
             return 0;
         (int from, int end, ulong word) = _buckets.Narrow(key);
-        if (Sse.IsSupported)
-            Sse.Prefetch0(_cells + from);
+        Prefetch.Line(_cells + from);
         int found = KeyWord.LowerBound(_words, from, end, word);
         return found == end || _words[found] != word ? found : FindAmongEqual(found, end, word, key, trailer);
     }

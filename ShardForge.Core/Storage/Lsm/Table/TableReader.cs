@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using System.Runtime.Intrinsics.X86;
 using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
@@ -79,8 +78,8 @@ internal sealed unsafe class TableReader : IDisposable
     /// <summary>Has the line fetched that <see cref="MayContain"/> reads.</summary>
     public void PrefetchFilter(ulong hash)
     {
-        if (Sse.IsSupported && _filter != null)
-            Sse.Prefetch0(BloomFilter.LineOf(_filter, _filterBytes, hash));
+        if (_filter != null)
+            Prefetch.Line(BloomFilter.LineOf(_filter, _filterBytes, hash));
     }
 
     /// <summary>False: no key of this hash is in the table.</summary>
@@ -159,7 +158,7 @@ internal sealed unsafe class TableReader : IDisposable
     {
         CachedBlock* block = Peek(number);
         if (block != null)
-            Prefetch(block);
+            PrefetchHead(block);
         return block != null;
     }
 
@@ -213,7 +212,7 @@ internal sealed unsafe class TableReader : IDisposable
         BlockView view;
         if (block != null)
         {
-            Prefetch(block);
+            PrefetchHead(block);
             _counters.CountHit();
             view = BlockView.Of(block);
             BlockTags.BuildOnce(block, view, _suffixBytes);
@@ -246,18 +245,7 @@ internal sealed unsafe class TableReader : IDisposable
         number < BlockCount && Volatile.Read(ref *_index!.Cell(number)) is var value && (value & 1) == 0 ? (CachedBlock*)value : null;
 
     /// <summary>Header, tags and offsets of a usual block, all at once.</summary>
-    private static void Prefetch(CachedBlock* block)
-    {
-        if (!Sse.IsSupported)
-            return;
-        byte* at = (byte*)block;
-        Sse.Prefetch0(at);
-        Sse.Prefetch0(at + 64);
-        Sse.Prefetch0(at + 128);
-        Sse.Prefetch0(at + 192);
-        Sse.Prefetch0(at + 256);
-        Sse.Prefetch0(at + 320);
-    }
+    private static void PrefetchHead(CachedBlock* block) => Prefetch.Lines(block, 384);
 
     /// <summary>Reads a block from the file.</summary>
     /// <param name="number">Of the block.</param>
