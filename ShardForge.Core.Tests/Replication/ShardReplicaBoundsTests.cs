@@ -4,6 +4,7 @@ using ShardForge.Consensus;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Storage;
+using ShardForge.Tests.Consensus.Scripted;
 using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
@@ -321,6 +322,25 @@ internal sealed class ShardReplicaBoundsTests
         files.CreateDirectory(shard[3].GetGenerationDirectory(3));
         await shard.Group.SendSnapshotAsync(ScriptedShard.ReplicaOf(new(1), 1), ScriptedShard.ReplicaOf(new(1), 3), generation: 2);
         Assert.That(files.ListDirectories($"/shards/{shard[3].Replica}").Select(Path.GetFileName).Order(), Is.EqualTo(new[] { "2", "3" }));
+    }
+
+    [Test]
+    public async Task R32_What_the_engine_has_on_disk_leaves_the_log_without_another_table_and_nothing_else_does()
+    {
+        InMemoryFileSystem files = new();
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync(configure: options =>
+            options with { FileSystem = files, Directory = $"/shards/{options.Replica}", StorageEngine = StorageEngines.Lsm() });
+        ScriptedRaftGroup member = shard.Group[ScriptedShard.ReplicaOf(new(1), 1)];
+        await Write(shard, Put("a", "1"));
+        await shard[1].FlushAsync(CancellationToken.None);
+        LogIndex flushed = shard[1].AppliedIndex;
+        await Write(shard, Put("b", "1"));
+
+        await shard[1].ReleaseLogAsync(flushed, CancellationToken.None);
+        Assert.That((member.ReleasedIndex, shard[1].EngineStatistics!.Flushes), Is.EqualTo((flushed, 1L)));
+
+        await shard[1].ReleaseLogAsync(flushed.Next, CancellationToken.None);
+        Assert.That((member.ReleasedIndex, shard[1].EngineStatistics!.Flushes), Is.EqualTo((shard[1].AppliedIndex, 2L)));
     }
 
     [Test]

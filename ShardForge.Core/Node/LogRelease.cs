@@ -12,17 +12,22 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
     private const long StopLogBytesMax = 8 * 1024 * 1024;
     private static readonly TimeSpan s_stopReleaseLimit = TimeSpan.FromSeconds(5);
 
-    private readonly Channel<ReplicaId> _releases =
-        Channel.CreateBounded<ReplicaId>(new BoundedChannelOptions(1_024) { FullMode = BoundedChannelFullMode.DropOldest });
+    private static readonly LogIndex s_all = new(long.MaxValue);
 
-    /// <summary>A replica holds back the log, or holds much in memory: its engine is to make that durable soon.</summary>
-    public void Want(ReplicaId replica) => _releases.Writer.TryWrite(replica);
+    private readonly Channel<WantedCompaction> _releases =
+        Channel.CreateBounded<WantedCompaction>(new BoundedChannelOptions(1_024) { FullMode = BoundedChannelFullMode.DropOldest });
+
+    /// <summary>A replica holds much in memory: its engine is to make that durable soon.</summary>
+    public void Want(ReplicaId replica) => Want(new WantedCompaction(replica, s_all));
+
+    /// <summary>A replica holds back the log.</summary>
+    public void Want(WantedCompaction wanted) => _releases.Writer.TryWrite(wanted);
 
     /// <summary>The disk is full: the log lets go of all that it can.</summary>
     public void WantAll()
     {
         foreach (IReplicaLog log in core.Directory.Log.Replicas)
-            _releases.Writer.TryWrite(log.Replica);
+            Want(log.Replica);
     }
 
     /// <summary>Lets engines make durable what holds back the log, one after the other.</summary>
@@ -30,7 +35,7 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
     {
         try
         {
-            await foreach (ReplicaId wanted in _releases.Reader.ReadAllAsync(core.Stopping).ConfigureAwait(false))
+            await foreach ((ReplicaId wanted, LogIndex upTo) in _releases.Reader.ReadAllAsync(core.Stopping).ConfigureAwait(false))
             {
                 try
                 {
@@ -39,7 +44,7 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
                     foreach (ShardReplica shard in replicas.Shards)
                     {
                         if (shard.Replica == wanted)
-                            await shard.ReleaseLogAsync(core.Stopping).ConfigureAwait(false);
+                            await shard.ReleaseLogAsync(upTo, core.Stopping).ConfigureAwait(false);
                     }
                 }
                 catch (Exception error) when (error is not OperationCanceledException || !core.Stopping.IsCancellationRequested)

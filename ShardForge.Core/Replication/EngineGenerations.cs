@@ -60,6 +60,24 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         }
     }
 
+    /// <summary>What the engine has made durable without being asked, at the least. Zero: it does not tell.</summary>
+    public async ValueTask<LogIndex> ReadFlushedIndexAsync(CancellationToken cancellationToken)
+    {
+        if (!TryEnter(out EngineHandle? engine))
+            return default;
+        try
+        {
+            return engine.Engine is Storage.Lsm.LsmEngine lsm
+                && await lsm.GetFlushedAsync(ReplicaStateRecord.Key, cancellationToken).ConfigureAwait(false) is { } value
+                ? ReplicaStateRecord.Read(value).AppliedIndex
+                : default;
+        }
+        finally
+        {
+            engine.Exit();
+        }
+    }
+
     /// <summary>Null: the engine is closed.</summary>
     public StorageStatistics? GetStatistics()
     {

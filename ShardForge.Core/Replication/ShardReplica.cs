@@ -305,6 +305,16 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _core.Group?.ReleaseLog(covered);
     }
 
+    /// <summary>The same for the log up to an index. Where the engine has that on disk already, no table is written for it.</summary>
+    public async ValueTask ReleaseLogAsync(LogIndex upTo, CancellationToken cancellationToken)
+    {
+        LogIndex flushed = await _core.Engine.ReadFlushedIndexAsync(cancellationToken).ConfigureAwait(false);
+        if (flushed < upTo)
+            await ReleaseLogAsync(cancellationToken).ConfigureAwait(false);
+        else
+            _core.Group?.ReleaseLog(flushed);
+    }
+
     // ---- splits
 
     /// <summary>Splits the shard, if this replica leads; may be asked again, here and elsewhere.</summary>

@@ -257,10 +257,10 @@ public sealed class LogRuleTests
     public async Task R30_a_slow_replica_does_not_pin_the_disk_and_keeps_all_that_it_has()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, RetainedBytesMax = 256 * 1024, CacheBytesMax = 10_000 });
-        List<ReplicaId> wanted = [];
-        fixture.Log.CompactionWanted += replica =>
+        List<WantedCompaction> wanted = [];
+        fixture.Log.CompactionWanted += compaction =>
         {
-            wanted.Add(replica);
+            wanted.Add(compaction);
             throw new InvalidOperationException("A listener's error does not stop the log.");
         };
         IReplicaLog slow = await fixture.CreateAsync(1), removed = await fixture.CreateAsync(2), busy = await fixture.CreateAsync(3);
@@ -276,7 +276,7 @@ public sealed class LogRuleTests
             busy.Compact(index);
         }
 
-        Assert.That(wanted, Does.Contain(slow.Replica), "it was asked first");
+        Assert.That(wanted, Does.Contain(new WantedCompaction(slow.Replica, UpTo: new(7))), "it was asked first");
         Assert.That(fixture.Log.RetainedBytes, Is.LessThan(512 * 1024));
         Assert.That(fixture.Files.FileExists(First), Is.False);
         Assert.That(LogFixture.Describe(slow), Is.EqualTo("4:5 4:6 4:7"));

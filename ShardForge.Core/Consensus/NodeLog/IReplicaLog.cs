@@ -207,8 +207,11 @@ internal interface INodeLog : IAsyncDisposable
 
     /// <summary>A replica holds back more log than the budget allows: its owner should make its state durable and call
     /// <see cref="IReplicaLog.Compact"/>. Comes on the log's own thread: hand it on.</summary>
-    event Action<ReplicaId>? CompactionWanted;
+    event Action<WantedCompaction>? CompactionWanted;
 
     /// <summary>The log stopped for good (R35); comes once.</summary>
     event Action<Exception>? Failed;
 }
+
+/// <summary>Which entries of a replica are in the way of the log's budget.</summary>
+internal readonly record struct WantedCompaction(ReplicaId Replica, LogIndex UpTo);

@@ -48,7 +48,7 @@ internal sealed class NodeLog : INodeLog
         _writer = new LogWriter(this, _queue, store, options, recovered);
     }
 
-    public event Action<ReplicaId>? CompactionWanted;
+    public event Action<WantedCompaction>? CompactionWanted;
 
     public event Action<Exception>? Failed;
 
@@ -227,7 +227,7 @@ internal sealed class NodeLog : INodeLog
 
     public void TellSegmentBegan(long number) => Tell(SegmentBegan, number);
 
-    public void WantCompaction(ReplicaId replica) => Tell(CompactionWanted, replica);
+    public void WantCompaction(WantedCompaction wanted) => Tell(CompactionWanted, wanted);
 
     public int ReplicaCount
     {

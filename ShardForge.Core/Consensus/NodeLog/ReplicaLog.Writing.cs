@@ -122,11 +122,11 @@ internal sealed partial class ReplicaLog
         }
     }
 
-    /// <summary>The log is over its budget. Tells whether entries of this replica are among what holds it, in segments up to a
-    /// number.</summary>
+    /// <summary>The log is over its budget. Tells the last entry of this replica that holds it, in segments up to a number; null:
+    /// none does.</summary>
     /// <param name="lastSegment">The last of the segments that should go.</param>
     /// <param name="givesUp">Whether those entries are no longer kept for members that are behind.</param>
-    public bool AskFor(long lastSegment, bool givesUp)
+    public LogIndex? AskFor(long lastSegment, bool givesUp)
     {
         lock (_gate)
         {
@@ -136,10 +136,10 @@ internal sealed partial class ReplicaLog
                     continue;
                 if (givesUp)
                     Volatile.Write(ref _givenUpIndex, Math.Max(_givenUpIndex, _entries[i].Index.Value));
-                return true;
+                return _entries[i].Index;
             }
 
-            return false;
+            return null;
         }
     }
 

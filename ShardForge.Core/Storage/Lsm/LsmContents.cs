@@ -51,6 +51,8 @@ internal sealed class LsmContents(LsmEnvironment environment)
     /// <summary>The memtable that is flushed next; null: none waits. Under the gate.</summary>
     public Memtable? OldestImmutableLocked => _immutables.Count > 0 ? _immutables[^1] : null;
 
+    public Memtable? NewestImmutableLocked => _immutables.Count > 0 ? _immutables[0] : null;
+
     public Memtable NewMemtable(ulong logNumber) => new(environment.Shared.Chunks, logNumber);
 
     /// <summary>The first state, after the recovery. Nobody reads or writes yet.</summary>

@@ -94,6 +94,22 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
     public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found) =>
         _reads.GetVersions(keys, suffixBytes, values, found);
 
+    /// <summary>What the tables have under a key once the full memtables are among them: a power cut leaves that and all before it.</summary>
+    public async ValueTask<byte[]?> GetFlushedAsync(byte[] key, CancellationToken cancellationToken)
+    {
+        await _flusher.WaitForFull().WaitAsync(cancellationToken).ConfigureAwait(false);
+        ReadState state = _contents.AcquireState();
+        try
+        {
+            ArrayBufferWriter<byte> value = new();
+            return new DurableReader(state.Version).TryGet(key, value) ? value.WrittenSpan.ToArray() : null;
+        }
+        finally
+        {
+            state.Release();
+        }
+    }
+
     public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default)
     {
         ThrowIfDisposed();

@@ -49,8 +49,8 @@ internal sealed class MemtableFlusher : IBackgroundWork
         _waiters.Clear();
     }
 
-    /// <summary>Completes when all up to a sequence number is in tables that an edit names. Its memtable is among those that wait. Under
-    /// the write latch.</summary>
+    /// <summary>Completes when all up to a sequence number is in tables that an edit names. Its memtable is among those that wait.
+    /// </summary>
     public Task WaitFor(ulong sequence)
     {
         lock (_gate)
@@ -67,6 +67,15 @@ internal sealed class MemtableFlusher : IBackgroundWork
             ScheduleLocked();
             return waiter.Task;
         }
+    }
+
+    /// <summary>Completes when the memtables that wait now are in tables.</summary>
+    public Task WaitForFull()
+    {
+        ulong sequence;
+        lock (_gate)
+            sequence = _contents.NewestImmutableLocked?.LastSequence ?? 0;
+        return WaitFor(sequence);
     }
 
     /// <summary>Memtables stay where they are until <see cref="TakeBack"/>. Under the gate.</summary>
