@@ -267,7 +267,7 @@ internal sealed class ClientTransaction
     }
 
     /// <summary>Whether the key is locked, or checked at the commit as if it were.</summary>
-    public bool IsLocked(byte[] key) => _locks.IsChecked(key);
+    public bool IsLocked(ReadOnlyMemory<byte> key) => _locks.IsChecked(key);
 
     /// <summary>Gives back a lock that was taken in vain a moment ago.</summary>
     public Task UnlockAsync(byte[] key) => _locks.GiveBackAsync(key);

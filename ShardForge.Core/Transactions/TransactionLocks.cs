@@ -37,7 +37,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     public bool TryGet(byte[] key, out HeldKey held) => _held.TryGetValue(key, out held);
 
-    public bool IsChecked(byte[] key) => _checkedFrom?.Contains(key) == true;
+    public bool IsChecked(ReadOnlyMemory<byte> key) => _checkedFrom?.Contains(key) == true;
 
     /// <summary>Notes from when on a key is checked at the commit. The first moment counts.</summary>
     public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) => (_checkedFrom ??= new()).Add(key, readAt);

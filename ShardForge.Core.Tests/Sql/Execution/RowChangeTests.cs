@@ -31,10 +31,69 @@ public sealed class RowChangeTests
     public async Task A_text_that_comes_again_gives_what_a_new_one_gives([Values(1, 2)] int seed)
     {
         await using ShardForgeCluster one = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await CompareWithNewTextsAsync(one, seed, count: 700);
+    }
+
+    [Test]
+    public async Task So_does_one_whose_catalog_and_timestamps_come_from_other_nodes()
+    {
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        for (int node = 0; node < 3; node++)
+        {
+            await CompareWithNewTextsAsync(cluster[node], seed: 3 + node, count: 200);
+            await using ShardForgeConnection cleaner = await cluster[node].Sql.OpenConnectionAsync();
+            await RunAsync(cleaner, "drop table child, parent, notes");
+        }
+    }
+
+    [Test]
+    public async Task On_every_node_a_change_in_a_transaction_sees_what_others_have_committed_since_it_began()
+    {
+        const string Update = "update t set n = n + 1 where id = nullif($1, 0) returning n", Insert = "insert into t values ($1, $1)";
+        (string ByAnother, string Change, long Id, string Answer)[] cases =
+        [
+            ("update t set n = 7", Update, 1, "n integer\n8"),
+            ("insert into t values (2, 7)", Update, 2, "n integer\n8"),
+            ("delete from t", Update, 1, "n integer"),
+            ("insert into t values (2, 7)", Insert, 2, "ERROR 23505"),
+            ("delete from t", Insert, 1, "1 rows"),
+            ("truncate t", Insert, 1, "1 rows"),
+            ("alter table t add check (n = 0)", Update, 1, "ERROR 23514"),
+            ("alter table t add check (n = 0)", Insert, 2, "ERROR 23514"),
+            ("alter table t rename n to m", Update, 1, "ERROR 42703"),
+            ("alter table t rename n to m", Update, 2, "ERROR 42703"),
+            ("alter table t rename n to m", Update, 0, "ERROR 42703"),
+            ("alter table t alter id type bigint, alter n type bigint", Insert, 5_000_000_000, "1 rows"),
+            ("alter table t rename to old; create table t (id int primary key, n int)", Update, 1, "n integer"),
+        ];
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        foreach ((int node, (string byAnother, string change, long id, string answer)) in
+            cases.SelectMany(static each => Enumerable.Range(0, 3), static (each, node) => (node, each)))
+        {
+            await using ShardForgeConnection own = await cluster[node].Sql.OpenConnectionAsync();
+            await using ShardForgeConnection other = await cluster[(node + 1) % 3].Sql.OpenConnectionAsync();
+            await RunAsync(other, "drop table if exists t, old; create table t (id int primary key, n int); insert into t values (1, 0)");
+            await RunAsync(own, "begin");
+            await SqlAnswers.AnswerAsync(own, change, 9L);
+            foreach (string text in new[] { "rollback", "begin", "select n from t where id = 1", "select n from t where id = 1" })
+                await RunAsync(own, text);
+            await RunAsync(other, byAnother);
+            Assert.That(await SqlAnswers.AnswerAsync(own, change, id), Is.EqualTo(answer), $"node {node}: {byAnother}; {change}");
+            if (byAnother.Contains("old", StringComparison.Ordinal))
+                Assert.That(await SqlAnswers.AnswerAsync(other, "select n from old for update nowait"), Is.EqualTo("n integer\n0"));
+            Assert.That(await SqlAnswers.AnswerAsync(own, "commit"), Is.EqualTo("done"), $"node {node}: {byAnother}; {change}");
+        }
+    }
+
+    private static Task<ShardForgeTestCluster> StartClusterAsync() =>
+        ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
+
+    private static async Task CompareWithNewTextsAsync(ShardForgeCluster one, int seed, int count)
+    {
         await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection again = await one.Sql.OpenConnectionAsync(), anew = await other.Sql.OpenConnectionAsync();
         Random random = new(seed);
-        IEnumerable<string> changes = Enumerable.Range(0, 700).Select(_ => string.Concat(
+        IEnumerable<string> changes = Enumerable.Range(0, count).Select(_ => string.Concat(
             s_changes[random.Next(s_changes.Length)].Select(each => each == '#' ? (char)('1' + random.Next(3)) : each)));
         string[] ends =
             ["commit", "select * from parent order by id", "select * from child order by id", "select count(*), sum(n) from notes"];
@@ -49,8 +108,7 @@ public sealed class RowChangeTests
     [TestCase("update t set n = 100 where id = 1", "update t set n = n + 1 where id = 1 and n < 100", "update t set n = 7 where id = 1")]
     public async Task A_row_that_is_not_found_is_not_locked(string before, string change, string after)
     {
-        await using ShardForgeTestCluster cluster =
-            await ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
         await using ShardForgeConnection second = await cluster[0].Sql.OpenConnectionAsync();
         await RunAsync(second, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(1, 20) i");
         await RunAsync(second, "set lock_timeout = '5s'");

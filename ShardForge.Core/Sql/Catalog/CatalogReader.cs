@@ -30,8 +30,10 @@ internal sealed class CatalogReader
         _version.TryGet(context, readAt, out byte[]? row) && IsVersionOf(row, catalog);
 
     /// <summary>Whether a version row is known to be that of a catalog.</summary>
-    public bool IsVersionOf(byte[]? row, CatalogImage catalog) =>
-        _last is { } last && last.Item2 == catalog && last.Item1.AsSpan().SequenceEqual(row);
+    public bool IsVersionOf(byte[]? row, CatalogImage catalog) => VersionOf(catalog) is { } known && known.AsSpan().SequenceEqual(row);
+
+    /// <summary>The version row of a catalog; null: it is not the one that was read last.</summary>
+    public byte[]? VersionOf(CatalogImage catalog) => _last is { } last && last.Item2 == catalog ? last.Item1 : null;
 
     /// <summary>One read of one row, as long as nothing is defined anew.</summary>
     public async ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)

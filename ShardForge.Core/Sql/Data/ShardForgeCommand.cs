@@ -96,7 +96,26 @@ public sealed class ShardForgeCommand : DbCommand
             return CountChangesAsync(cancellationToken);
         if (TryRunNow(connection, text) is { } result)
             return Task.FromResult((int)result.ChangedCount);
-        return TryInsertAlone(connection, text) is { } commit ? InsertAsync(commit, cancellationToken) : CountChangesAsync(cancellationToken);
+        return TryInsertAlone(connection, text) is { } commit ? InsertAsync(commit, cancellationToken)
+            : text.RowChange is null ? CountChangesAsync(cancellationToken) : ChangeRowAsync(connection, cancellationToken);
+    }
+
+    // A change is complete before anybody sees a row of it, so it needs no reader.
+    private async Task<int> ChangeRowAsync(ShardForgeConnection connection, CancellationToken cancellationToken)
+    {
+        try
+        {
+            using StatementTexts texts = _running = new(connection, [(CommandText, Parameters)], CommandTimeout, cancellationToken);
+            texts.StartClock();
+            int count = 0;
+            while (await texts.NextAsync().ConfigureAwait(false) is { } result)
+                count = (int)result.ChangedCount;
+            return count;
+        }
+        catch (SqlException error)
+        {
+            throw new ShardForgeSqlException(error);
+        }
     }
 
     private async Task<int> InsertAsync(ValueTask<Timestamp> commit, CancellationToken cancellationToken)

@@ -41,10 +41,11 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     private readonly SnapshotReads _reads = client.Context.Reads;
     private Timestamp _readAt = transaction.Start;
     private SortedMap? _frozen;
-    private Queue<(byte[] Key, byte[] Value)>? _seen;
+    private List<(byte[] Key, byte[] Value)>? _seen;
     private long _uncontendedCount;
     private bool _hasCatalogChanged;
     private (SharedKey Key, byte[]? Value)? _shared;        // what the statement was planned by
+    private bool _lacksSnapshot;                            // the statement has not needed one so far
     private long? _putsBeforeStatement;                     // null: no statement has begun
 
     /// <summary>The transaction was begun for the next statement, so its own timestamp is as good as a new one.</summary>
@@ -52,6 +53,9 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     /// <summary>How long a statement waits for rows that others have locked; zero: as long as it takes.</summary>
     public TimeSpan LockTimeout { get; set; }
+
+    /// <summary>The statement may have been planned with an outdated catalog, so neither its result nor its error counts.</summary>
+    public bool IsCatalogUnconfirmed { get; private set; }
 
     public override bool LocksRows => use != SnapshotUse.Alone;
 
@@ -88,9 +92,23 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
             _readAt = Transaction.Start;
         }
 
-        IsFresh = false;
+        IsFresh = _lacksSnapshot = IsCatalogUnconfirmed = false;
         _putsBeforeStatement = Transaction.Writes.PutCount;
     }
+
+    /// <summary>Begins a statement that reads single keys only, and locks or reads one before it writes. It takes a snapshot only where it
+    /// reads without a lock; else its catalog is asked for beside its first lock. <see cref="EndStatement"/> has to follow.</summary>
+    /// <returns>False: not begun.</returns>
+    public bool TryBeginStatementWithoutSnapshot(CatalogReader catalogs, CatalogImage planned)
+    {
+        if (use != SnapshotUse.Statement || IsFresh || catalogs.VersionOf(planned) is not { } version)
+            return false;
+        (_lacksSnapshot, IsCatalogUnconfirmed, _putsBeforeStatement) = (true, true, Transaction.Writes.PutCount);
+        NoteShared(catalogs.Version, version);
+        return true;
+    }
+
+    public void EndStatement() => _lacksSnapshot = IsCatalogUnconfirmed = false;
 
     /// <summary>Takes a statement's snapshot without a wait. False: not now, or its catalog is another one.</summary>
     public bool TryBeginStatementNow(CatalogReader catalogs, CatalogImage planned)
@@ -126,15 +144,23 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
     public byte[]? Peek(byte[] key) =>
         CanRenewSnapshot && Schema is null && !TryGetOwn(key, out _) && !Transaction.IsLocked(key)
-            ? client.Context.Local?.Peek(key, _readAt) ?? _seen?.FirstOrDefault(row => row.Key.AsSpan().SequenceEqual(key)).Value : null;
+            ? FindSeen(key) ?? client.Context.Local?.Peek(key, _readAt) : null;
 
-    /// <summary>A query has fetched a row from another node. An update of it often follows, and then needs no read before its
+    private byte[]? FindSeen(byte[] key)
+    {
+        int at = (_seen?.Count ?? 0) - 1;
+        while (at >= 0 && !_seen![at].Key.AsSpan().SequenceEqual(key))
+            at--;
+        return at < 0 ? null : _seen![at].Value;
+    }
+
+    /// <summary>A query has fetched a row. An update of it often follows, and then needs no read before its
     /// lock.</summary>
     public void NoteSeen(byte[] key, byte[] value)
     {
-        if ((_seen ??= new()).Count == SeenRowsMax)
-            _seen.Dequeue();
-        _seen.Enqueue((key, value));
+        if ((_seen ??= []).Count == SeenRowsMax)
+            _seen.RemoveAt(0);
+        _seen.Add((key, value));
     }
 
     public Task UnlockAsync(byte[] key) => Transaction.UnlockAsync(key);
@@ -174,6 +200,8 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     public override ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
+        if (_lacksSnapshot)
+            return GetManyLaterAsync(keys, cancellationToken);
         byte[]?[] values = new byte[]?[keys.Count];
         List<int>? others = null;
         for (int i = 0; i < values.Length; i++)
@@ -187,6 +215,10 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
 
         return others is null ? new(values) : _reads.FillAsync(keys, others, values, _readAt, cancellationToken);
     }
+
+    private async ValueTask<byte[]?[]> GetManyLaterAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        await TryRenewSnapshotAsync(cancellationToken).ConfigureAwait(false)
+            ? await GetManyAsync(keys, cancellationToken).ConfigureAwait(false) : throw new StatementOutdatedException();
 
     private bool TryGetOwn(ReadOnlySpan<byte> key, out byte[]? value) =>
         _frozen is null ? Transaction.Writes.TryGet(key, out value) : _frozen.TryGet(key, out value);
@@ -218,11 +250,39 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         if (!LocksRows || (keys.Count > 0 && IsPrivate(keys[0]) && keys.All(IsPrivate)))
             return GetManyAsync(keys, cancellationToken);
         if (keys.Count <= Math.Min(locksMax, client.Context.Limits.TransactionLocksMax) - Transaction.LockCount)
-            return LockTimeout > TimeSpan.Zero ? LockInTimeAsync(keys, cancellationToken) : Transaction.GetForUpdateAsync(keys, cancellationToken);
+            return IsCatalogUnconfirmed ? LockAndConfirmAsync(keys, cancellationToken) : LockAsync(keys, cancellationToken);
+        if (_lacksSnapshot)
+            return GetToWriteLaterAsync(keys, locksMax, cancellationToken);
         for (int i = 0; i < keys.Count; i++)
             Transaction.NoteUnlocked(keys[i], _readAt);
         return GetManyAsync(keys, cancellationToken);
     }
+
+    private async ValueTask<byte[]?[]> GetToWriteLaterAsync(
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, int locksMax, CancellationToken cancellationToken) =>
+        await TryRenewSnapshotAsync(cancellationToken).ConfigureAwait(false)
+            ? await GetToWriteAsync(keys, locksMax, cancellationToken).ConfigureAwait(false) : throw new StatementOutdatedException();
+
+    private async ValueTask<byte[]?[]> LockAndConfirmAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    {
+        (SharedKey key, byte[]? planned) = _shared!.Value;
+        ReadOnlyMemory<byte>[] added = [.. keys.Where(each => !Transaction.IsLocked(each))];
+        Task<byte[]?> version = key.GetNewestAsync(client.Context, cancellationToken).AsTask();
+        Task<byte[]?[]> values = LockAsync(keys, cancellationToken).AsTask();
+        await Task.WhenAll(values, version).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!(await version.ConfigureAwait(false)).AsSpan().SequenceEqual(planned))
+        {
+            // They may be of another table by now, or of rows that are about to be swept away.
+            await Task.WhenAll(added.Select(each => UnlockAsync(each.ToArray()))).WaitAsync(cancellationToken).ConfigureAwait(false);
+            throw new StatementOutdatedException();
+        }
+
+        IsCatalogUnconfirmed = false;
+        return await values.ConfigureAwait(false);
+    }
+
+    private ValueTask<byte[]?[]> LockAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        LockTimeout > TimeSpan.Zero ? LockInTimeAsync(keys, cancellationToken) : Transaction.GetForUpdateAsync(keys, cancellationToken);
 
     private async ValueTask<byte[]?[]> LockInTimeAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
     {

@@ -59,9 +59,10 @@ internal sealed class KeyQuery
         node is LimitNode { Inputs: [TableScanNode { Wanted: (not null, null) } limited] } ? limited : node as TableScanNode;
 
     /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
-    /// <remarks><paramref name="own"/>: of the transaction that it is in, if there is one.</remarks>
-    public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters, TransactionWrites? own = null)
+    /// <remarks><paramref name="store"/>: of the transaction that it is in, if there is one.</remarks>
+    public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters, CommittedStore? store = null)
     {
+        TransactionWrites? own = store?.Transaction.Writes;
         TransactionContext context = session.Engine.Client.Context;
         try
         {
@@ -70,7 +71,7 @@ internal sealed class KeyQuery
             return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
-                ? Finish(run, row, key, value) : null;
+                ? Finish(run, row, key, value, store) : null;
         }
         catch (Exception error) when (error is SqlException or CorruptionException)
         {
@@ -84,7 +85,7 @@ internal sealed class KeyQuery
     {
         TransactionWrites? own = store?.Transaction.Writes;
         cancellationToken.ThrowIfCancellationRequested();
-        StatementResult? result = TryRunNow(session, parameters, own);
+        StatementResult? result = TryRunNow(session, parameters, store);
         if (result is not null || !_isOneRow)
             return result;
         TransactionContext context = session.Engine.Client.Context;
@@ -105,9 +106,7 @@ internal sealed class KeyQuery
                 version = catalogs.Version.GetNewestAsync(context, cancellationToken).AsTask();
             }
 
-            if (value is not null)
-                store?.NoteSeen(key, value);
-            return catalogs.IsVersionOf(await version.ConfigureAwait(false), _plan.Catalog) ? Finish(run, row, key, value) : null;
+            return catalogs.IsVersionOf(await version.ConfigureAwait(false), _plan.Catalog) ? Finish(run, row, key, value, store) : null;
         }
         catch (SqlException)
         {
@@ -157,8 +156,13 @@ internal sealed class KeyQuery
         return (run, row, _isOneRow ? _scan.SingleKeyOf(run, row) : null);
     }
 
-    private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value) =>
-        ResultOf(value is not null && _scan.Show(key, value, row, run) is { } shown ? [shown] : []);
+    private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value, CommittedStore? store)
+    {
+        if (value is null)
+            return ResultOf([]);
+        store?.NoteSeen(key, value);
+        return ResultOf(_scan.Show(key, value, row, run) is { } shown ? [shown] : []);
+    }
 
     private StatementResult ResultOf(List<SqlValue[]> rows) =>
         new() { Tag = _plan.Tag, Columns = ResultRows.Describe(_plan), HasRows = true, Rows = rows.ToBatches() };

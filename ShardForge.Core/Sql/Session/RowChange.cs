@@ -1,5 +1,8 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes;
+using ShardForge.Sql.Execution.Changes.References;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types;
 
@@ -7,8 +10,9 @@ namespace ShardForge.Sql.Session;
 
 /// <summary>A statement that inserts one row, or changes or deletes one by its primary key, and has run before.</summary>
 /// <remarks>It does what the ordinary way does, without batches of rows and without a look at what kind of statement it is. Where the
-/// table's gate would have to be waited for, or its plan is outdated, it leaves the statement to the ordinary way. Safe for concurrent
-/// use.</remarks>
+/// table's gate would have to be waited for, or its plan is outdated, it leaves the statement to the ordinary way. Where a snapshot would
+/// cost round trips, it tries to do without one (<see cref="CommittedStore.TryBeginStatementWithoutSnapshot"/>). Safe for concurrent use.
+/// </remarks>
 internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[] givenTypes, string settings)
 {
     private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 ? null
@@ -35,36 +39,58 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
     /// <summary>One that <see cref="Fits"/>. Where the statement has to begin again (R45), it does so the ordinary way.</summary>
     public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, CommittedStore store)
     {
-        bool isCurrent = store.TryBeginStatementNow(session.Engine.Catalogs, plan.Catalog)
-            || await store.TryBeginStatementAsync(session.Engine.Catalogs, plan.Catalog, script.Cancellation).ConfigureAwait(false);
-        if (!isCurrent || !store.Writer(session).TryEnter(plan.Targets))
-            return await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
-        script.Promised?.RequireSame(ResultRows.Describe(plan));
-        StatementRun run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), script.Cancellation);
-
-        // Only foreign keys can find a statement outdated once it has written.
-        Action? undo = _hasReferences && store.LocksRows ? store.SetSavepoint() : null;
-        object? unsent = session.UnsentMark;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        StatementResult? result = null;
         try
         {
-            SqlValue[]? row = await change.ChangeOneAsync(run, new SqlValue[plan.Width]).ConfigureAwait(false);
-            StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
-            if (_hasReferences)
-                await run.References!.CompleteAsync(run).ConfigureAwait(false);
-            ShortWays.NoteLoad(session, script, plan, run);
-            return result;
-        }
-        catch (StatementOutdatedException) when (store.LocksRows)
-        {
-            undo?.Invoke();
-            session.TakeBackUnsent(unsent);
+            bool hasBegun = store.TryBeginStatementNow(catalogs, plan.Catalog)
+                || (MayLockFirst && store.TryBeginStatementWithoutSnapshot(catalogs, plan.Catalog))
+                || await store.TryBeginStatementAsync(catalogs, plan.Catalog, script.Cancellation).ConfigureAwait(false);
+            if (hasBegun && store.Writer(session).TryEnter(plan.Targets))
+                result = await TryChangeAsync(session, script, store).ConfigureAwait(false);
         }
         finally
         {
-            await run.DisposeAsync().ConfigureAwait(false);
+            store.EndStatement();
         }
 
-        return await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
+        return result ?? await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
+    }
+
+    private bool MayLockFirst => !_hasReferences && change.ReadsOnlyItsKeys;
+
+    /// <returns>Null: nothing was done that counts.</returns>
+    private async ValueTask<StatementResult?> TryChangeAsync(SqlSession session, ScriptRun script, CommittedStore store)
+    {
+        // Only foreign keys can find a statement outdated once it has written.
+        Action? undo = _hasReferences && store.LocksRows ? store.SetSavepoint() : null;
+        object? unsent = session.UnsentMark;
+        StatementRun? run = null;
+        try
+        {
+            script.Promised?.RequireSame(ResultRows.Describe(plan));
+            ReferenceQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
+            run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), references, script.Cancellation);
+            SqlValue[]? row = await change.ChangeOneAsync(run, new SqlValue[plan.Width]).ConfigureAwait(false);
+            if (store.IsCatalogUnconfirmed)
+                return null;
+            StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
+            if (references is not null)
+                await references.CompleteAsync(run).ConfigureAwait(false);
+            ShortWays.NoteLoad(session, script, plan, run);
+            return result;
+        }
+        catch (Exception error) when (error is StatementOutdatedException ? store.LocksRows : error is SqlException && store.IsCatalogUnconfirmed)
+        {
+            undo?.Invoke();
+            session.TakeBackUnsent(unsent);
+            return null;
+        }
+        finally
+        {
+            if (run is not null)
+                await run.DisposeAsync().ConfigureAwait(false);
+        }
     }
 
     private StatementResult Show(SqlValue[]? row, StatementRun run)

@@ -25,7 +25,7 @@ internal static class ShortWays
             return null;
         if (text.KeyQuery is not { } query || !store.HasCommittedCatalog(session.Engine.Catalogs))
             return store.Repeated is { } insert && insert.IsOf(text) ? insert.TryRunNow(session, parameters) : null;
-        StatementResult? result = query.TryRunNow(session, parameters, store.Transaction.Writes);
+        StatementResult? result = query.TryRunNow(session, parameters, store);
         session.Transaction.IsUsed |= result is not null;
         return result;
     }

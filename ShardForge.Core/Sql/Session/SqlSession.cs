@@ -438,7 +438,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     }
 
     public StatementRun CreateRun(
-        StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
+        StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation, CancellationToken cancellationToken) =>
+        CreateRun(plan, script, store, evaluation, new ReferenceQueue(plan.Catalog, store.Deferred), cancellationToken);
+
+    /// <summary><paramref name="references"/>: null: the statement has no foreign keys or deferred keys to check.</summary>
+    public StatementRun CreateRun(StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation,
+        ReferenceQueue? references, CancellationToken cancellationToken)
     {
         SqlValue[] parameters = StatementParameter.ConvertAll(script.Parameters, plan.ParameterTypes, evaluation);
         return new StatementRun
@@ -451,7 +456,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             TransactionId = store.Id,
             Cancellation = cancellationToken,
             Memory = Memory,
-            References = new ReferenceQueue(plan.Catalog, store.Deferred),
+            References = references,
         };
     }
 

@@ -10,6 +10,9 @@ internal interface IRowChange
 
     bool IsOfOneRow { get; }
 
+    /// <summary>Of one that <see cref="IsOfOneRow"/>: it reads nothing but its row and the entries that it needs.</summary>
+    bool ReadsOnlyItsKeys => true;
+
     /// <summary>Of one that <see cref="IsOfOneRow"/>.</summary>
     /// <returns>The row that the step gives on; null: none was changed.</returns>
     ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed);

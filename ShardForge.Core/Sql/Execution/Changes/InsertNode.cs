@@ -38,6 +38,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool IsOfOneRow => Source is ValuesNode { Rows.Count: 1 };
 
+    public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null;
+
     public override string Describe() => $"Insert on {Table.Name}";
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
