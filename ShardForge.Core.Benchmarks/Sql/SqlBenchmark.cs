@@ -1,7 +1,6 @@
 using System.Data.Common;
 using System.Diagnostics;
 using System.Globalization;
-using System.Runtime;
 using Npgsql;
 
 namespace ShardForge.Benchmarks.Sql;
@@ -10,10 +9,13 @@ namespace ShardForge.Benchmarks.Sql;
 /// <remarks><code>
 /// sql [--rows=1000000] [--seconds=3] [--runs=3] [--only=WORD,…] [--alone=1] [--shuffled=1]
 /// </code>
-/// Rows have some 100 bytes. Statements are prepared, commits are flushed. Each figure is the median of the runs. The indexed column falls
-/// as the key rises; shuffled, its order has nothing to do with that of the rows.</remarks>
+/// Rows have some 100 bytes. Statements are prepared, commits are flushed. Each figure is the median of the runs, after one
+/// that warms up; each run of the loads and the index has fresh databases, and the first is shown as cold. The indexed column falls as the
+/// key rises; shuffled, its order has nothing to do with that of the rows.</remarks>
 internal static class SqlBenchmark
 {
+    private static readonly string[] s_loads = ["rows loaded, 1,000 in one text", "rows loaded, prepared", "rows indexed"];
+
     private static int s_seed;
 
     public static async Task<int> RunAsync(string[] args)
@@ -24,53 +26,70 @@ internal static class SqlBenchmark
             options.TryGetValue(name, out string? value) ? int.Parse(value, CultureInfo.InvariantCulture) : otherwise;
         int rows = Option("rows", 1_000_000), runs = Option("runs", 3);
         TimeSpan length = TimeSpan.FromSeconds(double.Parse(options.GetValueOrDefault("seconds", "3"), CultureInfo.InvariantCulture));
-        string folder = Directory.CreateTempSubdirectory("shardforge-sql-").FullName;
-        List<SqlDatabase> databases = [await SqlDatabase.StartShardForgeAsync(folder)];
-        try
+        List<double[][]> loads = [];
+        for (int run = 0; run <= runs; run++)
         {
-            if (!options.ContainsKey("alone"))
+            string folder = Directory.CreateTempSubdirectory("shardforge-sql-").FullName;
+            List<SqlDatabase> databases = [await SqlDatabase.StartShardForgeAsync(folder)];
+            try
             {
-                databases.Add(await SqlDatabase.StartSqliteAsync(folder));
-                if (SqlDatabase.TryStartPostgres() is { } postgres)
-                    databases.Add(postgres);
-            }
-
-            Console.WriteLine($"{"a second",-41} callers {string.Concat(databases.Select(static database => $"{database.Name,14}"))}");
-            await LoadAsync(databases, rows, options.ContainsKey("shuffled"));
-            foreach (SqlWorkload workload in SqlWorkload.All(rows))
-            {
-                if (options.TryGetValue("only", out string? word) && !word.Split(',').Any(workload.Name.Contains))
-                    continue;
-                foreach (int callers in workload.Callers)
+                if (!options.ContainsKey("alone"))
                 {
-                    List<double>[] speeds = [.. databases.Select(static _ => new List<double>())];
-                    for (int run = 0; run <= runs; run++)
-                    {
-                        for (int i = 0; i < databases.Count; i++)
-                        {
-                            double speed = await MeasureAsync(databases[i], workload, callers, length);
-                            if (run > 0)        // the first one warms up
-                                speeds[i].Add(speed);
-                        }
-                    }
-
-                    Print(workload.Name, callers, [.. speeds.Select(static all => all.Order().ElementAt(all.Count / 2))]);
+                    databases.Add(await SqlDatabase.StartSqliteAsync(folder));
+                    if (SqlDatabase.TryStartPostgres() is { } postgres)
+                        databases.Add(postgres);
                 }
+
+                loads.Add(await LoadAsync(databases, rows, options.ContainsKey("shuffled")));
+                if (run == 0)
+                {
+                    Console.WriteLine($"{"a second",-41} callers {string.Concat(databases.Select(static each => $"{each.Name,14}"))}");
+                    PrintLoads(", cold", loads);
+                }
+
+                if (run < runs)
+                    continue;
+                PrintLoads("", loads[1..]);
+                string[]? only = options.GetValueOrDefault("only")?.Split(',');
+                await QueryAsync(databases, SqlWorkload.All(rows).Where(each => only?.Any(each.Name.Contains) != false), runs, length);
             }
-        }
-        finally
-        {
-            foreach (SqlDatabase database in databases)
-                await database.Owner.DisposeAsync();
-            Directory.Delete(folder, recursive: true);
+            finally
+            {
+                foreach (SqlDatabase database in databases)
+                    await database.Owner.DisposeAsync();
+                Directory.Delete(folder, recursive: true);
+            }
         }
 
         return 0;
     }
 
-    private static async Task LoadAsync(List<SqlDatabase> databases, int rows, bool isShuffled)
+    private static async Task QueryAsync(List<SqlDatabase> databases, IEnumerable<SqlWorkload> workloads, int runs, TimeSpan length)
     {
-        async Task<List<double>> InTurnsAsync(int count, Func<DbConnection, Task> work)
+        foreach (SqlWorkload workload in workloads)
+        {
+            foreach (int callers in workload.Callers)
+            {
+                List<double>[] speeds = [.. databases.Select(static _ => new List<double>())];
+                for (int run = 0; run <= runs; run++)
+                {
+                    for (int i = 0; i < databases.Count; i++)
+                    {
+                        speeds[i].Add(await MeasureAsync(databases[i], workload, callers, length));
+                        if (run == 0)
+                            await Compiler.WaitAsync();
+                    }
+                }
+
+                Print(workload.Name, callers, [.. speeds.Select(static all => MedianOf(all.Skip(1)))]);
+            }
+        }
+    }
+
+    /// <returns>For each of <see cref="s_loads"/> the speed of each database.</returns>
+    private static async Task<double[][]> LoadAsync(List<SqlDatabase> databases, int rows, bool isShuffled)
+    {
+        async Task<double[]> InTurnsAsync(int count, Func<DbConnection, Task> work)
         {
             List<double> speeds = [];
             foreach (SqlDatabase database in databases)
@@ -81,7 +100,7 @@ internal static class SqlBenchmark
                 speeds.Add(count / watch.Elapsed.TotalSeconds);
             }
 
-            return speeds;
+            return [.. speeds];
         }
 
         await InTurnsAsync(0, static async connection =>
@@ -92,41 +111,23 @@ internal static class SqlBenchmark
             await SqlWorkload.FillAsync(connection, "accounts", SqlWorkload.AccountCount, static id => $"({id},1000)");
         });
 
-        // Two smaller tables of the same kind warm up: code is profiled in one round, and runs optimised from the next.
-        foreach ((string table, int count, string state) in
-            ((string, int, string)[])[("cold_items", rows / 8, ", cold"), ("warm_items", rows / 8, ", warming"), ("items", rows, "")])
-        {
-            int[] codes = [.. Enumerable.Range(0, count).Reverse()];
-            if (isShuffled)
-                new Random(3).Shuffle(codes);
-            await WaitForCompilerAsync();
-            await InTurnsAsync(0, connection => RunAsync(connection, SqlWorkload.ItemsTable(table)));
-            List<double> asText = await InTurnsAsync(count / 2, connection =>
+        int[] codes = [.. Enumerable.Range(0, rows).Reverse()];
+        if (isShuffled)
+            new Random(3).Shuffle(codes);
+        await Compiler.WaitAsync();
+        double[][] loads =
+        [
+            await InTurnsAsync(rows / 2, connection =>
             {
                 Random random = new(1);
-                return SqlWorkload.FillAsync(connection, table, count / 2,
+                return SqlWorkload.FillAsync(connection, "items", rows / 2,
                     id => $"({id},{codes[id]},{random.Next(SqlWorkload.GroupCount)},{random.Next(1_000)},'{SqlWorkload.Note(random)}')");
-            });
-            Print($"rows loaded, 1,000 in one text{state}", 1, asText);
-            Print($"rows loaded, prepared{state}", 1, await InTurnsAsync(count - (count / 2),
-                connection => SqlWorkload.FillPreparedAsync(connection, table, count / 2, codes, new Random(2))));
-            Print($"rows indexed{state}", 1,
-                await InTurnsAsync(count, connection => RunAsync(connection, $"create index {table}_by_code on {table} (code)")));
-        }
-
+            }),
+            await InTurnsAsync(rows - (rows / 2), connection => SqlWorkload.FillPreparedAsync(connection, rows / 2, codes, new Random(2))),
+            await InTurnsAsync(rows, static connection => RunAsync(connection, "create index items_by_code on items (code)")),
+        ];
         await InTurnsAsync(0, static connection => RunAsync(connection, connection is NpgsqlConnection ? "vacuum analyze" : "analyze"));
-    }
-
-    // It works behind the callers, and falls far behind where they take every processor.
-    private static async Task WaitForCompilerAsync()
-    {
-        for (int i = 0; i < 30; i++)
-        {
-            long before = JitInfo.GetCompiledMethodCount();
-            await Task.Delay(300);
-            if (JitInfo.GetCompiledMethodCount() - before < 5)
-                return;
-        }
+        return loads;
     }
 
     private static async Task RunAsync(DbConnection connection, string text)
@@ -161,6 +162,18 @@ internal static class SqlBenchmark
             return count;
         })));
         return counts.Sum() / watch.Elapsed.TotalSeconds;
+    }
+
+    private static double MedianOf(IEnumerable<double> speeds)
+    {
+        double[] sorted = [.. speeds.Order()];
+        return sorted[sorted.Length / 2];
+    }
+
+    private static void PrintLoads(string state, List<double[][]> runs)
+    {
+        for (int load = 0; load < s_loads.Length; load++)
+            Print(s_loads[load] + state, 1, [.. runs[0][load].Select((_, database) => MedianOf(runs.Select(run => run[load][database])))]);
     }
 
     private static void Print(string name, int callers, IReadOnlyList<double> speeds)

@@ -28,7 +28,7 @@ internal sealed record SqlDatabase(string Name, Func<Task<DbConnection>> OpenAsy
             set.CommandText = "pragma journal_mode = wal; pragma synchronous = full; pragma cache_size = -262144; pragma mmap_size = 1073741824";
             await set.ExecuteNonQueryAsync();
             return connection;
-        }, new Nothing()));
+        }, new SqlitePools()));
     }
 
     /// <returns>Null: it is not installed.</returns>
@@ -45,9 +45,13 @@ internal sealed record SqlDatabase(string Name, Func<Task<DbConnection>> OpenAsy
         return new("PostgreSQL", async () => await source.OpenConnectionAsync(), new Server(server, source));
     }
 
-    private sealed class Nothing : IAsyncDisposable
+    private sealed class SqlitePools : IAsyncDisposable
     {
-        public ValueTask DisposeAsync() => default;
+        public ValueTask DisposeAsync()
+        {
+            SqliteConnection.ClearAllPools();
+            return default;
+        }
     }
 
     private sealed class Server(PostgresPeer server, NpgsqlDataSource source) : IAsyncDisposable

@@ -85,10 +85,9 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         "create table groups (id bigint primary key, kind bigint not null)",
         "create table accounts (id bigint primary key, balance bigint not null)",
         "create table transfers (id bigint primary key, payer bigint not null, payee bigint not null, amount bigint not null)",
+        "create table items (id bigint primary key, code bigint not null, grp bigint not null, amount bigint not null, "
+            + "note varchar(100) not null)",
     ];
-
-    public static string ItemsTable(string name) =>
-        $"create table {name} (id bigint primary key, code bigint not null, grp bigint not null, amount bigint not null, note varchar(100) not null)";
 
     /// <summary>What it returns moves one unit from an account to another.</summary>
     public static Func<long, long, Task> PrepareTransfer(DbConnection connection)
@@ -131,9 +130,9 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
     }
 
     /// <summary>Fills the items by a prepared statement of one row, in transactions of 10,000. A server gets 1,000 in one batch.</summary>
-    public static async Task FillPreparedAsync(DbConnection connection, string table, int from, int[] codes, Random random)
+    public static async Task FillPreparedAsync(DbConnection connection, int from, int[] codes, Random random)
     {
-        Statement insert = new(connection, $"insert into {table} values (@id, @code, @grp, @amount, @note)", "id", "code", "grp", "amount", "note");
+        Statement insert = new(connection, "insert into items values (@id, @code, @grp, @amount, @note)", "id", "code", "grp", "amount", "note");
         foreach (int[] ids in Enumerable.Range(from, codes.Length - from).Chunk(PerCommit))
         {
             await using DbTransaction transaction = await connection.BeginTransactionAsync();
@@ -143,7 +142,7 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
             if (connection is NpgsqlConnection server)
             {
                 foreach (object[][] some in items.Chunk(PerStatement))
-                    await SendBatchAsync(server, table, some);
+                    await SendBatchAsync(server, some);
             }
             else
             {
@@ -155,13 +154,12 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         }
     }
 
-    private static async Task SendBatchAsync(NpgsqlConnection connection, string table, object[][] items)
+    private static async Task SendBatchAsync(NpgsqlConnection connection, object[][] items)
     {
         await using NpgsqlBatch batch = new(connection);
-        string text = $"insert into {table} values ($1, $2, $3, $4, $5)";
         foreach (object[] item in items)
         {
-            NpgsqlBatchCommand insert = new(text);
+            NpgsqlBatchCommand insert = new("insert into items values ($1, $2, $3, $4, $5)");
             foreach (object value in item)
                 insert.Parameters.AddWithValue(value);
             batch.BatchCommands.Add(insert);

@@ -12,10 +12,10 @@ namespace ShardForge.Benchmarks.Transactions;
 /// <remarks><code>
 /// transactions [--etcd[=BINARY] | --sql] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
 /// </code>
-/// One run of each; with SQL, five of it and of the keys in turns, over shards. The sum over all accounts is checked after each.</remarks>
+/// One run of each; with SQL, 15 of it and of the keys in turns, over shards. The sum over all accounts is checked after each.</remarks>
 internal static class TransactionBenchmark
 {
-    private const int Accounts = 2_000, ContendedAccounts = 10, ShardCount = 8, Turns = 5;
+    private const int Accounts = 2_000, ContendedAccounts = 10, ShardCount = 8, Turns = 15, WarmingRounds = 4;
     private static readonly byte[][] s_accounts = [.. Enumerable.Range(0, Accounts).Select(
         static account => Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"account{account:00000}")))];
     private static readonly int[][] s_byShard = [.. Enumerable.Range(0, ShardCount).Select(
@@ -91,7 +91,13 @@ internal static class TransactionBenchmark
     {
         await cluster.StartAsync(s_accounts);
         foreach (string name in cases)
-            await LoadAsync(cluster, name, callers: 32, length);
+        {
+            for (int round = 0; round < WarmingRounds; round++)
+            {
+                await LoadAsync(cluster, name, callers: 32, length / WarmingRounds);
+                await Compiler.WaitAsync();
+            }
+        }
     }
 
     private static async Task<double> MeasureOnceAsync(ITransfers cluster, string name, int callers, TimeSpan length)
