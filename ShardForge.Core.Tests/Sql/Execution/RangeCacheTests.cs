@@ -170,6 +170,22 @@ public sealed class RangeCacheTests
         }
     }
 
+    [TestCase("revoke select on t from clerk", "ERROR 42501")]
+    [TestCase("alter table t rename code to number", "ERROR 42703")]
+    public async Task Cached_rows_are_not_shown_by_a_plan_that_another_session_has_outdated(string change, string answer)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection reader =
+            await node.OpenAsync($"{Table}; create role clerk; grant select on t to clerk; set role clerk");
+        await WarmAsync(node, reader, ByCode);
+        for (int i = 0; i < 20; i++)
+            await SqlAnswers.AnswerAsync(reader, ByCode, 0);
+
+        await node.RunAsync(change);
+
+        Assert.That(await SqlAnswers.AnswerAsync(reader, ByCode, 0), Is.EqualTo(answer));
+    }
+
     [Test]
     public async Task Writes_to_a_shard_that_was_split_off_are_seen()
     {

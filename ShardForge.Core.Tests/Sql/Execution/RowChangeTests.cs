@@ -85,6 +85,31 @@ public sealed class RowChangeTests
         }
     }
 
+    [Test]
+    public async Task On_every_node_what_a_change_reads_without_a_lock_is_as_new_as_its_call()
+    {
+        const string Update = "update t set n = 1 where id = 1 and n = 0", Insert = "insert into t values (2, 0)";
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        for (int node = 0; node < 3; node++)
+        {
+            await using ShardForgeConnection own = await cluster[node].Sql.OpenConnectionAsync();
+            await using ShardForgeConnection other = await cluster[(node + 1) % 3].Sql.OpenConnectionAsync();
+            await RunAsync(other, "drop table if exists t; create table t (id int primary key, n int); insert into t values (1, 0)");
+            foreach (string text in new[] { "begin", Update, Insert, "rollback", Insert, "begin", "select 1" })
+                await RunAsync(own, text);
+
+            await RunAsync(other, "update t set n = 5 where id = 1");
+            Assert.That(await RunAsync(own, Update), Is.Zero);
+            Assert.That(await SqlAnswers.AnswerAsync(other, "select n from t where id = 1 for update nowait"), Is.EqualTo("n integer\n5"));
+
+            // Beyond so many, inserts take no locks.
+            await RunAsync(own, "insert into t select i, 0 from generate_series(10, 265) i");
+            await RunAsync(other, "delete from t where id = 2");
+            Assert.That(await RunAsync(own, Insert), Is.EqualTo(1));
+            Assert.That(await SqlAnswers.AnswerAsync(own, "commit"), Is.EqualTo("done"));
+        }
+    }
+
     private static Task<ShardForgeTestCluster> StartClusterAsync() =>
         ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
 

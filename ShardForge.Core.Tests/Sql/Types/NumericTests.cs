@@ -85,6 +85,10 @@ public sealed class NumericTests
         Assert.That(NumericSeries.Exp(NumericSeries.Ln(two, planning), planning).Round(10), Is.EqualTo(two));
     }
 
+    [Test]
+    public void A_long_power_ends_at_a_token_that_is_cancelled() => Assert.Throws<OperationCanceledException>(
+        static () => NumericSeries.Power(SqlNumeric.From(3), SqlNumeric.From(100_000), new CancellationToken(canceled: true)));
+
     [TestCase("log(1 + 1e-16000, 2 * g)")]
     [TestCase("power(1.0001, 2147483647 + 0 * g)")]
     public async Task A_function_that_takes_long_for_one_value_is_cancelled(string expression)
