@@ -33,7 +33,7 @@ internal sealed class LsmCompactionTests
     public async Task Merges_make_way_for_nobody_while_level_zero_is_long_or_one_was_asked_for([Values] bool isAsked)
     {
         using StorageResources resources = new(new StorageResourceOptions { CompactionBytesPerSecond = SlowBytesPerSecond });
-        LsmOptions neverLong = TinyLsm.Options with { LevelZeroTables = 500, LevelZeroSlowdownTables = 600, LevelZeroStopTables = 700 };
+        LsmOptions neverLong = TinyLsm.Options with { LevelZeroTables = 100, LevelZeroSlowdownTables = 200, LevelZeroStopTables = 300 };
         Task asked = Task.CompletedTask;
         await using (IStorageEngine engine = await OpenAsync(resources, isAsked ? neverLong : TinyLsm.Options))
         {
