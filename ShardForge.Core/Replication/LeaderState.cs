@@ -17,6 +17,9 @@ namespace ShardForge.Replication;
 internal sealed class LeaderState(
     Term term, PessimisticLockTable pessimisticLocks, WaitGraph waits, RetryOrder retryOrder, TaskCreationOptions continuations)
 {
+    // More keys are not hashed under the gate.
+    private const int SingleReadsMax = 16;
+
     private static readonly TimeSpan s_gapMax = TimeSpan.FromMilliseconds(100);
 
     private readonly KeyLatches _latches = new();
@@ -31,8 +34,10 @@ internal sealed class LeaderState(
 
     public Term Term { get; } = term;
 
-    /// <summary>Highest timestamp at which something was read here.</summary>
+    /// <summary>Highest timestamp at which something was read here, apart from <see cref="KeyReads"/>.</summary>
     public Timestamp HighestRead { get; set; }
+
+    public KeyReads KeyReads { get; } = new();
 
     public RecentVersions Recent { get; } = new();
 
@@ -117,6 +122,23 @@ internal sealed class LeaderState(
         HighestRead = Timestamp.Later(HighestRead, fresh);
         Recent.Start(fresh);
         _isServing = true;
+    }
+
+    /// <summary>R06: the lowest timestamp from a given one on that is above all reads of a write's keys.</summary>
+    public Timestamp AboveReadsLocked(RegisteredWrite write, Timestamp from) =>
+        KeyReads.Above(write, Timestamp.Later(from, HighestRead.Next));
+
+    /// <summary>R16: what a transaction has read is read once more, at its commit.</summary>
+    public void NoteValidationLocked(WriteRequest request, Timestamp commit)
+    {
+        if (request.ReadRanges.Count > 0 || request.ReadKeys.Count > SingleReadsMax)
+        {
+            HighestRead = Timestamp.Later(HighestRead, commit);
+            return;
+        }
+
+        for (int i = 0; i < request.ReadKeys.Count; i++)
+            KeyReads.Raise(request.ReadKeys[i].Span, commit);
     }
 
     public void CompleteServing(bool serving) => _serving.TrySetResult(serving);

@@ -157,7 +157,8 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         {
             if (leader.IsLost)
                 return false;
-            RaiseHighestReadLocked(leader, at);
+            if (Rules.R07RaisesHighestRead)
+                leader.KeyReads.Raise(request.Key.Span, at);
             waiter = leader.WaitForKeyLocked(request.Key.Span);
             return true;
         }

@@ -223,7 +223,7 @@ internal sealed class WriteEvaluation(
                 return FixOutcome.Refused;
             Timestamp commit = answer;
             if (Rules.R06AboveHighestRead)
-                commit = Timestamp.Later(commit, leader.HighestRead.Next);
+                commit = leader.AboveReadsLocked(write, commit);
             if (Rules.R06AboveNewestVersion)
             {
                 for (int i = 0; i < write.KeyHashes.Length; i++)
@@ -259,7 +259,7 @@ internal sealed class WriteEvaluation(
                 }
 
                 if (Rules.R16RaisesHighestRead)
-                    leader.HighestRead = Timestamp.Later(leader.HighestRead, commit);
+                    leader.NoteValidationLocked(request, commit);
                 leader.FixLocked(write, commit);
                 leader.Validating.Add(write);
                 return FixOutcome.Validate;
@@ -280,7 +280,8 @@ internal sealed class WriteEvaluation(
         lock (Core.Gate)
         {
             if (conflicts.CheckBeforeQueueLocked(write, shape) is not null || IsTooOld(write.Request, commit)
-                || commit <= leader.HighestRead || commit <= write.Met?.Highest || (validates && leader.HasFixedLocked(write, commit)))
+                || commit < leader.AboveReadsLocked(write, commit) || commit <= write.Met?.Highest
+                || (validates && leader.HasFixedLocked(write, commit)))
             {
                 return false;
             }
@@ -292,7 +293,7 @@ internal sealed class WriteEvaluation(
             }
 
             if (validates)
-                leader.HighestRead = commit;
+                leader.NoteValidationLocked(write.Request, commit);
             if (write.CommitTimestamp.IsZero)
                 leader.Validating.Add(write);
             leader.FixLocked(write, commit);
