@@ -132,7 +132,8 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
     /// <summary>Fills the items by a prepared statement of one row, in transactions of 10,000. A server gets 1,000 in one batch.</summary>
     public static async Task FillPreparedAsync(DbConnection connection, int from, int[] codes, Random random)
     {
-        Statement insert = new(connection, "insert into items values (@id, @code, @grp, @amount, @note)", "id", "code", "grp", "amount", "note");
+        Statement insert = new(connection, "insert into items values (@id, @code, @grp, @amount, @note)",
+            "id", "code", "grp", "amount", "note");
         foreach (int[] ids in Enumerable.Range(from, codes.Length - from).Chunk(PerCommit))
         {
             await using DbTransaction transaction = await connection.BeginTransactionAsync();

@@ -33,16 +33,11 @@ internal sealed class SharedKey(byte[] key)
         return isKnown;
     }
 
-    /// <summary>The value of a moment after this call (R08).</summary>
-    public ValueTask<byte[]?> GetNewestAsync(TransactionContext context, CancellationToken cancellationToken) =>
-        TryGet(context, Timestamp.Max, out byte[]? value) ? new(value) : JoinNewestAsync(context, cancellationToken);
+    /// <summary>Asks for the value of a moment after this call (R08). The caller may do other things meanwhile, or never look.</summary>
+    public Newest AskNewest(TransactionContext context) =>
+        TryGet(context, Timestamp.Max, out byte[]? value) ? new(value, Asked: null) : new(Known: null, JoinNewest(context));
 
-    private async ValueTask<byte[]?> JoinNewestAsync(TransactionContext context, CancellationToken cancellationToken)
-    {
-        Answer answer = await _newest.AskAsync(() => AskAsync(context, at: null)).WaitAsync(cancellationToken).ConfigureAwait(false);
-        answer.Error?.Throw();
-        return answer.Value;
-    }
+    private Task<Answer> JoinNewest(TransactionContext context) => _newest.AskAsync(() => AskAsync(context, at: null));
 
     private async ValueTask<byte[]?> JoinAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken)
     {
@@ -77,5 +72,18 @@ internal sealed class SharedKey(byte[] key)
 
     private sealed record Question(Timestamp At, Task<Answer> Answer);
 
-    private sealed record Answer(byte[]? Value, Timestamp Written, ExceptionDispatchInfo? Error);
+    /// <summary>What <see cref="AskNewest"/> has begun.</summary>
+    internal readonly record struct Newest(byte[]? Known, Task<Answer>? Asked)
+    {
+        public async ValueTask<byte[]?> WaitAsync(CancellationToken cancellationToken)
+        {
+            if (Asked is null)
+                return Known;
+            Answer answer = await Asked.WaitAsync(cancellationToken).ConfigureAwait(false);
+            answer.Error?.Throw();
+            return answer.Value;
+        }
+    }
+
+    internal sealed record Answer(byte[]? Value, Timestamp Written, ExceptionDispatchInfo? Error);
 }

@@ -267,18 +267,27 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     {
         (SharedKey key, byte[]? planned) = _shared!.Value;
         ReadOnlyMemory<byte>[] added = [.. keys.Where(each => !Transaction.IsLocked(each))];
-        Task<byte[]?> version = key.GetNewestAsync(client.Context, cancellationToken).AsTask();
-        Task<byte[]?[]> values = LockAsync(keys, cancellationToken).AsTask();
-        await Task.WhenAll(values, version).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (!(await version.ConfigureAwait(false)).AsSpan().SequenceEqual(planned))
+        SharedKey.Newest version = key.AskNewest(client.Context);
+        byte[]?[] values;
+        try
         {
-            // They may be of another table by now, or of rows that are about to be swept away.
-            await Task.WhenAll(added.Select(each => UnlockAsync(each.ToArray()))).WaitAsync(cancellationToken).ConfigureAwait(false);
-            throw new StatementOutdatedException();
+            values = await LockAsync(keys, cancellationToken).ConfigureAwait(false);
+        }
+        catch (SqlException)
+        {
+            IsCatalogUnconfirmed = false;       // its time is over with any plan
+            throw;
         }
 
-        IsCatalogUnconfirmed = false;
-        return await values.ConfigureAwait(false);
+        if ((await version.WaitAsync(cancellationToken).ConfigureAwait(false)).AsSpan().SequenceEqual(planned))
+        {
+            IsCatalogUnconfirmed = false;
+            return values;
+        }
+
+        // They may be of another table by now, or of rows that are about to be swept away.
+        await Task.WhenAll(added.Select(each => UnlockAsync(each.ToArray()))).WaitAsync(cancellationToken).ConfigureAwait(false);
+        throw new StatementOutdatedException();
     }
 
     private ValueTask<byte[]?[]> LockAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>

@@ -95,18 +95,17 @@ internal sealed class KeyQuery
             if (TryBegin(session, parameters) is not ({ } run, { } row, { } key))
                 return null;
             Timestamp beforeCall = Timestamp.Later(context.Timestamps.LastKnown, new(Volatile.Read(ref _seenWritten)));
-            Task<byte[]?> version = catalogs.Version.GetNewestAsync(context, cancellationToken).AsTask();
-            Task<(byte[]? Value, Timestamp Written)> stored = own is not null && own.TryGet(key, out byte[]? written)
-                ? Task.FromResult((written, default(Timestamp))) : context.Reads.AskAsync(key, readAt: null, cancellationToken).AsTask();
-            await Task.WhenAll(version, stored).ConfigureAwait(false);
-            (byte[]? value, Timestamp at) = await stored.ConfigureAwait(false);
+            SharedKey.Newest version = catalogs.Version.AskNewest(context);
+            (byte[]? value, Timestamp at) = own is not null && own.TryGet(key, out byte[]? written)
+                ? (written, default) : await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
             if (at > beforeCall)
             {
                 Volatile.Write(ref _seenWritten, at.Value);
-                version = catalogs.Version.GetNewestAsync(context, cancellationToken).AsTask();
+                version = catalogs.Version.AskNewest(context);
             }
 
-            return catalogs.IsVersionOf(await version.ConfigureAwait(false), _plan.Catalog) ? Finish(run, row, key, value, store) : null;
+            return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
+                ? Finish(run, row, key, value, store) : null;
         }
         catch (SqlException)
         {

@@ -80,7 +80,8 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
             ShortWays.NoteLoad(session, script, plan, run);
             return result;
         }
-        catch (Exception error) when (error is StatementOutdatedException ? store.LocksRows : error is SqlException && store.IsCatalogUnconfirmed)
+        catch (Exception error) when (error is StatementOutdatedException ? store.LocksRows
+            : error is SqlException && store.IsCatalogUnconfirmed)
         {
             undo?.Invoke();
             session.TakeBackUnsent(unsent);

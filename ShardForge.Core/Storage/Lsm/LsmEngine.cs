@@ -94,7 +94,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
     public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found) =>
         _reads.GetVersions(keys, suffixBytes, values, found);
 
-    /// <summary>What the tables have under a key once the full memtables are among them: a power cut leaves that and all before it.</summary>
+    /// <summary>What the tables have under a key once the full memtables are among them. It outlasts a power cut.</summary>
     public async ValueTask<byte[]?> GetFlushedAsync(byte[] key, CancellationToken cancellationToken)
     {
         await _flusher.WaitForFull().WaitAsync(cancellationToken).ConfigureAwait(false);
