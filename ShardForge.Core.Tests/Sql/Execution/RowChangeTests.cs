@@ -110,6 +110,24 @@ public sealed class RowChangeTests
         }
     }
 
+    [Test]
+    public async Task On_every_node_an_insert_that_fails_draws_one_number()
+    {
+        const string Insert = "insert into t (n) values ($1) returning id";
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        for (int node = 0; node < 3; node++)
+        {
+            await using ShardForgeConnection own = await cluster[node].Sql.OpenConnectionAsync();
+            await RunAsync(own,
+                "drop table if exists t; create table t (id serial primary key, n int, inverse int generated always as (1 / n) stored)");
+            await RunAsync(own, "begin");
+            Assert.That(await SqlAnswers.AnswerAsync(own, Insert, 1), Is.EqualTo("id integer\n1"));
+            Assert.That(await SqlAnswers.AnswerAsync(own, Insert, 0), Is.EqualTo("ERROR 22012"));
+            await RunAsync(own, "rollback");
+            Assert.That(await SqlAnswers.AnswerAsync(own, Insert, 1), Is.EqualTo("id integer\n3"), $"node {node}");
+        }
+    }
+
     private static Task<ShardForgeTestCluster> StartClusterAsync() =>
         ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
 

@@ -154,8 +154,7 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         return at < 0 ? null : _seen![at].Value;
     }
 
-    /// <summary>A query has fetched a row. An update of it often follows, and then needs no read before its
-    /// lock.</summary>
+    /// <summary>A query has fetched a row. An update of it often follows, and then needs no read before its lock.</summary>
     public void NoteSeen(byte[] key, byte[] value)
     {
         if ((_seen ??= []).Count == SeenRowsMax)

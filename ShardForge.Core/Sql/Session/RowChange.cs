@@ -44,7 +44,7 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
         try
         {
             bool hasBegun = store.TryBeginStatementNow(catalogs, plan.Catalog)
-                || (MayLockFirst && store.TryBeginStatementWithoutSnapshot(catalogs, plan.Catalog))
+                || (!_hasReferences && change.ReadsOnlyItsKeys && store.TryBeginStatementWithoutSnapshot(catalogs, plan.Catalog))
                 || await store.TryBeginStatementAsync(catalogs, plan.Catalog, script.Cancellation).ConfigureAwait(false);
             if (hasBegun && store.Writer(session).TryEnter(plan.Targets))
                 result = await TryChangeAsync(session, script, store).ConfigureAwait(false);
@@ -56,8 +56,6 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
 
         return result ?? await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
     }
-
-    private bool MayLockFirst => !_hasReferences && change.ReadsOnlyItsKeys;
 
     /// <returns>Null: nothing was done that counts.</returns>
     private async ValueTask<StatementResult?> TryChangeAsync(SqlSession session, ScriptRun script, CommittedStore store)
@@ -80,10 +78,17 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
             ShortWays.NoteLoad(session, script, plan, run);
             return result;
         }
-        catch (Exception error) when (error is StatementOutdatedException ? store.LocksRows
-            : error is SqlException && store.IsCatalogUnconfirmed)
+        catch (StatementOutdatedException) when (store.LocksRows)
         {
             undo?.Invoke();
+            session.TakeBackUnsent(unsent);
+            return null;
+        }
+        catch (SqlException) when (store.IsCatalogUnconfirmed)
+        {
+            // Not run again without need: it may have drawn numbers.
+            if (await store.TryRenewSnapshotAsync(script.Cancellation).ConfigureAwait(false))
+                throw;
             session.TakeBackUnsent(unsent);
             return null;
         }
