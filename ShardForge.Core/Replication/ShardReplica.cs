@@ -308,7 +308,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>The same for the log up to an index. Where the engine has that on disk already, no table is written for it.</summary>
     public async ValueTask ReleaseLogAsync(LogIndex upTo, CancellationToken cancellationToken)
     {
-        LogIndex flushed = await _core.Engine.ReadFlushedIndexAsync(cancellationToken).ConfigureAwait(false);
+        LogIndex flushed = upTo > AppliedIndex ? default
+            : await _core.Engine.ReadFlushedIndexAsync(cancellationToken).ConfigureAwait(false);
         if (flushed < upTo)
             await ReleaseLogAsync(cancellationToken).ConfigureAwait(false);
         else

@@ -267,17 +267,7 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         (SharedKey key, byte[]? planned) = _shared!.Value;
         ReadOnlyMemory<byte>[] added = [.. keys.Where(each => !Transaction.IsLocked(each))];
         SharedKey.Newest version = key.AskNewest(client.Context);
-        byte[]?[] values;
-        try
-        {
-            values = await LockAsync(keys, cancellationToken).ConfigureAwait(false);
-        }
-        catch (SqlException)
-        {
-            IsCatalogUnconfirmed = false;       // its time is over with any plan
-            throw;
-        }
-
+        byte[]?[] values = await LockAsync(keys, cancellationToken).ConfigureAwait(false);
         if ((await version.WaitAsync(cancellationToken).ConfigureAwait(false)).AsSpan().SequenceEqual(planned))
         {
             IsCatalogUnconfirmed = false;

@@ -97,7 +97,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
     /// <summary>What the tables have under a key once the full memtables are among them. It outlasts a power cut.</summary>
     public async ValueTask<byte[]?> GetFlushedAsync(byte[] key, CancellationToken cancellationToken)
     {
-        await _flusher.WaitForFull().WaitAsync(cancellationToken).ConfigureAwait(false);
+        await _flusher.WaitForImmutables().WaitAsync(cancellationToken).ConfigureAwait(false);
         ReadState state = _contents.AcquireState();
         try
         {

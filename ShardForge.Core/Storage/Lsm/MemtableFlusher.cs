@@ -70,7 +70,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
     }
 
     /// <summary>Completes when the memtables that wait now are in tables.</summary>
-    public Task WaitForFull()
+    public Task WaitForImmutables()
     {
         ulong sequence;
         lock (_gate)
