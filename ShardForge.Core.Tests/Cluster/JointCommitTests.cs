@@ -222,6 +222,43 @@ public sealed class JointCommitTests
         Assert.That((isFixed, hadRight, hasRight), Is.EqualTo((false, true, false)));
     }
 
+    [TestCase(1, false, true)]
+    [TestCase(40, false, true)]
+    [TestCase(0, true, true)]
+    [TestCase(0, false, false)]
+    public async Task R16_A_write_lands_above_a_validation_of_its_key_however_it_was_read(int keyCount, bool hasRange, bool isAbove)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        JointPart writer = Hold(node, "l0");
+        Timestamp early = node.Node.Timestamps.NextAtOnce();
+        WriteRequest validated = writer.Request with
+        {
+            ReadKeys = [Bytes("other"), .. Enumerable.Range(0, keyCount).Select(static key => (ReadOnlyMemory<byte>)Bytes($"l{key}"))],
+            ReadRanges = hasRange ? [KeyRange.Prefix(Bytes("l"))] : [],
+        };
+
+        writer.Write!.Leader.NoteValidationLocked(validated, node.Node.Timestamps.NextAtOnce());
+
+        bool isFixed = writer.Shard.TryFixAt(writer, early);
+        writer.Shard.EndAppend(writer, index: null);
+        Assert.That(isFixed, Is.EqualTo(!isAbove));
+    }
+
+    [Test]
+    public async Task R20_A_write_lands_above_the_moment_of_a_lock_on_its_key()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        Timestamp early = node.Node.Timestamps.NextAtOnce();
+        await using (ShardForgeTransaction locker = await node.BeginTransactionAsync())
+            await locker.GetForUpdateAsync(Bytes("l"));
+        JointPart writer = Hold(node, "l");
+
+        Timestamp lowest = writer.Write!.Leader.AboveReadsLocked(writer.Write, early);
+
+        writer.Shard.EndAppend(writer, index: null);
+        Assert.That(lowest, Is.GreaterThan(early));
+    }
+
     [Test]
     public async Task R57_A_batch_shares_no_key_with_a_put_in_flight()
     {

@@ -5,6 +5,7 @@ using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Replication.Reads;
 using ShardForge.Storage;
+using ShardForge.Testing;
 using ShardForge.Tests.Consensus.Scripted;
 using static ShardForge.Tests.Replication.Requests;
 
@@ -342,6 +343,29 @@ internal sealed class ShardReplicaBoundsTests
 
         await shard[1].ReleaseLogAsync(flushed.Next, CancellationToken.None);
         Assert.That((member.ReleasedIndex, shard[1].EngineStatistics!.Flushes), Is.EqualTo((shard[1].AppliedIndex, 2L)));
+    }
+
+    [Test]
+    public async Task R32_A_table_that_is_being_written_is_waited_for_and_counts_only_then()
+    {
+        FaultyFileSystem files = new();
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync(configure: options =>
+            options with { FileSystem = files, Directory = $"/shards/{options.Replica}", StorageEngine = StorageEngines.Lsm() });
+        await Write(shard, Put("a", "1"));
+        LogIndex flushed = shard[1].AppliedIndex;
+        using ManualResetEventSlim mayWrite = new();
+        files.BeforeOperation = operation => mayWrite.Wait(operation.Kind == FileOperationKind.Write ? Timeout.Infinite : 0);
+        Task flushing = shard[1].FlushAsync(CancellationToken.None).AsTask();
+        await Write(shard, Put("b", "1"));
+
+        Task releasing = shard[1].ReleaseLogAsync(flushed, CancellationToken.None).AsTask();
+        LogIndex meanwhile = shard.Group[shard[1].Replica].ReleasedIndex;
+        files.BeforeOperation = null;
+        mayWrite.Set();
+        await Task.WhenAll(flushing, releasing);
+
+        Assert.That(meanwhile, Is.LessThan(flushed));
+        Assert.That((shard.Group[shard[1].Replica].ReleasedIndex, shard[1].EngineStatistics!.Flushes), Is.EqualTo((flushed, 1L)));
     }
 
     [Test]

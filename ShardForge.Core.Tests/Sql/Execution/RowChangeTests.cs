@@ -1,5 +1,6 @@
 using ShardForge.Sql;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
@@ -125,6 +126,46 @@ public sealed class RowChangeTests
             Assert.That(await SqlAnswers.AnswerAsync(own, Insert, 0), Is.EqualTo("ERROR 22012"));
             await RunAsync(own, "rollback");
             Assert.That(await SqlAnswers.AnswerAsync(own, Insert, 1), Is.EqualTo("id integer\n3"), $"node {node}");
+        }
+    }
+
+    [Test]
+    public async Task A_change_that_waits_for_its_row_is_ended([Values("timeout", "token", "cancel")] string by)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
+        await RunAsync(holder, "create table t (id int primary key, n int); insert into t values (1, 0)");
+        await using ShardForgeCommand change = new("update t set n = n + 1 where id = 1", waiter);
+        Assert.That(await change.ExecuteNonQueryAsync() + await change.ExecuteNonQueryAsync(), Is.EqualTo(2));
+        await RunAsync(holder, "begin; update t set n = 7 where id = 1");
+        await RunAsync(waiter, "begin; set local lock_timeout = '20s'");
+        using CancellationTokenSource caller = new();
+        change.CommandTimeout = by == "timeout" ? 1 : 0;
+
+        Task<int> waiting = change.ExecuteNonQueryAsync(caller.Token);
+        if (by == "cancel")
+            change.Cancel();
+        if (by == "token")
+            await caller.CancelAsync();
+
+        Assert.That(await waiting.StateAsync(), Is.EqualTo("57014"));
+    }
+
+    [Test]
+    public async Task On_every_node_a_change_that_locks_first_keeps_to_its_lock_timeout()
+    {
+        const string Update = "update t set n = n + 1 where id = 1";
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        await using ShardForgeConnection holder = await cluster[0].Sql.OpenConnectionAsync();
+        await RunAsync(holder, "create table t (id int primary key, n int); insert into t values (1, 0)");
+        for (int node = 0; node < 3; node++)
+        {
+            await using ShardForgeConnection own = await cluster[node].Sql.OpenConnectionAsync();
+            foreach (string text in new[] { Update, Update, "begin", "set local lock_timeout = 100", "select 1" })
+                await RunAsync(own, text);
+            await RunAsync(holder, "begin; update t set n = 7 where id = 1");
+            Assert.That(await SqlAnswers.AnswerAsync(own, Update), Is.EqualTo("ERROR 55P03"), $"node {node}");
+            await RunAsync(holder, "rollback");
         }
     }
 
