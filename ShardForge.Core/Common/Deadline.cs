@@ -1,4 +1,4 @@
-using System.Collections.Concurrent;
+using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Common;
 
@@ -89,59 +89,75 @@ internal sealed class Deadline : IDisposable
 
     private Alarm SetAlarm()
     {
-        // A timer cuts off what is less than a millisecond, and would ring while there is time left.
-        TimeSpan left = Limit == TimeSpan.MaxValue || Limit == Timeout.InfiniteTimeSpan ? Timeout.InfiniteTimeSpan
-            : TimeSpan.FromMilliseconds(Math.Ceiling(Remaining.TotalMilliseconds));
-        Alarm alarm = new(left, _timeProvider, _caller, _owner);
+        Alarm alarm = Alarm.Start(this);
         if (Interlocked.CompareExchange(ref _alarm, alarm, null) is not { } earlier)
             return alarm;
+
         alarm.End();
         return earlier;
     }
 
+    /// <summary>The source of a deadline's token, with what cancels it.</summary>
+    /// <remarks>One that has not rung is used again: with its timer and its registrations, a new one for each call is a good part of what
+    /// a short call costs.</remarks>
+    [SuppressMessage("Design", "CA1001", Justification = "End disposes what is not used again.")]
     private sealed class Alarm
     {
-        // Sources whose time did not come are used again: with its timer and its registrations, a new one for each call is a good part of
-        // the garbage of short calls.
-        private const int FreeSourcesMax = 1_024;
-        private static readonly ConcurrentQueue<CancellationTokenSource> s_freeSources = new();
+        private const int SpareCountMax = 256;
+
+        [ThreadStatic]
+        private static Stack<Alarm>? s_spare;
 
         private readonly CancellationTokenSource _source;
-        private readonly CancellationTokenRegistration _callerRegistration, _ownerRegistration;
+        private readonly CancellationTimer? _timer;         // null: the source has a timer of its own
+        private CancellationTokenRegistration _callerRegistration, _ownerRegistration;
 
-        public Alarm(TimeSpan limit, TimeProvider timeProvider, CancellationToken caller, CancellationToken owner)
-        {
-            _source = StartSource(limit, timeProvider);
-            _callerRegistration = caller.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _source);
-            _ownerRegistration = owner.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _source);
-        }
+        private Alarm(CancellationTokenSource source, CancellationTimer? timer) => (_source, _timer) = (source, timer);
 
         /// <summary>Stands for that of a deadline that is disposed.</summary>
-        public static Alarm Ended { get; } = new(Timeout.InfiniteTimeSpan, TimeProvider.System, default, default);
+        public static Alarm Ended { get; } = new(new CancellationTokenSource(), timer: null);
 
         public CancellationToken Token => _source.Token;
+
+        public static Alarm Start(Deadline deadline)
+        {
+            bool hasLimit = deadline.Limit != TimeSpan.MaxValue && deadline.Limit != Timeout.InfiniteTimeSpan;
+            TimeSpan left = hasLimit ? deadline.Remaining : Timeout.InfiniteTimeSpan;
+            Alarm? alarm;
+            if (deadline._timeProvider != TimeProvider.System || left == TimeSpan.Zero)
+            {
+                // A timer cuts off what is less than a millisecond, and would ring while there is time left.
+                left = TimeSpan.FromMilliseconds(Math.Ceiling(left.TotalMilliseconds));
+                alarm = new(new CancellationTokenSource(left, deadline._timeProvider), timer: null);
+            }
+            else
+            {
+                if (s_spare is null || !s_spare.TryPop(out alarm))
+                    alarm = new(new CancellationTokenSource(), new CancellationTimer());
+                long dueAt = hasLimit ? CancellationTimer.After(deadline.Limit, deadline._started) : CancellationTimer.Never;
+                alarm._timer!.Start(alarm._source, dueAt);
+            }
+
+            alarm._callerRegistration = alarm.RingAfter(deadline._caller);
+            alarm._ownerRegistration = alarm.RingAfter(deadline._owner);
+            return alarm;
+        }
 
         public void End()
         {
             // These first, so that nobody cancels it any more.
             _callerRegistration.Dispose();
             _ownerRegistration.Dispose();
-            if (s_freeSources.Count < FreeSourcesMax && _source.TryReset())
-                s_freeSources.Enqueue(_source);
-            else
+            _callerRegistration = _ownerRegistration = default;
+            if (_timer is null)
                 _source.Dispose();
+            else if (_timer.Stop() && (s_spare ??= new()).Count < SpareCountMax && _source.TryReset())
+                s_spare.Push(this);
+            else
+                _timer.Dispose();       // not the source, which the timer may be about to cancel
         }
 
-        private static CancellationTokenSource StartSource(TimeSpan limit, TimeProvider timeProvider)
-        {
-            if (timeProvider != TimeProvider.System || limit <= TimeSpan.Zero
-                || !s_freeSources.TryDequeue(out CancellationTokenSource? source))
-            {
-                return new CancellationTokenSource(limit, timeProvider);
-            }
-
-            source.CancelAfter(limit);
-            return source;
-        }
+        private CancellationTokenRegistration RingAfter(CancellationToken token) =>
+            token.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _source);
     }
 }

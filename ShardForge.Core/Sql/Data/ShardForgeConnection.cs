@@ -1,6 +1,7 @@
 using System.Data;
 using System.Data.Common;
 using System.Diagnostics.CodeAnalysis;
+using ShardForge.Common;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.SystemCatalog;
@@ -45,7 +46,7 @@ public sealed partial class ShardForgeConnection : DbConnection
 
     internal ShardForgeDataSource Source => _source;
 
-    internal CommandClock Clock { get; } = new();
+    internal CancellationTimer Clock { get; } = new();
 
     /// <summary>For values as text.</summary>
     internal Types.EvaluationContext EvaluationContext => _session?.Context ?? Types.EvaluationContext.Default;

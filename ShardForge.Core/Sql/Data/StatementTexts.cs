@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.ExceptionServices;
+using ShardForge.Common;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Session;
 
@@ -10,7 +11,7 @@ internal sealed class StatementTexts : IDisposable
 {
     [SuppressMessage("Usage", "CA2213", Justification = "It has no timer, and other threads may cancel it at any time.")]
     private readonly CancellationTokenSource _cancel = new();
-    private readonly CommandClock _clock;
+    private readonly CancellationTimer _clock;
     private readonly TimeSpan _waitMax;
     private readonly long _endsAt;
     private readonly CancellationTokenRegistration _caller;
@@ -30,7 +31,7 @@ internal sealed class StatementTexts : IDisposable
             _scripts[i] = Start(session, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
         _clock = connection.Clock;
         _waitMax = TimeSpan.FromSeconds(timeoutSeconds);
-        _endsAt = CommandClock.After(session.Settings.View.StatementTimeout);
+        _endsAt = CancellationTimer.After(session.Settings.View.StatementTimeout);
         if (cancellationToken.CanBeCanceled)
             _caller = cancellationToken.UnsafeRegister(static texts => ((StatementTexts)texts!).Cancel(), this);
     }
@@ -53,7 +54,7 @@ internal sealed class StatementTexts : IDisposable
     }
 
     /// <summary>The caller begins to wait for a result or for rows.</summary>
-    public void StartClock() => _clock.Start(_cancel, Math.Min(_endsAt, CommandClock.After(_waitMax)));
+    public void StartClock() => _clock.Start(_cancel, Math.Min(_endsAt, CancellationTimer.After(_waitMax)));
 
     /// <summary>What the caller does with its rows is no time of the command.</summary>
     public void StopClock() => _clock.Stop();
