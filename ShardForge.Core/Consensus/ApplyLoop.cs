@@ -1,5 +1,5 @@
 using System.Buffers;
-using System.Threading.Channels;
+using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
@@ -10,11 +10,7 @@ namespace ShardForge.Consensus;
 internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
-    private readonly Channel<byte> _signal = Channel.CreateBounded<byte>(new BoundedChannelOptions(1)
-    {
-        FullMode = BoundedChannelFullMode.DropWrite,
-        SingleReader = true,
-    });
+    private readonly WorkSignal _signal = new();
     private RaftSnapshot? _recorded;        // counts in the log, and waits to be opened by the state machine
     private long _applied = recovered.Value;
 
@@ -26,7 +22,7 @@ internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
     public void Start() => Ended = RunAsync();
 
     /// <summary>There is something to do: more is committed, a copy is wished for, or the replica stops.</summary>
-    public void Wake() => _signal.Writer.TryWrite(0);
+    public void Wake() => _signal.Set();
 
     /// <summary>The log begins behind a snapshot now: the state machine opens it next.</summary>
     public void Open(RaftSnapshot snapshot)
@@ -52,7 +48,7 @@ internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
                 // Without the token: closing wakes it too, which is cheaper than an exception per group.
                 if (!await group.Copier.TryWriteNextAsync(stopping).ConfigureAwait(false)
                     && !await TryApplyBatchAsync(stopping).ConfigureAwait(false))
-                    await _signal.Reader.ReadAsync(CancellationToken.None).ConfigureAwait(false);
+                    await _signal.WaitAsync().ConfigureAwait(false);
             }
         }
         catch (OperationCanceledException) when (stopping.IsCancellationRequested)

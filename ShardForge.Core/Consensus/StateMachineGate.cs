@@ -26,7 +26,10 @@ internal sealed class StateMachineGate(IRaftStateMachine inner) : IRaftStateMach
         _opened.TrySetResult();
     }
 
-    public async ValueTask ApplyAsync(ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken)
+    public ValueTask ApplyAsync(ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken) =>
+        _opened.Task.IsCompleted ? inner.ApplyAsync(entries, cancellationToken) : ApplyOnceOpenAsync(entries, cancellationToken);
+
+    private async ValueTask ApplyOnceOpenAsync(ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken)
     {
         await _opened.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
         await inner.ApplyAsync(entries, cancellationToken).ConfigureAwait(false);
