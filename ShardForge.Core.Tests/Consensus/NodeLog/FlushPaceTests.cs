@@ -17,6 +17,18 @@ public sealed class FlushPaceTests
         Assert.That(pace.Gathers(1), Is.False);
     }
 
+    [TestCase(1, 150, 200, 150, TestName = "The_thread_stays_awake_for_a_prompt_lone_writer_as_long_as_a_flush_takes")]
+    [TestCase(1, 5_000, 5_050, 200, TestName = "The_time_awake_has_a_bound_where_flushes_are_slow")]
+    [TestCase(1, 150, 400, 0, TestName = "The_thread_sleeps_where_the_writer_takes_its_time")]
+    [TestCase(1, 5, 40, 0, TestName = "The_thread_sleeps_where_a_flush_costs_nothing")]
+    [TestCase(4, 150, 200, 0, TestName = "The_thread_leaves_its_processor_to_several_writers")]
+    public void Time_awake(int records, int flush, int apart, int awake)
+    {
+        FlushPace pace = NewPace();
+        Note(pace, batches: 100, records, flush, apart);
+        Assert.That(pace.Awake.TotalMicroseconds, Is.EqualTo(awake).Within(1));
+    }
+
     [Test]
     public void Many_fast_writers_wait_for_each_other()
     {

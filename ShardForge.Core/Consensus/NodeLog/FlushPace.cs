@@ -1,6 +1,7 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Decides whether the log thread lets more records come before it writes what it has.</summary>
+/// <summary>Decides whether the log thread lets more records come before it writes what it has, and whether it stays awake for the
+/// next one.</summary>
 /// <remarks>
 /// Whatever it carries, a flush costs tens of microseconds of processor time, and the wake-ups and answers that follow it as much again.
 /// Where several writers are at work and so fast that a short pause brings another record, the pause pays: fewer and larger batches, whose
@@ -13,6 +14,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// The pause is as long as a flush takes, and up to twice as long where it brings as much more, within bounds: where the disk or the
 /// processors are slow, and each flush costs the more, there are the fewer of them.
 /// Rates are running means over about eight batches. Where pausing made the writers slower, their rate falls and the pauses end.
+/// <para>A lone writer that sends its next record as soon as it is told of the last one would have to wake the thread each time, which
+/// adds a sixth to a fast flush. So the thread stays awake for it, never for longer than a flush takes.</para>
 /// <para>Decides only; times are the caller's. Used by the log thread only.</para>
 /// </remarks>
 /// <param name="pause">The shortest; zero: none at all.</param>
@@ -37,11 +40,15 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
     /// <summary>A longer lull counts as one of so many pauses, or it would be remembered for long.</summary>
     private const double LullPauses = 64;
 
+    /// <summary>The longest time awake, in shortest pauses: beyond that a wake-up is a small part of the writer's time.</summary>
+    private const int LongestAwake = 2;
+
     /// <summary>Weight of the latest batch in the means.</summary>
     private const double Weight = 1 / 8.0;
 
     private readonly double _shortestTicks = pause.TotalSeconds * ticksPerSecond;
     private double _records = 1, _flushTicks, _ticks = pause.TotalSeconds * ticksPerSecond * LullPauses;
+    private double _promptShare;        // of batches that began within AwakeTicks of the one before
     private long _lastEnd;
 
     /// <summary>How long to let more come.</summary>
@@ -49,6 +56,11 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
 
     private double PauseTicks =>
         Math.Clamp(_flushTicks * Math.Clamp(RecordsInFlush, 1, FlushesMax), _shortestTicks, LongestPause * _shortestTicks);
+
+    /// <summary>How long to stay awake after a batch, where no record waits; mostly zero.</summary>
+    public TimeSpan Awake => _records < BatchMin && _promptShare > 0.5 ? TimeSpan.FromSeconds(AwakeTicks / ticksPerSecond) : default;
+
+    private double AwakeTicks => Math.Min(_flushTicks, LongestAwake * _shortestTicks);
 
     /// <summary>That come while one flush lasts.</summary>
     private double RecordsInFlush => _records * _flushTicks / _ticks;
@@ -66,6 +78,7 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
     {
         // The time from one end to the next, so that a pause between two bursts makes them slow, which they are.
         double ticks = Math.Min(ended - _lastEnd, LullPauses * _shortestTicks);
+        _promptShare += ((begun - _lastEnd < AwakeTicks ? 1 : 0) - _promptShare) * Weight;
         _lastEnd = ended;
         _records += (records - _records) * Weight;
         _ticks += (ticks - _ticks) * Weight;

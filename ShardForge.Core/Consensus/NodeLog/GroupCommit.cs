@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
@@ -51,9 +52,9 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
                 Interlocked.Add(ref _waitingBytes, record.BodyBytes);
             }
 
-            if (DeferredWakes.Holds(this))
-                _companionCount += records.Length;
-            else if (!DeferredWakes.TryDefer(this))
+            bool followsOwn = DeferredWakes.Holds(this);
+            _companionCount += followsOwn ? records.Length : records is [{ JointCount: > 0 }, ..] ? records.Length - 1 : 0;
+            if (!followsOwn && !DeferredWakes.TryDefer(this))
                 WakeForWorkLocked();
         }
     }
@@ -92,6 +93,14 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
                 _waiting = [];
             return true;
         }
+    }
+
+    /// <summary>For the log thread: waits for a record without going to sleep, so that nobody has to wake it.</summary>
+    public void StayAwake(TimeSpan longest)
+    {
+        long begun = Stopwatch.GetTimestamp();
+        while (WaitingBytes == 0 && Stopwatch.GetElapsedTime(begun) < longest)
+            Thread.Yield();
     }
 
     /// <summary>For the log thread, when it can write nothing: waits for <see cref="Wake"/>, a kill, or so long.</summary>

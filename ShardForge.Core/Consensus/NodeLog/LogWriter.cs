@@ -153,6 +153,8 @@ internal sealed partial class LogWriter
             else if (idles && !came)
                 WriteIdlePromise();
             Trim();
+            if (came && Environment.ProcessorCount > 1)
+                _queue.StayAwake(_pace.Awake);
         }
     }
 
