@@ -295,19 +295,22 @@ internal sealed class LeaderState(
     /// </summary>
     public bool HasFixedLocked(RegisteredWrite own, Timestamp readAt)
     {
-        for (RegisteredWrite? write = _first; write is not null; write = write.Next)
+        for (int i = 0; i < own.Request.ReadKeys.Count && _registeredCount > 1; i++)
         {
-            if (write == own || !IsFixedAtOrBelow(write, readAt))
-                continue;
-            for (int i = 0; i < own.Request.ReadKeys.Count; i++)
+            ReadOnlySpan<byte> key = own.Request.ReadKeys[i].Span;
+            IReadOnlyList<RegisteredWrite> writes = _latches.On(key);
+            for (int at = 0; at < writes.Count; at++)
             {
-                if (write.Writes(own.Request.ReadKeys[i].Span))
+                if (writes[at] != own && IsFixedAtOrBelow(writes[at], readAt) && writes[at].Writes(key))
                     return true;
             }
+        }
 
-            for (int i = 0; i < own.Request.ReadRanges.Count; i++)
+        for (int i = 0; i < own.Request.ReadRanges.Count; i++)
+        {
+            for (RegisteredWrite? write = _first; write is not null; write = write.Next)
             {
-                if (Meets(write, own.Request.ReadRanges[i]))
+                if (write != own && IsFixedAtOrBelow(write, readAt) && Meets(write, own.Request.ReadRanges[i]))
                     return true;
             }
         }
