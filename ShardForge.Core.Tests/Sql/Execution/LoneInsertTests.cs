@@ -52,6 +52,19 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
+    public async Task Each_row_has_its_own_time_and_transaction()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync("create table t (at timestamptz primary key)");
+        await using ShardForgeCommand insert = new("insert into t values (@at)", connection);
+        insert.Parameters.AddWithValue("at", "now");
+        for (int i = 0; i < 5; i++)
+            await insert.ExecuteNonQueryAsync();
+
+        Assert.That(await connection.RunAsync("select count(*), count(distinct xmin::text) from t"), Is.EqualTo("5|5"));
+    }
+
+    [Test]
     public async Task Its_commit_empties_a_temporary_table()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -84,6 +97,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
         await using ShardForgeConnection connection = await node.OpenAsync(Table);
         Func<object?, object?, Task> insert = await WarmAsync(connection);
         await using ShardForgeConnection other = await node.Sql.OpenConnectionAsync();
+        await connection.RunAsync("set lock_timeout = '1h'");
         Task? change = null;
         await Task.Factory.StartNew(() =>
         {
@@ -184,7 +198,8 @@ public sealed class LoneInsertTests(bool keepsCommand)
         };
     }
 
-    /// <summary>Does something in the middle of a statement, which asks for the time after it has looked at the catalog.</summary>
+    /// <summary>Does something in the middle of a statement, which with new settings asks for the time after it has looked at the
+    /// catalog.</summary>
     private sealed class InterruptingTime : TimeProvider
     {
         [field: ThreadStatic]

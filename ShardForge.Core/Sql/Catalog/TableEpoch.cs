@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Collections.Concurrent;
 using ShardForge.Sql.Encodings;
 using ShardForge.Transactions;
 
@@ -44,6 +45,14 @@ internal static class TableEpoch
             keys[i] = KeyOf(tables[i], part);
         return keys;
     };
+
+    /// <summary>The same for many commits, of any threads: it keeps its keys.</summary>
+    public static ShardFence LastingFenceOf(long table)
+    {
+        ShardFence fence = FenceOf([table]);
+        ConcurrentDictionary<SlotRange, ReadOnlyMemory<byte>[]?> keys = new();
+        return slots => keys.GetOrAdd(slots, static (slots, fence) => fence(slots), fence);
+    }
 
     /// <summary>What the epochs of a storage begin with; null: the prefix is that of less than a storage.</summary>
     public static byte[]? PrefixOfEpochs(ReadOnlySpan<byte> storagePrefix)

@@ -37,7 +37,7 @@ internal sealed class StatementRun : IAsyncDisposable
     public required int Width { get; init; }
 
     /// <summary>32 bits of the transaction's id, which rows keep.</summary>
-    public uint TransactionId { get; init; }
+    public uint TransactionId { get; set; }
 
     public CancellationToken Cancellation { get; init; }
 

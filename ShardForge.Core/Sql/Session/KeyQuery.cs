@@ -4,7 +4,6 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Formats;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -41,8 +40,7 @@ internal sealed class KeyQuery
         _plannedTypes = [.. plan.ParameterTypes];
         _isOneRow = scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
-        // Its expressions do not ask for the time, but the text of a parameter may be 'now'.
-        _mayReadClock = !Array.TrueForAll(_plannedTypes, static type => type.Format is IntegerFormat or TextFormat or UuidFormat);
+        _mayReadClock = StatementParameter.MayReadClock(_plannedTypes);
     }
 
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
@@ -145,7 +143,7 @@ internal sealed class KeyQuery
         if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
             return default;
         EvaluationContext evaluation = _mayReadClock ? session.CreateContext(_plan.Catalog) : session.GetTimelessContext(_plan.Catalog);
-        if (session.LastKeyQuery is not (var query, { } run, var row) || query != this || run.Context != evaluation)
+        if (session.LastKeyQuery is not (var query, { } run, var row) || query != this || !ReferenceEquals(run.Context, evaluation))
         {
             run = new() { Parameters = new SqlValue[_plannedTypes.Length], Context = evaluation, Store = null!, Width = _plan.Width };
             session.LastKeyQuery = (this, run, row = new SqlValue[_plan.Width]);

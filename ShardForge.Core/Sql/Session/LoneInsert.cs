@@ -1,6 +1,7 @@
 using ShardForge.Replication;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Plan;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -16,7 +17,8 @@ namespace ShardForge.Sql.Session;
 /// Safe for concurrent use.</remarks>
 internal sealed class LoneInsert(PureInsert insert, SqlType[] givenTypes, string settings)
 {
-    private readonly ShardFence _fence = TableEpoch.FenceOf([insert.Table.StorageId]);
+    private readonly ShardFence _fence = TableEpoch.LastingFenceOf(insert.Table.StorageId);
+    private readonly bool _mayReadClock = StatementParameter.MayReadClock(insert.Plan.ParameterTypes);
 
     /// <returns>Null: nothing was done. Else its commit, which no cancellation ends; after a transient error nothing was written.</returns>
     public ValueTask<Timestamp>? TryStart(SqlSession session, IReadOnlyList<StatementParameter> parameters)
@@ -49,6 +51,19 @@ internal sealed class LoneInsert(PureInsert insert, SqlType[] givenTypes, string
         }
     }
 
+    private (StatementRun, PureInsert.Buffers) BeginRun(SqlSession session)
+    {
+        StatementPlan plan = insert.Plan;
+        EvaluationContext evaluation = _mayReadClock ? session.CreateContext(plan.Catalog) : session.GetTimelessContext(plan.Catalog);
+        (LoneInsert? last, StatementRun? run, PureInsert.Buffers built) = session.LastLoneInsert;
+        if (last == this && ReferenceEquals(run!.Context, evaluation))
+            return (run, built);
+
+        run = new() { Parameters = new SqlValue[plan.ParameterTypes.Count], Context = evaluation, Store = null!, Width = plan.Width };
+        session.LastLoneInsert = (this, run, built = last == this ? built : insert.CreateBuffers());
+        return (run, built);
+    }
+
     private CommitSpec? TryPrepare(SqlSession session, IReadOnlyList<StatementParameter> parameters)
     {
         TransactionContext context = session.Engine.Client.Context;
@@ -56,15 +71,8 @@ internal sealed class LoneInsert(PureInsert insert, SqlType[] givenTypes, string
         if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !session.Engine.Catalogs.IsCurrent(catalog, context, now))
             return null;
         OperationId id = context.NextId();
-        StatementRun run = new()
-        {
-            Parameters = new SqlValue[insert.Plan.ParameterTypes.Count],
-            Context = session.CreateContext(catalog),
-            Store = null!,
-            Width = insert.Plan.Width,
-            TransactionId = TransactionStore.RowMarkOf(id),
-        };
-        PureInsert.Buffers built = insert.CreateBuffers();
+        (StatementRun run, PureInsert.Buffers built) = BeginRun(session);
+        run.TransactionId = TransactionStore.RowMarkOf(id);
         if (!insert.TryBuild(parameters, run, context.Limits, built))
             return null;
         KeyWrite[] writes = new KeyWrite[built.Entries.Count];

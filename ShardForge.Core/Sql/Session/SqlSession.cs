@@ -94,6 +94,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>What the last query by key has worked in, for its next call. No result refers to it.</summary>
     public (KeyQuery? Query, StatementRun? Run, SqlValue[] Row) LastKeyQuery { get; set; }
 
+    /// <summary>The same of the last <see cref="LoneInsert"/>.</summary>
+    public (LoneInsert? Insert, StatementRun? Run, PureInsert.Buffers Built) LastLoneInsert { get; set; }
+
     /// <summary>Of the last statement, for its values as text.</summary>
     public EvaluationContext Context { get; private set; } = EvaluationContext.Default;
 

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Session;
 
@@ -32,6 +33,10 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
         for (int i = 0; i < values.Length; i++)
             values[i] = given[i].ConvertTo(types[i], context);
     }
+
+    /// <summary>Whether the text of a value of one of these types may be 'now' or its like.</summary>
+    public static bool MayReadClock(IReadOnlyList<SqlType> types) => !types.All(
+        static type => type.Format is BooleanFormat or IntegerFormat or FloatFormat or NumericFormat or TextFormat or UuidFormat);
 
     public SqlValue ConvertTo(SqlType type, EvaluationContext context) =>
         IsBinary ? type.Format.Read(Value.Bytes)
