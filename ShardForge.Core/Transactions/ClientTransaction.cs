@@ -55,7 +55,7 @@ internal sealed class ClientTransaction
         _writes = new TransactionWrites(context.Limits);
         _reads = new TransactionReads(options.Isolation == IsolationLevel.Serializable);
         _id = context.NextId();
-        _start = _known = start;
+        First = _start = _known = start;
         _age = age;
         _begun = begun;
         _locks = new TransactionLocks(context, _id, age, context.TimeLeft(options, begun));
@@ -69,6 +69,9 @@ internal sealed class ClientTransaction
 
     /// <summary>The timestamp of its snapshot.</summary>
     public Timestamp Start => _start;
+
+    /// <summary>The timestamp of the snapshot with which it began.</summary>
+    public Timestamp First { get; }
 
     /// <summary>Something was read from the snapshot, so that it moves only by <see cref="AdvanceAsync"/>.</summary>
     public bool HasRead => _reads.HasRead;
@@ -280,6 +283,18 @@ internal sealed class ClientTransaction
             return;
         _start = later;
         _reads.DropAhead();
+    }
+
+    /// <summary>Right before the commit: moves the snapshot back to the beginning, where nothing but the <see cref="Fence"/> is checked
+    /// from it, since the keys that are written are those that are locked.</summary>
+    /// <returns>False: it stays.</returns>
+    public bool TryMoveBack()
+    {
+        if (_reads.HasRead || _known != First || !_locks.AreExactly(_writes))
+            return false;
+
+        _start = First;
+        return true;
     }
 
     // What is locked was read with its lock.

@@ -13,6 +13,7 @@ internal sealed class SharedKey(byte[] key)
     private readonly KnownVersion _known = new(key);
     private readonly SharedQuestion<Answer> _newest = new();
     private Question? _last;
+    private volatile Answer? _told;
 
     public byte[] Key => key;
 
@@ -32,6 +33,10 @@ internal sealed class SharedKey(byte[] key)
             SeemsElsewhere = !isKnown;
         return isKnown;
     }
+
+    /// <summary>Whether another node has told that a value was written at or before a timestamp. No value may be written twice.</summary>
+    public bool WasWrittenBy(byte[]? value, Timestamp at) =>
+        SeemsElsewhere && _told is { Value: { } told } answer && answer.Written <= at && told.AsSpan().SequenceEqual(value);
 
     /// <summary>Asks for the value of a moment after this call (R08). The caller may do other things meanwhile, or never look.</summary>
     public Newest AskNewest(TransactionContext context) =>
@@ -62,7 +67,7 @@ internal sealed class SharedKey(byte[] key)
         try
         {
             (byte[]? value, Timestamp written) = await context.Reads.AskAsync(key, at, CancellationToken.None).ConfigureAwait(false);
-            return new Answer(value, written, Error: null);
+            return _told = new Answer(value, written, Error: null);
         }
         catch (Exception error) when (error is ShardForgeException or ObjectDisposedException)
         {

@@ -39,6 +39,21 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     public bool IsChecked(ReadOnlyMemory<byte> key) => _checkedFrom?.Contains(key) == true;
 
+    /// <summary>Whether all written keys are held, and no other one is checked.</summary>
+    public bool AreExactly(TransactionWrites writes)
+    {
+        if (writes.Count != _held.Count || _checkedFrom?.Count != _held.Count)
+            return false;
+
+        foreach (byte[] key in _held.Keys)
+        {
+            if (!writes.Contains(key))
+                return false;
+        }
+
+        return true;
+    }
+
     /// <summary>Notes from when on a key is checked at the commit. The first moment counts.</summary>
     public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) => (_checkedFrom ??= new()).Add(key, readAt);
 

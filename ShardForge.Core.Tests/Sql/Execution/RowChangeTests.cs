@@ -112,6 +112,39 @@ public sealed class RowChangeTests
     }
 
     [Test]
+    public async Task On_every_node_what_changed_before_a_lock_does_not_fail_the_commit()
+    {
+        const string Other = "update t set n = n + 1 where id = 2";
+        (string ByAnother, string[] Own)[] cases =
+        [
+            ("update t set n = n + 1 where id = 1", ["select n from t where id = 1 for update", Other]),
+            ("update t set code = code + 1 where id = 1", ["update t set code = code + 1 where id = 1"]),
+            ("update t set n = n + 1, code = code + 1", ["select n from t where id = 1 for update", "update t set code = null where id = 2"]),
+            ("update t set n = n + 1", ["savepoint s", "update t set n = 0 where id = 1", "rollback to s", Other]),
+            ("alter table t add check (n >= 0)", [Other]),
+        ];
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        await using ShardForgeConnection other = await cluster[0].Sql.OpenConnectionAsync();
+        await RunAsync(other, """
+            create table t (id int primary key, n int, code int); create index on t (code) where code is not null;
+            insert into t values (1, 0, 0), (2, 0, 0)
+            """);
+        for (int node = 0; node < 3; node++)
+        {
+            await using ShardForgeConnection own = await cluster[node].Sql.OpenConnectionAsync();
+            foreach ((string byAnother, string[] statements) in cases)
+            {
+                await RunAsync(other, "update t set code = 0");
+                await using ShardForgeDbTransaction transaction = await own.BeginTransactionAsync();
+                await RunAsync(other, byAnother);
+                foreach (string text in statements)
+                    await RunAsync(own, text);
+                Assert.That(await transaction.CommitAsync().StateAsync(), Is.EqualTo("done"), $"node {node}: {byAnother}");
+            }
+        }
+    }
+
+    [Test]
     public async Task On_every_node_an_insert_that_fails_draws_one_number()
     {
         const string Insert = "insert into t (n) values ($1) returning id";

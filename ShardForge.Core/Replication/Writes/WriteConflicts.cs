@@ -32,7 +32,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             }
         }
 
-        return IsDoomed(request, held.Lock) ?? Responses.Locked(held.Key, held.Lock);
+        return IsDoomed(request, at, held.Lock) ?? Responses.Locked(held.Key, held.Lock);
     }
 
     // The one place where a write meets another transaction's pessimistic lock. A put, which holds nothing, queues for the key. A
@@ -93,9 +93,9 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
 
     // R20 lets it wait; but a lock with M above its start ends in a version above its start, unless the other is rolled back. So it fails
     // at once: a re-run waits where waiting pays, in its reads.
-    private ShardResponse? IsDoomed(WriteRequest request, LockRecord met)
+    private ShardResponse? IsDoomed(WriteRequest request, int at, LockRecord met)
     {
-        if (request.Start is not { } start || met.MinimumCommit <= start || !Rules.R12ConflictsAboveStart)
+        if (request.StartOf(at) is not { } start || met.MinimumCommit <= start || !Rules.R12ConflictsAboveStart)
             return null;
         if (hints.FindDecided(met.Transaction, []) is { IsCommitted: false })
             return null;

@@ -192,6 +192,10 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     {
         if (_hasCatalogChanged || _shared is not { } planned || TryGetOwn(planned.Key.Key, out _))
             return false;
+        // A statement has found it current since the beginning. If it is older than that, too, its leader need not be asked once more.
+        if (planned.Key.WasWrittenBy(planned.Value, Transaction.First) && Transaction.TryMoveBack())
+            return true;
+
         byte[]? version = await planned.Key.GetAsync(client.Context, Transaction.Start, cancellationToken).ConfigureAwait(false);
         return version.AsSpan().SequenceEqual(planned.Value);
     }
