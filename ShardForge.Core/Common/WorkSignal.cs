@@ -3,10 +3,10 @@ using System.Threading.Tasks.Sources;
 namespace ShardForge.Common;
 
 /// <summary>Tells one loop that there is work. Any number of calls between two of its waits count as one.</summary>
-/// <remarks>Threads: any sets; one waits. The loop goes on in the pool, never inside <see cref="Set"/>.</remarks>
-internal sealed class WorkSignal : IValueTaskSource
+/// <remarks>Threads: any sets; one waits. The loop goes on behind what waits in the pool's queue, which may bring it more work.</remarks>
+internal sealed class WorkSignal : IValueTaskSource, IThreadPoolWorkItem
 {
-    private ManualResetValueTaskSourceCore<bool> _core = new() { RunContinuationsAsynchronously = true };
+    private ManualResetValueTaskSourceCore<bool> _core;
     private State _state;
 
     private enum State
@@ -19,7 +19,7 @@ internal sealed class WorkSignal : IValueTaskSource
     public void Set()
     {
         if (Interlocked.Exchange(ref _state, State.Signalled) == State.Waiting)
-            _core.SetResult(result: true);
+            ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
     }
 
     /// <summary>Ends once <see cref="Set"/> was called after the end of the last wait.</summary>
@@ -32,6 +32,8 @@ internal sealed class WorkSignal : IValueTaskSource
         Interlocked.Exchange(ref _state, State.Working);
         return default;
     }
+
+    void IThreadPoolWorkItem.Execute() => _core.SetResult(result: true);
 
     void IValueTaskSource.GetResult(short token)
     {
