@@ -14,7 +14,7 @@ internal abstract class SystemRows
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
             InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
             RoutineRelations.All, RightsRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
-            StatisticsRelations.All,
+            RuleRelations.All, StatisticsRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];

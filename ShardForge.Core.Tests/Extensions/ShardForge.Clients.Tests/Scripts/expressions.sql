@@ -21,5 +21,8 @@ create view b_all as select * from y_rows;
 alter table y_rows add later int;
 create function c_rows() returns setof y_rows language sql stable as 'select * from public.y_rows';
 create materialized view a_counts as select count(*) from a_outer;
+create materialized view z_three as select generate_series(1, 3) as n;
+create view z_odd as select n from z_three where n % 2 = 1;
+create materialized view b_sum as select sum(n) from z_odd;
 create table a_keyless (x int);
 insert into a_keyless values (1), (1);

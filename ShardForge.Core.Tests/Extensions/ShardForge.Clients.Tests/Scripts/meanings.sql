@@ -1,7 +1,7 @@
 -- What the definitions of expressions.sql do, however they are spelled.
 select table_name, column_name, udt_name, is_nullable, is_generated from information_schema.columns
     where table_schema = 'public' order by table_name, ordinal_position;
-select * from a_keyless, a_counts;
+select * from a_keyless, a_counts, b_sum;
 create table samples (like y_rows including defaults including generated);
 insert into samples default values returning id, a, b, t, list, data, at is null, code is null, who, sign;
 delete from samples;
