@@ -111,6 +111,10 @@ public sealed class DifferentialTests
             "create table t (n numeric)",
             "select n::numeric(3,1) from t union all select n from (select n from t where n > 0) q where false",
             $"select n from {Rows} join (select '{{}}'::int[] a) q on n > a[1] union all select n::numeric(3,1) from {Rows}",
+            "select n::numeric(3,1) from t union all select n from t where n in (select n from t where 1 not in (null, 2))",
+            "select n::numeric(3,1) from t union all select n from t where exists (select from t u where u.n = t.n and false)",
+            "select n::numeric(3,1) from t union all select n from t where not exists (select from t u where u.n = t.n and false)",
+            "select n::numeric(3,1) from t union all select n from t where n in (select max(n) from t where false)",
             $"select sum(n) from {Rows} where false union all select n::numeric(3,1) from {Rows}",
             $"select 1 n where false union all select n::numeric(3,1) from {Rows}",
             $"select n from {Rows} where false union select n::numeric(3,1) from {Rows}"])

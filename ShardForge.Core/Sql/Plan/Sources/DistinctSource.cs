@@ -10,6 +10,8 @@ internal sealed class DistinctSource(QueryPlan query, BoundExpression[] keys) : 
 {
     public override Access Whole => field ??= Deduplicate(query.Access);
 
+    public override bool IsKnownEmpty(ConstantChoices constants) => query.Source?.IsKnownEmpty(constants) == true;
+
     public override bool Accepts(BoundExpression expression) => query.Source?.Accepts(expression) == true;
 
     public override Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
