@@ -55,13 +55,17 @@ public sealed class LoneInsertTests(bool keepsCommand)
     public async Task Each_row_has_its_own_time_and_transaction()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.OpenAsync("create table t (at timestamptz primary key)");
-        await using ShardForgeCommand insert = new("insert into t values (@at)", connection);
+        await using ShardForgeConnection connection = await node.OpenAsync("create table t (id int primary key, at timestamptz)");
+        await using ShardForgeCommand insert = new("insert into t values (@id, @at)", connection);
+        insert.Parameters.AddWithValue("id", 0);
         insert.Parameters.AddWithValue("at", "now");
         for (int i = 0; i < 5; i++)
+        {
+            insert.Parameters[0].Value = i;
             await insert.ExecuteNonQueryAsync();
+        }
 
-        Assert.That(await connection.RunAsync("select count(*), count(distinct xmin::text) from t"), Is.EqualTo("5|5"));
+        Assert.That(await connection.RunAsync("select count(distinct at), count(distinct xmin::text) from t"), Is.EqualTo("5|5"));
     }
 
     [Test]

@@ -121,13 +121,13 @@ public sealed class RowChangeTests
             ("update t set code = code + 1 where id = 1", ["update t set code = code + 1 where id = 1"]),
             ("update t set n = n + 1, code = code + 1", ["select n from t where id = 1 for update", "update t set code = null where id = 2"]),
             ("update t set n = n + 1", ["savepoint s", "update t set n = 0 where id = 1", "rollback to s", Other]),
-            ("alter table t add check (n >= 0)", [Other]),
+            ("delete from plain; alter table plain add check (id > 0)", ["insert into plain values (1)"]),
         ];
         await using ShardForgeTestCluster cluster = await StartClusterAsync();
         await using ShardForgeConnection other = await cluster[0].Sql.OpenConnectionAsync();
         await RunAsync(other, """
             create table t (id int primary key, n int, code int); create index on t (code) where code is not null;
-            insert into t values (1, 0, 0), (2, 0, 0)
+            insert into t values (1, 0, 0), (2, 0, 0); create table plain (id int primary key)
             """);
         for (int node = 0; node < 3; node++)
         {
@@ -141,6 +141,27 @@ public sealed class RowChangeTests
                     await RunAsync(own, text);
                 Assert.That(await transaction.CommitAsync().StateAsync(), Is.EqualTo("done"), $"node {node}: {byAnother}");
             }
+        }
+    }
+
+    [Test]
+    public async Task On_every_node_an_index_that_comes_while_a_change_waits_for_its_row_does_not_miss_that()
+    {
+        const string Update = "update t set n = n + 1 where id = 1";
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        for (int node = 0; node < 3; node++)
+        {
+            await cluster[node].RunAsync("drop table if exists t; create table t (id int primary key, n int); insert into t values (1, 0)");
+            await using ShardForgeConnection own = await cluster[node].OpenAsync(Update);
+            await using ShardForgeConnection holder = await cluster[node].OpenAsync("begin; select n from t where id = 1 for update");
+            await using ShardForgeDbTransaction transaction = await own.BeginTransactionAsync();
+            Task<int> waiting = RunAsync(own, Update);
+            await cluster[node].RunAsync("set schema_change_wait = 0; create index on t (n)");
+            await RunAsync(holder, "rollback");
+            await waiting;
+
+            Assert.That(await transaction.CommitAsync().StateAsync(), Is.AnyOf("40001", "done"));
+            await cluster[node].AssertIndexesAgreeAsync();
         }
     }
 
@@ -202,8 +223,8 @@ public sealed class RowChangeTests
         }
     }
 
-    private static Task<ShardForgeTestCluster> StartClusterAsync() =>
-        ShardForgeTestCluster.StartAsync(new() { ElectionTimeout = TimeSpan.FromSeconds(2) });
+    private static Task<ShardForgeTestCluster> StartClusterAsync(int nodes = 3) =>
+        ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ElectionTimeout = TimeSpan.FromSeconds(2) });
 
     private static async Task CompareWithNewTextsAsync(ShardForgeCluster one, int seed, int count)
     {
@@ -242,14 +263,14 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task Changes_of_one_row_in_a_long_queue_all_count()
+    public async Task Changes_of_one_row_in_a_long_queue_all_count([Values(1, 3)] int nodes)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection reader = await node.Sql.OpenConnectionAsync();
+        await using ShardForgeTestCluster cluster = await StartClusterAsync(nodes);
+        await using ShardForgeConnection reader = await cluster[0].Sql.OpenConnectionAsync();
         await RunAsync(reader, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(0, 12) i");
         await Task.WhenAll(Enumerable.Range(1, 12).Select(id => Task.Run(async () =>
         {
-            await using ShardForgeConnection writer = await node.Sql.OpenConnectionAsync();
+            await using ShardForgeConnection writer = await cluster[id % nodes].Sql.OpenConnectionAsync();
             string[] steps = ["begin", $"update t set n = n - 1 where id = {id}", "update t set n = n + 1 where id = 0", "commit"];
             foreach (string step in Enumerable.Repeat(steps, 20).SelectMany(static each => each))
                 await RunAsync(writer, step);
