@@ -119,7 +119,8 @@ public sealed class RowChangeTests
         [
             ("update t set n = n + 1 where id = 1", ["select n from t where id = 1 for update", Other]),
             ("update t set code = code + 1 where id = 1", ["update t set code = code + 1 where id = 1"]),
-            ("update t set n = n + 1, code = code + 1", ["select n from t where id = 1 for update", "update t set code = null where id = 2"]),
+            ("update t set n = n + 1, code = code + 1",
+                ["select n from t where id = 1 for update", "update t set code = null where id = 2"]),
             ("update t set n = n + 1", ["savepoint s", "update t set n = 0 where id = 1", "rollback to s", Other]),
             ("delete from plain; alter table plain add check (id > 0)", ["insert into plain values (1)"]),
         ];
