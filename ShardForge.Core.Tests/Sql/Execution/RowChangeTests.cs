@@ -146,6 +146,23 @@ public sealed class RowChangeTests
     }
 
     [Test]
+    public async Task On_every_node_a_key_that_was_read_after_a_lock_is_checked_from_there()
+    {
+        await using ShardForgeTestCluster cluster = await StartClusterAsync();
+        await cluster[0].RunAsync("create table t (id int primary key, n int); insert into t values (1, 0)");
+        for (int node = 0; node < 3; node++)
+        {
+            await using ShardForgeConnection own = await cluster[node].Sql.OpenConnectionAsync();
+            await using ShardForgeDbTransaction transaction = await own.BeginTransactionAsync();
+            await cluster[node].PutAsync("key", $"of {node}");
+            await RunAsync(own, "update t set n = n + 1 where id = 1");
+            await transaction.KeyValues.GetAsync("key"u8.ToArray());
+
+            Assert.That(await transaction.CommitAsync().StateAsync(), Is.EqualTo("done"), $"node {node}");
+        }
+    }
+
+    [Test]
     public async Task On_every_node_an_index_that_comes_while_a_change_waits_for_its_row_does_not_miss_that()
     {
         const string Update = "update t set n = n + 1 where id = 1";
