@@ -57,7 +57,8 @@ internal sealed class LsmCounters
 
     public void AddStall(TimeSpan time) => Interlocked.Add(ref _stallTicks, time.Ticks);
 
-    public void CountRead() => Count(ref Line(out bool isOwn).Reads, isOwn);
+    /// <returns>How many this thread has counted.</returns>
+    public long CountRead() => Count(ref Line(out bool isOwn).Reads, isOwn);
 
     public void CountReads(int count) => Count(ref Line(out bool isOwn).Reads, isOwn, count);
 
@@ -65,13 +66,14 @@ internal sealed class LsmCounters
 
     public void CountMiss() => Count(ref Line(out bool isOwn).Misses, isOwn);
 
-    private static void Count(ref long counter, bool isOwn, int count = 1)
+    private static long Count(ref long counter, bool isOwn, int count = 1)
     {
+        if (!isOwn)
+            return Interlocked.Add(ref counter, count);
+
         // Only this thread writes its line.
-        if (isOwn)
-            Volatile.Write(ref counter, counter + count);
-        else
-            Interlocked.Add(ref counter, count);
+        Volatile.Write(ref counter, counter + count);
+        return counter;
     }
 
     private ref ReadLine Line(out bool isOwn)

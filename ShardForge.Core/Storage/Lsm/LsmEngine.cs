@@ -54,8 +54,8 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
         _outputs = new TableOutputs(_environment, _contents, _health);
         _flusher = new MemtableFlusher(_environment, _contents, _outputs, _jobs, _health);
         _writes = new WritePath(_environment, _contents, _flusher, _jobs, _health);
-        _reads = new ReadPath(_environment, _contents);
         _compactions = new CompactionScheduler(_environment, _contents, _outputs, _writes, _jobs, _health);
+        _reads = new ReadPath(_environment, _contents, _compactions);
         _ingestion = new TableIngestion(_environment, _contents, _outputs, _flusher, _writes, _compactions, _health);
         _checkpoint = new LsmCheckpoint(_environment, _contents, _writes, _health);
         _health.Watch(_flusher, _compactions);

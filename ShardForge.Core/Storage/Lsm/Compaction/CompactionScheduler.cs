@@ -34,6 +34,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     // Guarded by the gate.
     private readonly Queue<ManualCompaction> _manual = new();
     private readonly List<CompactionPick> _running = [];    // with the places that an ingestion has taken
+    private readonly ReadPressure _reads = new();
     private int _jobCount;                                  // in the queue and running
     private int _comingRanges;                              // asked for; the flush before them is under way
     private bool _isQueued, _isBehind, _isDisposed;
@@ -118,6 +119,27 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         _jobCount++;
     }
 
+    /// <summary>A thread has read many keys. It does not wait for the gate: it comes again.</summary>
+    public void NoteReads()
+    {
+        if (_contents.Log is not null || _contents.LevelZeroCount == 0 || !_gate.TryEnter())
+            return;
+        try
+        {
+            _reads.Look(_environment.Counters.Reads, _environment.Counters.Writes);
+            if (!_isDisposed && IsCalmLocked())
+                ScheduleLocked();
+        }
+        catch (OutOfMemoryException)
+        {
+            // No thread for a merge that need not be: the read goes on.
+        }
+        finally
+        {
+            _gate.Exit();
+        }
+    }
+
     public void TakeWaitersLocked(List<TaskCompletionSource> waiters)
     {
         while (_manual.TryDequeue(out ManualCompaction? manual))
@@ -186,11 +208,16 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     /// <summary>Whether memtables are flushed faster than they fill. Not just before a range that was asked for: its merges would write the
     /// same again.</summary>
     /// <remarks>
-    /// An owner that keeps the log has memtables flushed in the midst of writing, many engines at once: nothing here tells that it is calm,
-    /// and the owner has quiet ones compacted.
+    /// An owner that keeps the log has memtables flushed in the midst of writing, many engines at once: there only reads tell that it is
+    /// calm.
     /// </remarks>
-    private bool IsCalmLocked() => _contents.Log is not null && _comingRanges == 0 && _contents.ImmutableCountLocked == 0
-        && _contents.Active.Bytes <= _environment.Shared.MemtableBytes(_options) / CalmMemtableShare;
+    private bool IsCalmLocked()
+    {
+        LsmVersion version = _contents.Versions.Current;
+        return _comingRanges == 0 && _contents.ImmutableCountLocked == 0 && (_contents.Log is null
+            ? _reads.Pays(version.LevelBytes(0) + version.LevelBytes(1), _environment.Counters.Writes)
+            : _contents.Active.Bytes <= _environment.Shared.MemtableBytes(_options) / CalmMemtableShare);
+    }
 
     private void Run()
     {

@@ -1,11 +1,12 @@
 using System.Buffers;
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Compaction;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
 /// <summary>Reads: an epoch (or a reference on the read state, for what lasts longer), then the state, then the sequence number, then the
 /// search.</summary>
-internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents)
+internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents, CompactionScheduler compactions)
 {
     private readonly LsmCounters _counters = environment.Counters;
     private readonly SnapshotList _snapshots = environment.Snapshots;
@@ -28,7 +29,8 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents)
         StorageArguments.CheckVersion(key, suffixBytes, suffix);
         using ReadEpoch epoch = ReadEpoch.Enter();
         ReadState state = contents.PresentState();
-        _counters.CountRead();
+        if (_counters.CountRead() % ReadPressure.ReadsBetweenLooks == 0)
+            compactions.NoteReads();
         ulong sequence = SequenceOf(snapshot);
         if (suffixBytes > 0 && suffixBytes == contents.SuffixBytes && key.Length > suffixBytes)
         {

@@ -27,7 +27,7 @@ internal static unsafe class BlockTags
     private const int EntriesMax = 4096, KeyBytesMax = 512;
 
     /// <summary>Entries that are shorter on average get none: it would take too much of the cache.</summary>
-    private const int BytesPerEntryMin = 32;
+    private const int BytesPerEntryMin = 24;
 
     /// <summary>
     /// Room for the blocks of a table with so many entries, blocks, and bytes of keys and values: for a quarter more than its usual block

@@ -1,0 +1,18 @@
+using ShardForge.Storage.Lsm.Compaction;
+
+namespace ShardForge.Tests.Storage.Lsm;
+
+internal sealed class ReadPressureTests
+{
+    [TestCase(20_000, 0, 0, true)]
+    [TestCase(5_000, 0, 0, false)]
+    [TestCase(20_000, 20_000, 0, false)]
+    [TestCase(20_000, 0, 5_000, false)]
+    public void A_merge_pays_after_many_reads_while_little_is_written(int reads, int writes, int laterWrites, bool pays)
+    {
+        ReadPressure pressure = new();
+        pressure.Look(reads, writes);
+
+        Assert.That(pressure.Pays(mergedBytes: 10 << 20, writes + laterWrites), Is.EqualTo(pays));
+    }
+}
