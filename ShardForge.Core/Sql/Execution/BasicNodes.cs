@@ -20,7 +20,7 @@ internal sealed class SingleRowNode : PlanNode
 }
 
 /// <summary>VALUES. <paramref name="slots"/>: of the columns.</summary>
-internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] slots) : PlanNode
+internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] slots) : ListedRowsNode(rows.Count)
 {
     public IReadOnlyList<BoundExpression[]> Rows => rows;
 
@@ -28,9 +28,7 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
 
     public override IEnumerable<BoundExpression?> Reads => rows.SelectMany(static row => row);
 
-    public override string Describe() => "Values Scan";
-
-    public SqlValue[] RowOf(int index, StatementRun run, SqlValue[] seed)
+    public override SqlValue[] RowOf(int index, StatementRun run, SqlValue[] seed)
     {
         BoundExpression[] expressions = rows[index];
         SqlValue[] row = Copy(seed);
@@ -38,12 +36,34 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
             row[slots[i]] = expressions[i].Evaluate(seed, run);
         return row;
     }
+}
+
+/// <summary>VALUES with nothing to compute. <paramref name="columns"/>: the values of each.</summary>
+internal sealed class LiteralRowsNode(SqlValue[][] columns, int[] slots) : ListedRowsNode(columns[0].Length)
+{
+    public override IEnumerable<BoundExpression?> Reads => [];
+
+    public override SqlValue[] RowOf(int index, StatementRun run, SqlValue[] seed)
+    {
+        SqlValue[] row = Copy(seed);
+        for (int i = 0; i < slots.Length; i++)
+            row[slots[i]] = columns[i][index];
+        return row;
+    }
+}
+
+/// <summary>Rows that stand in the statement.</summary>
+internal abstract class ListedRowsNode(int rowCount) : PlanNode
+{
+    public override string Describe() => "Values Scan";
+
+    public abstract SqlValue[] RowOf(int index, StatementRun run, SqlValue[] seed);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         await default(ValueTask).ConfigureAwait(false);
         List<SqlValue[]> batch = [];
-        for (int index = 0; index < rows.Count; index++)
+        for (int index = 0; index < rowCount; index++)
         {
             batch.Add(RowOf(index, run, seed));
             if (batch.Count < BatchRowsMax)

@@ -22,13 +22,16 @@ internal sealed class Lexer
     private readonly List<Token> _tokens = Interlocked.Exchange(ref s_spare, null) ?? [];
     private readonly StringLexer _strings;
     private readonly bool _hasSurrogates;
+    private readonly Queue<LiteralRows>? _longLists;
+    private LiteralRows? _lastList;
     private bool _hasUnderscoreInNumber;
     private int _at;
     private int _positionAt;          // _position belongs to this index
     private int _position = 1;
 
-    private Lexer(string text, IReadOnlySet<string>? parameterNames)
+    private Lexer(string text, IReadOnlySet<string>? parameterNames, Queue<LiteralRows>? longLists)
     {
+        _longLists = longLists;
         _text = text;
         _parameterNames = parameterNames;
         _strings = new StringLexer(text);
@@ -37,10 +40,12 @@ internal sealed class Lexer
 
     /// <summary><paramref name="parameterNames"/>: names that stand for parameters behind <c>@</c> or <c>:</c>; null or not among them:
     /// the sign is an operator.
-    /// <paramref name="error"/>: what the token of kind <see cref="TokenKind.Error"/> at the end is about.</summary>
-    public static List<Token> Read(string text, IReadOnlySet<string>? parameterNames, out SqlException? error)
+    /// <paramref name="error"/>: what the token of kind <see cref="TokenKind.Error"/> at the end is about.
+    /// <paramref name="longLists"/>: gets what tokens of kind <see cref="TokenKind.MoreRows"/> stand for; null: there are none.</summary>
+    public static List<Token> Read(
+        string text, IReadOnlySet<string>? parameterNames, out SqlException? error, Queue<LiteralRows>? longLists = null)
     {
-        Lexer lexer = new(text, parameterNames);
+        Lexer lexer = new(text, parameterNames, longLists);
         error = null;
         try
         {
@@ -89,7 +94,9 @@ internal sealed class Lexer
 
     private void ReadToken(char first)
     {
-        if (first is ',' or '(' or ')')
+        if (_at == _lastList?.FirstComma)
+            SkipRows(_lastList);
+        else if (first is ',' or '(' or ')')
             Add(TokenKind.Symbol, first switch { ',' => ",", '(' => "(", _ => ")" }, _at, _at + 1);
         else if (Identifiers.IsStart(first))
             ReadWord(first);
@@ -143,7 +150,18 @@ internal sealed class Lexer
                 end++;
             string name = Identifiers.Fold(_text.AsSpan(_at, end - _at));
             Add(Keywords.TryGet(name, out _) ? TokenKind.Keyword : TokenKind.Identifier, name, _at, end);
+
+            // Behind a dot it may be the name of a function.
+            if (name == "values" && _longLists is not null && !_hasSurrogates && _tokens is not [.., { Text: "." }, _])
+                _lastList = LiteralRows.TryRead(_text, end);
         }
+    }
+
+    private void SkipRows(LiteralRows rows)
+    {
+        _longLists!.Enqueue(rows);
+        Add(TokenKind.MoreRows, ",", _at, _at + 1);
+        Add(TokenKind.MoreRows, ")", rows.End - 1, rows.End);
     }
 
     private void ReadQuotedName(int quote)

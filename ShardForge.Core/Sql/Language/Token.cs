@@ -38,6 +38,10 @@ internal enum TokenKind
     /// <summary><c>@name</c> or <c>:name</c>: the name as the caller gave it.</summary>
     NamedParameter,
 
+    /// <summary>Two of these stand for all of some <see cref="LiteralRows"/> but their first row: the first comma, the last bracket.
+    /// </summary>
+    MoreRows,
+
     /// <summary>Here the text stops being SQL. The parser reports it when it gets here: a mistake before it comes first.</summary>
     Error,
 }

@@ -1,4 +1,3 @@
-using System.Globalization;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes;
@@ -142,9 +141,15 @@ internal sealed class InsertPlanner(PlanContext plan)
             values[ordinals[i]] = new SlotValue(column.Type, column.Modifier, slots[i]);
         }
 
+        bool hasParts = insert.Columns.Any(static target => target.Path is not ColumnReference);
+        if (!hasParts && body.Rows is LiteralRows literals
+            && PlainLiterals.TryRead(literals, Array.ConvertAll(ordinals, at => table.Columns[at])) is { } plain)
+        {
+            return new LiteralRowsNode(plain, slots);
+        }
+
         BoundExpression[][] rows = new BoundExpression[body.Rows.Count][];
         PlanNode?[] inner = new PlanNode?[rows.Length];
-        bool hasParts = insert.Columns.Any(static target => target.Path is not ColumnReference);
         for (int r = 0; r < rows.Length; r++)
         {
             IReadOnlyList<Expression> given = body.Rows[r];
@@ -168,19 +173,8 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     private BoundExpression BindValue(Column column, Expression value, bool isGiven, Scope scope)
     {
-        // Most values of a long list need no cast to be looked for.
-        if (value is NumberLiteral number && (column.DeclaredType == SqlTypes.Int8 || column.DeclaredType == SqlTypes.Int4)
-            && int.TryParse(number.Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int whole))
-        {
-            return new ConstantValue(column.Type, SqlValue.From(whole));
-        }
-
-        if (value is StringLiteral text && (column.DeclaredType == SqlTypes.Text || column.DeclaredType == SqlTypes.VarChar)
-            && (column.Modifier < 0 || text.Value.Length <= column.Modifier - TypeModifier.Header))
-        {
-            return new ConstantValue(column.Type, SqlValue.From(text.Value), column.Modifier);
-        }
-
+        if (PlainLiterals.TryRead(value, column) is { } plain)
+            return new ConstantValue(column.Type, plain, column.Modifier);
         if (value is not DefaultValue)
             return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position);
         if (!isGiven)

@@ -126,7 +126,8 @@ internal sealed class QueryParser(Grammar grammar)
     {
         Func<Expression> value = _grammar.Expressions.ParseValue;
         List<Expression> row = [];
-        return new ValuesBody(position, _tokens.List<IReadOnlyList<Expression>>(() => row = _tokens.ListInBrackets(value, row.Count)));
+        IReadOnlyList<IReadOnlyList<Expression>> rows = _tokens.List(() => row = _tokens.ListInBrackets(value, row.Count));
+        return new ValuesBody(position, _tokens.AcceptMoreRows() ?? rows);
     }
 
     // ---- SELECT

@@ -7,13 +7,14 @@ internal sealed class TokenReader
 {
     private readonly List<Token> _tokens;
     private readonly SqlException? _lexicalError;
+    private readonly Queue<LiteralRows> _longLists = new();
     private int[]? _closings;                        // index of the bracket that closes the one at this index; made when first asked for
     private int _index;
 
     public TokenReader(string text, IReadOnlySet<string>? parameterNames)
     {
         Text = text;
-        _tokens = Lexer.Read(text, parameterNames, out _lexicalError);
+        _tokens = Lexer.Read(text, parameterNames, out _lexicalError, _longLists);
         ThrowIfBad();
     }
 
@@ -38,6 +39,20 @@ internal sealed class TokenReader
             _index++;
         ThrowIfBad();
         return taken;
+    }
+
+    /// <summary>Behind the first row of a long list of literals: takes the others, and gives all of them. Else null.</summary>
+    public LiteralRows? AcceptMoreRows()
+    {
+        if (Current.Kind != TokenKind.MoreRows)
+            return null;
+        int comma = Take().Start;
+        Take();
+
+        // Earlier lists may have been passed over without being parsed.
+        while (_longLists.Peek().FirstComma != comma)
+            _longLists.Dequeue();
+        return _longLists.Dequeue();
     }
 
     public bool Is(string word) => Current.Is(word);

@@ -1,0 +1,124 @@
+using System.Collections;
+using ShardForge.Sql.Language.Syntax;
+
+namespace ShardForge.Sql.Language;
+
+/// <summary>A long list behind VALUES that has nothing but plain numbers, strings and NULLs, kept as places in its text.</summary>
+/// <remarks>An INSERT takes its values from here, without a token and a node for each. Whoever asks for a row gets the nodes that the
+/// parser would have made. Anything else in the list, be it a comment or a doubled quote, leaves all of it to the parser. Safe for
+/// concurrent use.</remarks>
+internal sealed class LiteralRows : IReadOnlyList<IReadOnlyList<Expression>>
+{
+    private const int RowsMin = 16;
+
+    private readonly string _text;
+    private readonly List<(int Start, int End)> _cells = [];
+    private Expression[]?[]? _rows;
+
+    private LiteralRows(string text) => _text = text;
+
+    public int Count { get; private set; }
+
+    /// <summary>Values of each row.</summary>
+    public int Width { get; private set; }
+
+    /// <summary>Where in the text the comma behind the first row is.</summary>
+    public int FirstComma { get; private set; }
+
+    /// <summary>Behind the bracket that closes the last row.</summary>
+    public int End { get; private set; }
+
+    public IReadOnlyList<Expression> this[int row] => (_rows ??= new Expression[]?[Count])[row] ??= ParseRow(row);
+
+    /// <param name="text">Without surrogates, so that positions follow from indexes.</param>
+    /// <param name="at">Behind the word VALUES.</param>
+    /// <returns>Null: the list is none of this kind.</returns>
+    public static LiteralRows? TryRead(string text, int at)
+    {
+        LiteralRows rows = new(text);
+        while (rows.TryReadRow(ref at))
+        {
+            rows.End = at;
+            if (rows.TakeMark(ref at) is not ',' and var next)
+                return rows.Count >= RowsMin && next is not ('-' or '/') ? rows : null;     // behind a comment the list may go on
+            if (rows.Count == 1)
+                rows.FirstComma = at - 1;
+        }
+
+        return null;
+    }
+
+    /// <summary>A value as it is written: <c>-1.5</c>, <c>'Ann'</c>, <c>null</c>.</summary>
+    public ReadOnlySpan<char> TextAt(int row, int column)
+    {
+        (int start, int end) = _cells[(row * Width) + column];
+        return _text.AsSpan(start, end - start);
+    }
+
+    public IEnumerator<IReadOnlyList<Expression>> GetEnumerator() => Enumerable.Range(0, Count).Select(row => this[row]).GetEnumerator();
+
+    IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
+
+    private Expression[] ParseRow(int row)
+    {
+        Expression[] values = new Expression[Width];
+        for (int i = 0; i < values.Length; i++)
+        {
+            int position = _cells[(row * Width) + i].Start + 1;
+            values[i] = TextAt(row, i) switch
+            {
+                ['\'', .. var text, _] => new StringLiteral(position, text.ToString()),
+                ['n' or 'N', ..] => new NullLiteral(position),
+                var number => new NumberLiteral(position, number.ToString()),
+            };
+        }
+
+        return values;
+    }
+
+    private bool TryReadRow(ref int at)
+    {
+        if (TakeMark(ref at) != '(')
+            return false;
+        char mark;
+        do
+        {
+            int start = SkipSpaces(at);
+            if ((at = start + LengthOfLiteral(_text.AsSpan(start))) == start)
+                return false;
+            _cells.Add((start, at));
+        }
+        while ((mark = TakeMark(ref at)) == ',');
+
+        if (Count++ == 0)
+            Width = _cells.Count;
+        return mark == ')' && _cells.Count == Count * Width;
+    }
+
+    // 0: the text begins with none. What only looks like one, as 1e5 or 'a''b', is followed by neither a comma nor a bracket.
+    private static int LengthOfLiteral(ReadOnlySpan<char> text)
+    {
+        if (text is ['\'', .. var rest])
+            return rest.IndexOf('\'') is >= 0 and int length ? length + 2 : 0;
+        int first = text is ['-', ..] ? 1 : 0, end = SkipDigits(text, first);
+        if (end == first)
+            return text is ['n' or 'N', 'u' or 'U', 'l' or 'L', 'l' or 'L', ..] ? "null".Length : 0;
+        return text[end..] is ['.', ..] ? SkipDigits(text, end + 1) : end;
+    }
+
+    private static int SkipDigits(ReadOnlySpan<char> text, int at)
+    {
+        while (at < text.Length && char.IsAsciiDigit(text[at]))
+            at++;
+        return at;
+    }
+
+    private int SkipSpaces(int at)
+    {
+        while (at < _text.Length && StringLexer.IsSpace(_text[at]))
+            at++;
+        return at;
+    }
+
+    private char TakeMark(ref int at) => (at = SkipSpaces(at)) < _text.Length ? _text[at++] : '\0';
+}

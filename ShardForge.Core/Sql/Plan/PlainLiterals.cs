@@ -1,0 +1,52 @@
+using System.Globalization;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>Reads literals that fit their columns as they stand. Most of a long INSERT needs no cast to be looked for.</summary>
+internal static class PlainLiterals
+{
+    /// <summary>Null: it has to be bound, which also tells what is wrong with it.</summary>
+    public static SqlValue? TryRead(Expression literal, Column column) => literal switch
+    {
+        NumberLiteral number => TryReadNumber(number.Text, column.DeclaredType),
+        StringLiteral text when Fits(text.Value.Length, column) => SqlValue.From(text.Value),
+        _ => null,
+    };
+
+    /// <returns>The values of each column; null: one has to be bound.</returns>
+    public static SqlValue[][]? TryRead(LiteralRows rows, Column[] columns)
+    {
+        SqlValue[][] values = new SqlValue[rows.Width][];
+        for (int row = 0; row < rows.Count; row++)
+        {
+            for (int i = 0; i < values.Length; i++)
+            {
+                if (TryRead(rows.TextAt(row, i), columns[i]) is not { } value)
+                    return null;
+                (values[i] ??= new SqlValue[rows.Count])[row] = value;
+            }
+        }
+
+        return values;
+    }
+
+    private static SqlValue? TryRead(ReadOnlySpan<char> literal, Column column) => literal switch
+    {
+        ['\'', .. var text, _] => Fits(text.Length, column) ? SqlValue.From(text.ToString()) : null,
+        ['n' or 'N', ..] => column.DeclaredType == column.DeclaredType.Base ? SqlValue.Null : null,       // a domain may refuse it
+        _ => TryReadNumber(literal, column.DeclaredType),
+    };
+
+    private static SqlValue? TryReadNumber(ReadOnlySpan<char> number, SqlType type) =>
+        (type == SqlTypes.Int8 || type == SqlTypes.Int4)
+        && long.TryParse(number, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long whole)
+        && (type == SqlTypes.Int8 || whole is >= int.MinValue and <= int.MaxValue) ? SqlValue.From(whole) : null;
+
+    private static bool Fits(int textLength, Column column) =>
+        (column.DeclaredType == SqlTypes.Text || column.DeclaredType == SqlTypes.VarChar)
+        && (column.Modifier < 0 || textLength <= column.Modifier - TypeModifier.Header);
+}
