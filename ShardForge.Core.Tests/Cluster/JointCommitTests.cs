@@ -265,7 +265,7 @@ public sealed class JointCommitTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         JointPart first = Hold(node), second = PartOf(node, "k");
 
-        Assert.That(second.Shard.TryHold(second), Is.False);
+        Assert.That(second.Shard.TryHold(second, new AwaitedFate(TaskCreationOptions.RunContinuationsAsynchronously)), Is.False);
         first.Shard.EndAppend(first, index: null);
         Assert.That(node.Node.Replicas.Single().WritesUnderWay, Is.Zero);
     }
@@ -284,7 +284,7 @@ public sealed class JointCommitTests
     private static JointPart Hold(ShardForgeCluster node, string key = "k", string? read = null)
     {
         JointPart part = PartOf(node, key, read);
-        Assert.That(part.Shard.TryHold(part), Is.True);
+        Assert.That(part.Shard.TryHold(part, new AwaitedFate(TaskCreationOptions.RunContinuationsAsynchronously)), Is.True);
         return part;
     }
 

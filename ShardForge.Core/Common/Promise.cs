@@ -10,7 +10,7 @@ namespace ShardForge.Common;
 /// once.</remarks>
 /// <param name="continuations"><see cref="TaskCreationOptions.RunContinuationsAsynchronously"/>, unless the waiter may go on inside
 /// <see cref="TrySetResult"/>.</param>
-internal sealed class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<T>
+internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<T>
 {
     private ManualResetValueTaskSourceCore<T> _core = new()
     { RunContinuationsAsynchronously = continuations.HasFlag(TaskCreationOptions.RunContinuationsAsynchronously) };

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
@@ -19,7 +20,8 @@ internal static class JointProposal
     /// <returns>False: none was appended, and none ever will be.</returns>
     public static bool TryPropose(Span<JointEntry> entries)
     {
-        ReplicaLog[] logs = new ReplicaLog[entries.Length];
+        InlineArray4<ReplicaLog> few = default;
+        Span<ReplicaLog> logs = entries.Length <= 4 ? few[..entries.Length] : new ReplicaLog[entries.Length];
         for (int i = 0; i < logs.Length; i++)
         {
             if ((entries[i].Group as RaftGroup)?.FindLoneLog(entries[i].Term) is not { } log)

@@ -16,6 +16,9 @@ internal readonly record struct VersionHeader
 {
     private const byte DeletedFlag = 1, ExpiryFlag = 2, OperationFlag = 4, ReferenceFlag = 8, KnownFlags = DeletedFlag | ExpiryFlag | OperationFlag;
 
+    /// <summary>The whole header of a value that stays, and whose writer is not kept.</summary>
+    public const byte Bare = 0;
+
     /// <summary>Longest header.</summary>
     public const int BytesMax = 1 + sizeof(ulong) + OperationId.Bytes;
 
@@ -37,8 +40,8 @@ internal readonly record struct VersionHeader
     /// <summary>Whether it is the usual one: a whole header, of a value that stays.</summary>
     public static bool IsPlain(ReadOnlySpan<byte> version, out int headerBytes)
     {
-        headerBytes = 1 + OperationId.Bytes;
-        return version.Length >= headerBytes && version[0] == OperationFlag;
+        headerBytes = version is [Bare, ..] ? 1 : 1 + OperationId.Bytes;
+        return version.Length >= headerBytes && version[0] is OperationFlag or Bare;
     }
 
     /// <summary>When a value expires that is committed at a timestamp; zero: never.</summary>

@@ -3,11 +3,17 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>Puts a round of commands into one entry of the log (<see cref="ShardEntry"/>). Stateless.</summary>
+/// <summary>Puts a round of commands into one entry of the log (<see cref="ShardEntry"/>). Threads: any.</summary>
 internal static class EntryEncoder
 {
     // The pool would keep the buffer of one large value for long.
     private const int PooledBytesMax = 4 * 1024 * 1024;
+
+    // Up to so many bytes a round is encoded in batches that its thread keeps.
+    private const int SmallBytesMax = 8 * 1024;
+
+    [ThreadStatic]
+    private static (StorageBatch? Versions, StorageBatch? Locks) s_small;
 
     /// <summary>Encodes a round. Versions come apart from what touches locks.</summary>
     /// <remarks>That keeps the order in which a key is written: commands of one key exclude each other, but for blind writes, which are all
@@ -15,16 +21,24 @@ internal static class EntryEncoder
     /// <param name="round">The commands. A split is alone.</param>
     /// <param name="closed">The closed timestamp (R13).</param>
     /// <param name="epoch">Under which the round was evaluated (R11).</param>
-    public static ReadOnlyMemory<byte> Encode(List<PendingCommand> round, Timestamp closed, Epoch epoch)
+    public static ReadOnlyMemory<byte> Encode(ReadOnlySpan<PendingCommand> round, Timestamp closed, Epoch epoch)
     {
         if (round is [SplitCommand split])
             return EncodeSplit(split.Split, closed, epoch);
         (long versionBytes, long lockBytes) = Estimate(round);
+        if (versionBytes + lockBytes <= SmallBytesMax)
+            return Encode(Emptied(ref s_small.Versions), Emptied(ref s_small.Locks), round, closed, epoch);
         byte[] versions = Rent(versionBytes), locks = Rent(lockBytes);
         ReadOnlyMemory<byte> entry = Encode(StorageBatch.Over(versions), StorageBatch.Over(locks), round, closed, epoch);
         Return(versions);
         Return(locks);
         return entry;
+    }
+
+    private static StorageBatch Emptied(ref StorageBatch? kept)
+    {
+        (kept ??= new StorageBatch()).Clear(4 * SmallBytesMax);
+        return kept;
     }
 
     private static byte[] Rent(long bytes) =>
@@ -37,7 +51,7 @@ internal static class EntryEncoder
     }
 
     private static ReadOnlyMemory<byte> Encode(
-        StorageBatch batch, StorageBatch lockBatch, List<PendingCommand> round, Timestamp closed, Epoch epoch)
+        StorageBatch batch, StorageBatch lockBatch, ReadOnlySpan<PendingCommand> round, Timestamp closed, Epoch epoch)
     {
         Timestamp limit = default;
         LimitCommand? held = null;
@@ -84,7 +98,7 @@ internal static class EntryEncoder
     }
 
     // Mostly enough: what a command is charged for a key is above what its version or lock takes beside keys and values.
-    private static (long VersionBytes, long LockBytes) Estimate(List<PendingCommand> round)
+    private static (long VersionBytes, long LockBytes) Estimate(ReadOnlySpan<PendingCommand> round)
     {
         long versionBytes = 0, lockBytes = 0;
         foreach (PendingCommand command in round)

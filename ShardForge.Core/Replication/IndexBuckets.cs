@@ -22,6 +22,11 @@ internal static class IndexBuckets
         return buckets;
     }
 
+    /// <summary>The same of keys in ascending order, which are mostly of one index.</summary>
+    public static ulong Of(PackedWrites writes) =>
+        HeadOf(writes.Read(0, out _)) is { IsEmpty: false } head && writes.Read(writes.Count - 1, out _).StartsWith(head)
+            ? 1UL << BucketOf(head) : Of(writes.Unpack());
+
     /// <returns>Null: the range is not within one index.</returns>
     public static int? Of(KeyRange range) =>
         HeadOf(range.Start.Span) is { IsEmpty: false } head && range.HasEnd

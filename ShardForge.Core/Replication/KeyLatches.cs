@@ -63,7 +63,7 @@ internal sealed class KeyLatches
         _ => default,
     };
 
-    public bool Contains(ReadOnlySpan<byte> key) => _byHash[KeyComparer.Hash(key)] is not null;
+    public bool Contains(ulong hash) => _byHash[hash] is not null;
 
     /// <summary>The writes on a key, in their order.</summary>
     public IReadOnlyList<RegisteredWrite> On(ReadOnlySpan<byte> key) => _byHash[KeyComparer.Hash(key)] switch

@@ -29,6 +29,7 @@ internal sealed class LeaderState(
     private readonly Dictionary<OperationId, long> _heard = [];
     private RegisteredWrite? _first;
     private int _registeredCount;
+    private ulong _registeredKeys;      // the bits of all writes that have registered since there last was none
     private long? _handOverWantedAt;
     private volatile bool _isServing, _isLost;
 
@@ -169,6 +170,7 @@ internal sealed class LeaderState(
         if (_first is not null)
             _first.Previous = write;
         _first = write;
+        Volatile.Write(ref _registeredKeys, _registeredKeys | write.KeyBits);
         Volatile.Write(ref _registeredCount, _registeredCount + 1);
         if (write.BlockedKeyCount == 0)
             return true;
@@ -191,6 +193,11 @@ internal sealed class LeaderState(
             write.Previous.Next = write.Next;
         if (write.Next is not null)
             write.Next.Previous = write.Previous;
+
+        // Once it has grown old, it would keep its neighbours and theirs through the young collections.
+        write.Previous = write.Next = null;
+        if (_first is null)
+            Volatile.Write(ref _registeredKeys, 0);
         Volatile.Write(ref _registeredCount, _registeredCount - 1);
         if (write.Waiters is null)
             return;
@@ -225,12 +232,19 @@ internal sealed class LeaderState(
         write.CommitTimestamp = commit;
         Recent.Note(write, commit);
         _latches.NoteFixed(write);
+
+        // No latch tells a later write of a packed key about this one (R58).
+        if (write.Request.Packed is not null)
+            HighestRead = Timestamp.Later(HighestRead, commit);
     }
 
     // ---- reads meet writes
 
     /// <summary>Whether any write is registered on a key.</summary>
-    public bool IsRegisteredLocked(ReadOnlySpan<byte> key) => _latches.Contains(key);
+    public bool IsRegisteredLocked(ulong keyHash) => _latches.Contains(keyHash);
+
+    /// <summary>The same without the gate. False: none is, and a read that sees this came before those that follow.</summary>
+    public bool MayBeRegistered(ulong keyHash) => (Volatile.Read(ref _registeredKeys) & RegisteredWrite.BitOf(keyHash)) != 0;
 
     /// <summary>R08: those that a plain get waits for; null: none.</summary>
     public ReadWaiter? WaitForKeyLocked(ReadOnlySpan<byte> key)
@@ -409,6 +423,8 @@ internal sealed class LeaderState(
 
     private static bool Meets(RegisteredWrite write, KeyRange range)
     {
+        if (write.Request.Packed is { } packed)
+            return packed.Meets(range);
         foreach (KeyWrite keyWrite in write.Request.Writes)
         {
             if (range.ContainsOfNamespace(keyWrite.Key.Span))

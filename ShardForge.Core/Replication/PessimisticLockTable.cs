@@ -89,6 +89,33 @@ internal sealed class PessimisticLockTable(
         return position;
     }
 
+    /// <summary>Takes a lock that nobody holds or waits for.</summary>
+    /// <remarks><paramref name="key"/>: kept, so nobody changes it.</remarks>
+    /// <returns>Null: nothing was entered.</returns>
+    public QueuePosition? TryEnterFree(byte[] key, OperationId id, Timestamp age)
+    {
+        long now = timeProvider.GetTimestamp();
+        lock (_gate)
+        {
+            if (_count >= positionsMax || _isLost || _drain is not null || _queues.ContainsKey(key))
+                return null;
+            return AddFirstLocked(key, CountInLocked(id, age, now), order: age, now, isShared: false);
+        }
+    }
+
+    /// <summary>Takes back what <see cref="TryEnterFree"/> has entered, unless it is lost already.</summary>
+    public void Leave(QueuePosition position)
+    {
+        List<QueuePosition>? granted = null;
+        lock (_gate)
+        {
+            if (_queues.TryGetValue(position.Key, out List<QueuePosition>? queue) && queue.Contains(position))
+                RemoveLocked(position, ref granted);
+        }
+
+        Wake(granted);
+    }
+
     /// <summary>Somebody begins or ends to wait for a lock here, and will take it at once.</summary>
     public void NoteWaiter(QueuePosition position, int change)
     {
@@ -106,6 +133,8 @@ internal sealed class PessimisticLockTable(
         lock (_gate)
         {
             if (!_queues.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out List<QueuePosition>? queue))
+                return null;
+            if (queue is [var only] && only.Owner.Id == id)
                 return null;
             DropSilentLocked(queue, ref granted);
             holder = OtherHolder(queue, id);
@@ -157,11 +186,9 @@ internal sealed class PessimisticLockTable(
         List<QueuePosition>? granted = null;
         lock (_gate)
         {
-            if (_owners.TryGetValue(id, out LockOwner? owner))
-            {
-                foreach (QueuePosition position in owner.Positions.ToArray())
-                    RemoveLocked(position, ref granted);
-            }
+            LockOwner? owner = _owners.GetValueOrDefault(id);
+            while (owner?.Positions is [.., var last])
+                RemoveLocked(last, ref granted);
         }
 
         Wake(granted);
@@ -314,22 +341,9 @@ internal sealed class PessimisticLockTable(
         if (_count >= positionsMax || _isLost)
             return null;
         // The key's last lock may just have gone, and the asker's with it.
-        if (owner is null || !_owners.ContainsKey(id))
-            _owners[id] = owner = new LockOwner(id, age, now);
-        Volatile.Write(ref _count, _count + 1);
+        owner = CountInLocked(id, age, now);
         if (queue is null or [])
-        {
-            QueuePosition only = new(key.ToArray(), owner, order, now, continuations: null)
-            {
-                IsShared = isShared,
-                IsHeld = true,
-                IsTaken = true,
-                GrantedAt = now,
-            };
-            _queues.Add(only.Key, [only]);
-            owner.Positions.Add(only);
-            return only;
-        }
+            return AddFirstLocked(key.ToArray(), owner, order, now, isShared);
 
         QueuePosition entered = new(queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
 
@@ -343,6 +357,30 @@ internal sealed class PessimisticLockTable(
         GrantLocked(queue, ref granted);
         entered.IsTaken = entered.IsHeld;
         return entered;
+    }
+
+    /// <summary>A transaction is about to get one more position.</summary>
+    private LockOwner CountInLocked(OperationId id, Timestamp age, long now)
+    {
+        if (!_owners.TryGetValue(id, out LockOwner? owner))
+            _owners.Add(id, owner = new LockOwner(id, age, now));
+        owner.Heard = now;
+        Volatile.Write(ref _count, _count + 1);
+        return owner;
+    }
+
+    private QueuePosition AddFirstLocked(byte[] key, LockOwner owner, Timestamp order, long now, bool isShared)
+    {
+        QueuePosition only = new(key, owner, order, now, continuations: null)
+        {
+            IsShared = isShared,
+            IsHeld = true,
+            IsTaken = true,
+            GrantedAt = now,
+        };
+        _queues.Add(key, [only]);
+        owner.Positions.Add(only);
+        return only;
     }
 
     private static QueuePosition? FindOwn(List<QueuePosition> queue, LockOwner? owner, bool mayBeShared)
@@ -419,7 +457,7 @@ internal sealed class PessimisticLockTable(
     {
         Invariant.Require(queue.Remove(position));
         position.IsHeld = false;
-        position.Owner.Positions.Remove(position);
+        position.Owner.Positions.RemoveAt(position.Owner.Positions.LastIndexOf(position));
         if (position.Owner.Positions.Count == 0)
             _owners.Remove(position.Owner.Id);
         if (queue.Count == 0)

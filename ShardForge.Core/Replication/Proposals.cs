@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Runtime.InteropServices;
 using ShardForge.Replication.Feed;
 
 namespace ShardForge.Replication;
@@ -32,7 +33,8 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     private int _proposingCount;
     private long _chargedBytes;
 
-    private sealed record ProposedEntry(Term Term, LeaderState Leader, List<PendingCommand> Commands, bool IsJoint = false);
+    /// <summary>Has a <paramref name="Round"/> of the queue, or the one write of a <paramref name="Joint"/> append.</summary>
+    private readonly record struct ProposedEntry(Term Term, LeaderState Leader, List<PendingCommand>? Round, RegisteredWrite? Joint = null);
 
     /// <summary>Makes room for a command. One that is larger than the queue goes when nothing else does: else it would never.</summary>
     /// <param name="bytes">What the command takes.</param>
@@ -139,11 +141,10 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         _proposingCount++;
     }
 
-    /// <param name="commands">What is in the entry: one write.</param>
+    /// <param name="write">What is in the entry.</param>
     /// <param name="index">Where it was appended; null: it was not, and the write is still its caller's.</param>
-    public void EndJoint(List<PendingCommand> commands, LogIndex? index)
+    public void EndJoint(RegisteredWrite write, LogIndex? index)
     {
-        RegisteredWrite write = (RegisteredWrite)commands[0];
         LeaderState leader = write.Leader;
         ReleasedWaiters released = new();
         bool splitWaits;
@@ -152,7 +153,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             if (index is { } appended)
             {
                 leader.Validating.Remove(write);
-                NoteProposedLocked(new ProposedEntry(leader.Term, leader, commands, IsJoint: true), appended, released);
+                NoteProposedLocked(new ProposedEntry(leader.Term, leader, Round: null, write), appended, released);
             }
 
             EndProposingLocked();
@@ -181,7 +182,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     {
         if (_proposingCount > 0)
             _appliedMeanwhile[index] = term;
-        if (_proposed.Remove(index, out ProposedEntry? proposed))
+        if (_proposed.Remove(index, out ProposedEntry proposed))
             EndLocked(proposed, proposed.Term == term ? CommandFate.Applied : CommandFate.NotWritten, released);
     }
 
@@ -196,7 +197,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         {
             foreach (LogIndex index in _proposed.Keys.Where(index => index <= covered).ToArray())
             {
-                if (_proposed.Remove(index, out ProposedEntry? proposed))
+                if (_proposed.Remove(index, out ProposedEntry proposed))
                     EndLocked(proposed, CommandFate.Unknown, released);
             }
         }
@@ -318,7 +319,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     private void NoteProposedLocked(ProposedEntry entry, LogIndex index, ReleasedWaiters released)
     {
         // An entry of an earlier term at this index was cut off, or this one could not be there.
-        if (_proposed.Remove(index, out ProposedEntry? earlier))
+        if (_proposed.Remove(index, out ProposedEntry earlier))
             EndLocked(earlier, CommandFate.NotWritten, released);
         if (Core.Fault is not null)
             EndLocked(entry, CommandFate.Stopped, released);
@@ -362,9 +363,14 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
 
     private void EndLocked(ProposedEntry entry, CommandFate fate, ReleasedWaiters released)
     {
-        if (!entry.IsJoint)
-            entry.Leader.EntriesInFlight--;
-        foreach (PendingCommand command in entry.Commands)
+        if (entry.Round is null)
+        {
+            EndLocked(entry.Joint!, fate, released);
+            return;
+        }
+
+        entry.Leader.EntriesInFlight--;
+        foreach (PendingCommand command in entry.Round)
             EndLocked(command, fate, released);
     }
 
@@ -391,7 +397,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     {
         try
         {
-            entry = EntryEncoder.Encode(round, closed, epoch);
+            entry = EntryEncoder.Encode(CollectionsMarshal.AsSpan(round), closed, epoch);
             return true;
         }
         catch (OutOfMemoryException error)

@@ -31,8 +31,20 @@ internal sealed class RecentVersions
     /// <summary>Of all keys in a range; <see cref="Timestamp.Max"/> unless it lies within one index of a table.</summary>
     public Timestamp Bound(KeyRange range) => IndexBuckets.Of(range) is { } bucket ? new(Volatile.Read(ref _indexes[bucket])) : Timestamp.Max;
 
+    /// <summary>Of all keys in the indexes that a write concerns.</summary>
+    public Timestamp BoundOfIndexes(RegisteredWrite write)
+    {
+        ulong bound = 0;
+        for (ulong bits = write.Indexes; bits != 0; bits &= bits - 1)
+            bound = Math.Max(bound, _indexes[BitOperations.TrailingZeroCount(bits)]);
+        return new(bound);
+    }
+
     public void Note(RegisteredWrite write, Timestamp version)
     {
+        // Packed keys are not hashed, and so many would meet most buckets anyway.
+        for (int i = 0; i < BucketCount && write.Request.Packed is not null; i++)
+            Raise(ref _buckets[i], version);
         foreach (ulong hash in write.KeyHashes)
             Raise(ref _buckets[hash % BucketCount], version);
         for (ulong bits = write.Indexes; bits != 0; bits &= bits - 1)

@@ -22,20 +22,25 @@ internal enum CommandFate : byte
 }
 
 /// <summary>Something on its way into the log. Completed once, outside the gate.</summary>
-internal abstract class PendingCommand(TaskCreationOptions continuations)
+/// <param name="awaited">Its own, or one that it shares.</param>
+internal abstract class PendingCommand(AwaitedFate awaited)
 {
-    private readonly Promise<CommandFate> _fate = new(continuations);
-
     /// <summary>What it counts against <see cref="Limits.ProposalBytesMax"/>.</summary>
     public required long ChargedBytes { get; init; }
 
     /// <summary>The leadership under which it was evaluated.</summary>
     public required LeaderState Leader { get; init; }
 
-    public virtual void Complete(CommandFate fate) => _fate.TrySetResult(fate);
+    /// <summary>Of <see cref="ReleasedWaiters"/>, from the critical section in which it ends until it is completed.</summary>
+    public CommandFate Fate { get; set; }
+
+    /// <inheritdoc cref="Fate"/>
+    public PendingCommand? NextEnded { get; set; }
+
+    public virtual void Complete(CommandFate fate) => awaited.Add(fate);
 
     /// <summary>Waits for its end. By who queued it, once.</summary>
-    public virtual ValueTask<CommandFate> WaitForFateAsync(CancellationToken cancellationToken) => _fate.WaitAsync(cancellationToken);
+    public virtual ValueTask<CommandFate> WaitForFateAsync(CancellationToken cancellationToken) => awaited.WaitAsync(cancellationToken);
 }
 
 /// <summary>
@@ -74,7 +79,7 @@ internal sealed class MetLocks(int keyCount)
 }
 
 /// <summary>Raises the shard's limit of history (R28).</summary>
-internal sealed class LimitCommand(TaskCreationOptions continuations) : PendingCommand(continuations)
+internal sealed class LimitCommand(TaskCreationOptions continuations) : PendingCommand(new AwaitedFate(continuations))
 {
     public required Timestamp Limit { get; init; }
 
@@ -83,7 +88,7 @@ internal sealed class LimitCommand(TaskCreationOptions continuations) : PendingC
 }
 
 /// <summary>Removes records whose horizon has passed (R18).</summary>
-internal sealed class SweepCommand(TaskCreationOptions continuations) : PendingCommand(continuations)
+internal sealed class SweepCommand(TaskCreationOptions continuations) : PendingCommand(new AwaitedFate(continuations))
 {
     /// <summary>Engine keys of the space of operations.</summary>
     public required IReadOnlyList<byte[]> EngineKeys { get; init; }
@@ -96,7 +101,7 @@ internal sealed class SweepCommand(TaskCreationOptions continuations) : PendingC
 }
 
 /// <summary>Hands a part of the slots to a new shard (R40). Alone in its entry.</summary>
-internal sealed class SplitCommand(TaskCreationOptions continuations) : PendingCommand(continuations)
+internal sealed class SplitCommand(TaskCreationOptions continuations) : PendingCommand(new AwaitedFate(continuations))
 {
     // It takes long, and is asked for again meanwhile: any number wait for it, and some give up.
     private readonly TaskCompletionSource<CommandFate> _fate = new(continuations);
@@ -114,7 +119,7 @@ internal sealed class SplitCommand(TaskCreationOptions continuations) : PendingC
 /// A write and what it holds on the leader: its registration (R06) and its place in the queue of each of its keys, which is its latch
 /// (R09). Both begin and end together. Mutable parts are guarded by the gate.
 /// </summary>
-internal sealed class RegisteredWrite(WriteRequest request, TaskCreationOptions continuations) : PendingCommand(continuations)
+internal sealed class RegisteredWrite(WriteRequest request, AwaitedFate awaited) : PendingCommand(awaited)
 {
     private Promise<bool>? _latches;
 
@@ -135,7 +140,19 @@ internal sealed class RegisteredWrite(WriteRequest request, TaskCreationOptions 
     public ulong[] KeyHashes { get; } = HashesOf(request);
 
     /// <summary>A bit for each of the <see cref="IndexBuckets"/> that it writes to.</summary>
-    public ulong Indexes { get; } = IndexBuckets.Of(request.Writes);
+    public ulong Indexes { get; } = request.Packed is { } packed ? IndexBuckets.Of(packed) : IndexBuckets.Of(request.Writes);
+
+    /// <summary>The <see cref="BitOf"/> each of its keys.</summary>
+    public ulong KeyBits
+    {
+        get
+        {
+            ulong bits = 0;
+            for (int i = 0; i < KeyHashes.Length && bits != ulong.MaxValue; i++)
+                bits |= BitOf(KeyHashes[i]);
+            return bits;
+        }
+    }
 
     /// <summary>Keys on which it waits for others.</summary>
     public int BlockedKeyCount { get; set; }
@@ -185,6 +202,8 @@ internal sealed class RegisteredWrite(WriteRequest request, TaskCreationOptions 
 
     /// <summary>Neighbours among all registered writes.</summary>
     public RegisteredWrite? Next { get; set; }
+
+    public static ulong BitOf(ulong keyHash) => 1UL << (int)(keyHash % 64);
 
     /// <summary>It has to wait for keys. In the critical section that registers it.</summary>
     public void ExpectLatches(TaskCreationOptions continuations) => _latches = new(continuations);

@@ -3,8 +3,8 @@ namespace ShardForge.Replication;
 /// <summary>Whom a critical section found to be woken; they are woken after it.</summary>
 internal sealed class ReleasedWaiters
 {
-    // Most of the time only the first has anything.
-    private List<(PendingCommand Command, CommandFate Fate)>? _ended;
+    // Most of the time only commands have ended. Each ends once, so they are chained to each other.
+    private PendingCommand? _firstEnded, _lastEnded;
     private List<(RegisteredWrite Write, bool Granted)>? _latched;
     private List<(ReadWaiter Read, bool Reached)>? _reads;
 
@@ -15,7 +15,13 @@ internal sealed class ReleasedWaiters
     public LeaderState? Lost { get; set; }
 
     /// <summary>A command whose fate is known.</summary>
-    public void Add(PendingCommand command, CommandFate fate) => (_ended ??= []).Add((command, fate));
+    public void Add(PendingCommand command, CommandFate fate)
+    {
+        Invariant.Check(command.Fate == CommandFate.None);
+        command.Fate = fate;
+        _lastEnded?.NextEnded = command;
+        (_firstEnded, _lastEnded) = (_firstEnded ?? command, command);
+    }
 
     /// <summary>A write that waited for keys: it holds all of them now, or the leadership was lost.</summary>
     public void AddLatched(RegisteredWrite write, bool granted) => (_latched ??= []).Add((write, granted));
@@ -28,10 +34,15 @@ internal sealed class ReleasedWaiters
     {
         Lost?.CompleteServing(serving: false);
         Lost?.PessimisticLocks.Lose(isFinal: true);
-        _ended?.ForEach(static ended => ended.Command.Complete(ended.Fate));
+        while (_firstEnded is { } ended)
+        {
+            (_firstEnded, ended.NextEnded) = (ended.NextEnded, null);
+            ended.Complete(ended.Fate);
+        }
+
         _reads?.ForEach(static ended => ended.Read.Complete(ended.Reached));
         _latched?.ForEach(static latched => latched.Write.CompleteLatches(latched.Granted));
-        foreach (LingeringStep step in Lingering ?? [])
-            step.GoOn();
+        for (int i = 0; i < Lingering?.Count; i++)
+            Lingering[i].GoOn();
     }
 }

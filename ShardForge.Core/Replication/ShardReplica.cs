@@ -231,6 +231,10 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>See <see cref="PessimisticLocks.TryLockNow"/>.</summary>
     public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch) => _pessimisticLocks.TryLockNow(request, epoch);
 
+    /// <summary>See <see cref="PessimisticLocks.TryLockUnchanged"/>.</summary>
+    public bool TryLockUnchanged(byte[] key, Timestamp readAt, OperationId id, Timestamp age, Epoch epoch) =>
+        _pessimisticLocks.TryLockUnchanged(key, readAt, id, age, epoch);
+
     /// <summary>A scan, where nothing has to be waited for: see <see cref="ScanReads.TryOpen"/>.</summary>
     public bool TryOpenRange(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
         _scanReads.TryOpen(range, prefixHash, epoch, readAt, reverse, out reader);

@@ -333,6 +333,10 @@ internal sealed record WriteRequest : ShardRequest
     /// <summary>The leader computes the single key's new value from its present one and the operand that is its value here.</summary>
     public ValueChange Change { get; init; }
 
+    /// <summary>All that a blind write writes, of which <see cref="Writes"/> has only the first. Never sent to another node, never sent
+    /// again.</summary>
+    public PackedWrites? Packed { get; init; }
+
     /// <summary>Of a prewrite.</summary>
     public PrewriteSpec? Prewrite { get; init; }
 

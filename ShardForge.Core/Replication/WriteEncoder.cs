@@ -12,6 +12,12 @@ internal static class WriteEncoder
     /// <summary>A commit in one shard: versions at its M.</summary>
     public static void WriteVersions(StorageBatch batch, RegisteredWrite write)
     {
+        if (write.Request.Packed is { } packed)
+        {
+            PutPacked(batch, packed, write.CommitTimestamp);
+            return;
+        }
+
         if (write.ChangedValue is { } changed)
         {
             PutVersion(
@@ -50,6 +56,21 @@ internal static class WriteEncoder
                 Invariant.Require(request.Step == Replication.WriteStep.Mark);
                 PutOperation(batch, request, OperationRecordKind.Mark, new(IsCommitted: false, default, write.Written), KeyList.None);
                 break;
+        }
+    }
+
+    // Nobody will look for the id of a write that is never sent again.
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private static void PutPacked(StorageBatch batch, PackedWrites packed, Timestamp commit)
+    {
+        Span<byte> stack = stackalloc byte[StackKeyBytes];
+        for (int i = 0; i < packed.Count; i++)
+        {
+            ReadOnlySpan<byte> key = packed.Read(i, out ReadOnlySpan<byte> value);
+            Span<byte> engineKey = Room(stack, MvccKey.BytesMax(key.Length));
+            Span<byte> version = batch.PutBlank(engineKey[..MvccKey.WriteVersion(engineKey, key, commit)], 1 + value.Length);
+            version[0] = VersionHeader.Bare;
+            value.CopyTo(version[1..]);
         }
     }
 

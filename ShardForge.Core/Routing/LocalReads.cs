@@ -13,6 +13,9 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     // Keys of a batch that are sorted out by shard at a time.
     private const int WindowKeys = 256, Taken = -1;
 
+    /// <summary>This node's replica of a shard, if it leads.</summary>
+    public ShardReplica? FindLeader(ShardId shard) => findReplica(shard) is { IsServing: true } replica ? replica : null;
+
     /// <summary>Reads a key as of a timestamp; <see cref="Timestamp.Max"/>: its newest value.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
     {
@@ -59,6 +62,10 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     /// <summary>Locks a key and reads it; null: the request has to be sent.</summary>
     public ShardResponse? TryLock(PessimisticLockRequest request) =>
         maps.Current?.Find(request.Key.Span) is { } route ? findReplica(route.Shard)?.TryLockNow(request, route.Epoch) : null;
+
+    /// <summary>See <see cref="PessimisticLocks.TryLockUnchanged"/>.</summary>
+    public bool TryLockUnchanged(byte[] key, Timestamp readAt, OperationId id, Timestamp age) =>
+        maps.Current?.Find(key) is { } route && findReplica(route.Shard)?.TryLockUnchanged(key, readAt, id, age, route.Epoch) == true;
 
     /// <summary>The first entries of a range, merged over its shards, of which none reads more than is needed.</summary>
     /// <returns>False: not here, or not now; what the page has got does not count.</returns>

@@ -104,17 +104,29 @@ internal abstract class SortedMapNode(object owner)
 
 internal readonly record struct SortedMapEntry(byte[] Key, byte[]? Value);
 
-internal sealed class SortedMapLeaf(object owner) : SortedMapNode(owner)
+internal sealed class SortedMapLeaf(object owner, int room = SortedMapNode.WidthMax) : SortedMapNode(owner)
 {
-    public SortedMapEntry[] Entries { get; } = new SortedMapEntry[WidthMax];
+    /// <summary>Of the first leaf of a map: most transactions write no more keys.</summary>
+    public const int FirstRoom = 6;
+
+    private SortedMapEntry[] _entries = new SortedMapEntry[room];
+
+    public SortedMapEntry[] Entries => _entries;
+
+    /// <summary>By its owner, before one more entry comes.</summary>
+    public void MakeRoom()
+    {
+        if (Count == _entries.Length)
+            Array.Resize(ref _entries, WidthMax);
+    }
 
     /// <summary>Index of the key, or of the first one above it.</summary>
     public bool TryFind(ReadOnlySpan<byte> key, out int index)
     {
+        // The last one first: the keys of a load mostly ascend.
         int low = 0, high = Count;
-        while (low < high)
+        for (int middle = high - 1; low < high; middle = (low + high) >>> 1)
         {
-            int middle = (low + high) >>> 1;
             int order = key.SequenceCompareTo(Entries[middle].Key);
             if (order == 0)
             {
@@ -144,9 +156,8 @@ internal sealed class SortedMapInner(object owner) : SortedMapNode(owner)
     public int ChildOf(ReadOnlySpan<byte> key)
     {
         int low = 1, high = Count;
-        while (low < high)
+        for (int middle = high - 1; low < high; middle = (low + high) >>> 1)
         {
-            int middle = (low + high) >>> 1;
             if (key.SequenceCompareTo(Separators[middle]) < 0)
                 high = middle;
             else

@@ -40,7 +40,7 @@ internal sealed class SortedMapEditor
     {
         if (_root is null)
         {
-            SortedMapLeaf leaf = new(_owner) { Count = 1 };
+            SortedMapLeaf leaf = new(_owner, SortedMapLeaf.FirstRoom) { Count = 1 };
             leaf.Entries[0] = new SortedMapEntry(key, value);
             _root = leaf;
             Added(key, value);
@@ -132,6 +132,7 @@ internal sealed class SortedMapEditor
             }
         }
 
+        target.MakeRoom();
         Array.Copy(target.Entries, index, target.Entries, index + 1, target.Count - index);
         target.Entries[index] = new SortedMapEntry(key, value);
         target.Count++;
@@ -252,7 +253,7 @@ internal sealed class SortedMapEditor
             return node;
         if (node is SortedMapLeaf leaf)
         {
-            SortedMapLeaf copy = new(_owner) { Count = leaf.Count };
+            SortedMapLeaf copy = new(_owner, leaf.Entries.Length) { Count = leaf.Count };
             Array.Copy(leaf.Entries, copy.Entries, leaf.Count);
             return copy;
         }

@@ -13,6 +13,8 @@ internal sealed class BulkWrites(TransactionContext context)
 {
     public const int LargePartKeys = 10_000, LargePartBytes = 1024 * 1024;
 
+    private static readonly TimeSpan s_packedWait = TimeSpan.FromSeconds(2);
+
     private readonly List<Task> _underWay = [];
     private readonly Dictionary<ShardId, Part> _filling = [];
     private long _written;
@@ -46,6 +48,10 @@ internal sealed class BulkWrites(TransactionContext context)
         return new ValueTask(StartAsync(part, cancellationToken));
     }
 
+    /// <summary>Adds a whole part, all of whose keys a route has; waits while too many are under way.</summary>
+    public Task AddAsync(PackedWrites packed, ShardRoute route, CancellationToken cancellationToken) =>
+        StartAsync(packed.Count, packed.Bytes, deadline => SendAsync(packed, route, deadline, cancellationToken), cancellationToken);
+
     /// <summary>Sends what is left, and waits until all of it is acknowledged.</summary>
     public async Task FlushAsync(CancellationToken cancellationToken)
     {
@@ -66,7 +72,10 @@ internal sealed class BulkWrites(TransactionContext context)
         await Task.WhenAll(underWay).ConfigureAwait(false);
     }
 
-    private async Task StartAsync(Part part, CancellationToken cancellationToken)
+    private Task StartAsync(Part part, CancellationToken cancellationToken) =>
+        StartAsync(part.Count, part.Bytes, deadline => SendAsync(part.TakeWrites(), deadline, cancellationToken), cancellationToken);
+
+    private async Task StartAsync(int count, long bytes, Func<Deadline, ValueTask> send, CancellationToken cancellationToken)
     {
         while (_underWay.Count >= PartsInFlightMax)
         {
@@ -76,23 +85,50 @@ internal sealed class BulkWrites(TransactionContext context)
         }
 
         cancellationToken.ThrowIfCancellationRequested();
-        _underWay.Add(WriteAsync(part, cancellationToken));
+        _underWay.Add(WriteAsync(count, bytes, send, cancellationToken));
     }
 
-    private async Task WriteAsync(Part part, CancellationToken cancellationToken)
+    private async Task WriteAsync(int count, long bytes, Func<Deadline, ValueTask> send, CancellationToken cancellationToken)
     {
         using Deadline deadline = context.StartCallOf(IsPatient, TimeSpan.MaxValue, cancellationToken);
-        CallGate calls = context.Gates.Of(part.Bytes);
-        await calls.EnterAsync(part.Bytes, deadline).ConfigureAwait(false);
+        CallGate calls = context.Gates.Of(bytes);
+        await calls.EnterAsync(bytes, deadline).ConfigureAwait(false);
         try
         {
-            await BatchCommit.RunAsync(context, part.TakeWrites(), deadline.Remaining, IsPatient, cancellationToken).ConfigureAwait(false);
-            Interlocked.Add(ref _written, part.Count);
+            await send(deadline).ConfigureAwait(false);
+            Interlocked.Add(ref _written, count);
         }
         finally
         {
-            calls.Leave(part.Bytes);
+            calls.Leave(bytes);
         }
+    }
+
+    private ValueTask SendAsync(KeyWrite[] writes, Deadline deadline, CancellationToken cancellationToken) =>
+        BatchCommit.RunAsync(context, writes, deadline.Remaining, IsPatient, cancellationToken);
+
+    // Whatever has become of a packed write that is not acknowledged: if it is in the log, it is there before the batch, with the same
+    // values.
+    private async ValueTask SendAsync(PackedWrites packed, ShardRoute route, Deadline deadline, CancellationToken cancellationToken)
+    {
+        if (context.Local?.FindLeader(route.Shard) is { } leader)
+        {
+            WriteRequest request = new()
+            {
+                Id = context.NextId(),
+                KnownTimestamp = context.Timestamps.LastKnown,
+                Writes = [packed.WriteAt(0)],
+                Packed = packed,
+            };
+
+            // A leader that is cut off does not learn what became of its entry.
+            using Deadline attempt = context.StartCall(s_packedWait, deadline.Token);
+            ShardCall call = new(route.Shard, route.Epoch, request);
+            if (await leader.ExecuteAsync(call, attempt.Token).ConfigureAwait(false) is { Status: ShardStatus.Ok })
+                return;
+        }
+
+        await SendAsync(packed.Unpack(), deadline, cancellationToken).ConfigureAwait(false);
     }
 
     private sealed class Part

@@ -269,6 +269,16 @@ internal sealed class ClientTransaction
         return (true, (_writes.TryGet(ownKey, out byte[]? own) ? own : held.Value)?.ToArray());
     }
 
+    /// <summary>Locks a key that the caller has read in another way, if it is free and still as it was. Takes the arrays over.</summary>
+    public bool TryLockUnchanged(byte[] key, byte[]? value, Timestamp readAt)
+    {
+        CheckWritable();
+        if (!_locks.TryTakeUnchanged(key, value, readAt))
+            return false;
+        MoveTo(readAt);
+        return true;
+    }
+
     /// <summary>Whether the key is locked, or checked at the commit as if it were.</summary>
     public bool IsLocked(ReadOnlyMemory<byte> key) => _locks.IsChecked(key);
 

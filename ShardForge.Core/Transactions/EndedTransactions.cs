@@ -1,5 +1,3 @@
-using System.Collections.Concurrent;
-
 namespace ShardForge.Transactions;
 
 /// <summary>The transactions of this node that gave back locks last. A shard may hear of it a moment later, so whoever does not want to wait
@@ -8,17 +6,23 @@ internal sealed class EndedTransactions
 {
     private const int CountMax = 4_096;
 
-    private readonly ConcurrentDictionary<OperationId, byte> _ids = new();
-    private readonly ConcurrentQueue<OperationId> _inOrder = new();
+    // A ring: every commit adds, and only who meets a lock and does not wait looks.
+    private readonly Lock _gate = new();
+    private OperationId[]? _ids;
+    private int _next;
 
     public void Add(OperationId id)
     {
-        if (!_ids.TryAdd(id, 0))
-            return;
-        _inOrder.Enqueue(id);
-        if (_inOrder.Count > CountMax && _inOrder.TryDequeue(out OperationId oldest))
-            _ids.TryRemove(oldest, out _);
+        lock (_gate)
+        {
+            (_ids ??= new OperationId[CountMax])[_next] = id;
+            _next = (_next + 1) % CountMax;
+        }
     }
 
-    public bool Contains(OperationId id) => _ids.ContainsKey(id);
+    public bool Contains(OperationId id)
+    {
+        lock (_gate)
+            return _ids.AsSpan().Contains(id);
+    }
 }

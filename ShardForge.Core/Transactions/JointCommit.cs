@@ -39,11 +39,9 @@ internal readonly struct JointCommit(TransactionContext context, CommitSpec spec
         long begun = context.Instruments.ProposalBegins();
         try
         {
-            bool isApplied = true;
-            foreach (JointPart part in parts)
-                isApplied &= !part.Writes || await part.Write!.WaitForFateAsync(deadline.Token).ConfigureAwait(false) == CommandFate.Applied;
+            CommandFate fate = await parts[0].Write!.WaitForFateAsync(deadline.Token).ConfigureAwait(false);
             context.Instruments.ProposalEnded(begun);
-            if (isApplied)
+            if (fate == CommandFate.Applied)
             {
                 // The transaction ends here, and so do its pessimistic locks.
                 foreach (JointPart part in parts)

@@ -58,7 +58,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) => (_checkedFrom ??= new()).Add(key, readAt);
 
     /// <summary>Once, at the commit: <see cref="CommitSpec.LockedAt"/> of the writes.</summary>
-    /// <param name="writes">All of the transaction.</param>
+    /// <param name="writes">All of the transaction, in the order of their keys.</param>
     /// <param name="unwritten">The other keys, by the moments at which they were read; null: there are none.</param>
     public Timestamp[] MomentsOf(KeyWrite[] writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten)
     {
@@ -72,6 +72,15 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         _held.Count < context.Limits.TransactionLocksMax
         && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared: false)) is { } response
             ? Add(key, response, isShared: false) : null;
+
+    /// <summary>Takes a lock that this node keeps, on a key that nobody has locked or written since the caller has read it.</summary>
+    public bool TryTakeUnchanged(byte[] key, byte[]? value, Timestamp readAt)
+    {
+        if (context.Local?.TryLockUnchanged(key, readAt, id, age) != true)
+            return false;
+        Add(key, new HeldKey(value, readAt, IsShared: false));
+        return true;
+    }
 
     private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
         new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove, IsShared = isShared };
@@ -211,9 +220,10 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             context.Background.Track(SendAsync(TransactionQuestion.Heartbeat, [keys[0]]));
     }
 
-    private HeldKey Add(byte[] key, ShardResponse read, bool isShared)
+    private HeldKey Add(byte[] key, ShardResponse read, bool isShared) => Add(key, new HeldKey(read.Value, read.Timestamp, isShared));
+
+    private HeldKey Add(byte[] key, HeldKey held)
     {
-        HeldKey held = new(read.Value, read.Timestamp, isShared);
         lock (_gate)
             _held[key] = held;
         CheckFrom(key, held.At);

@@ -9,31 +9,32 @@ internal sealed class TransactionReads(bool isSerializable)
     // Hardly anybody reads more than that one by one.
     private const int KeysReadAheadMax = 32;
 
-    private readonly HashSet<byte[]> _unchanged = new(ByteOrder.Instance);
-    private readonly List<PlacedRange> _ranges = [];
-    private readonly List<byte[]> _oneByOne = [];
+    // Null: none so far. Most transactions of SQL read past all this.
+    private HashSet<byte[]>? _unchanged;
+    private List<PlacedRange>? _ranges;
+    private List<byte[]>? _oneByOne;
     private Dictionary<byte[], byte[]?>? _ahead;
 
     /// <summary>Something was read from the snapshot, so that it cannot move any more.</summary>
     public bool HasRead { get; set; }
 
     /// <summary>The first keys that were read one after the other, for a next attempt that reads them side by side.</summary>
-    public IReadOnlyList<byte[]> OneByOne => _oneByOne;
+    public IReadOnlyList<byte[]> OneByOne => (IReadOnlyList<byte[]>?)_oneByOne ?? [];
 
     /// <summary>Keys that must not change until the commit.</summary>
-    public IReadOnlyCollection<byte[]> Keys => _unchanged;
+    public IReadOnlyCollection<byte[]> Keys => (IReadOnlyCollection<byte[]>?)_unchanged ?? [];
 
     /// <summary>Ranges in which nothing may change until the commit. A scan that is still open narrows its own.</summary>
-    public IReadOnlyList<PlacedRange> Ranges => _ranges;
+    public IReadOnlyList<PlacedRange> Ranges => (IReadOnlyList<PlacedRange>?)_ranges ?? [];
 
     /// <summary>Keys whose values may expire before the commit, which the check of a written key would not notice.</summary>
-    public HashSet<byte[]> Expiring { get; } = new(ByteOrder.Instance);
+    public HashSet<byte[]> Expiring => field ??= new(ByteOrder.Instance);
 
     /// <summary>A key is read by itself.</summary>
     public void NoteOne(byte[] key)
     {
         HasRead = true;
-        if (_oneByOne.Count < KeysReadAheadMax)
+        if ((_oneByOne ??= []).Count < KeysReadAheadMax)
             _oneByOne.Add(key);
         Note(key);
     }
@@ -42,22 +43,22 @@ internal sealed class TransactionReads(bool isSerializable)
     public void Note(byte[] key)
     {
         if (isSerializable)
-            _unchanged.Add(key);
+            MustNotChange(key);
     }
 
     /// <summary>A key must not change until the commit, whatever the isolation.</summary>
-    public void MustNotChange(byte[] key) => _unchanged.Add(key);
+    public void MustNotChange(byte[] key) => (_unchanged ??= new(ByteOrder.Instance)).Add(key);
 
     /// <summary>A range is read from now on.</summary>
     /// <returns>Its place, for <see cref="Narrow"/>.</returns>
     public int Note(PlacedRange range)
     {
-        _ranges.Add(range);
+        (_ranges ??= []).Add(range);
         return _ranges.Count - 1;
     }
 
     /// <summary>Only a part of the range was read.</summary>
-    public void Narrow(int place, PlacedRange range) => _ranges[place] = range;
+    public void Narrow(int place, PlacedRange range) => _ranges![place] = range;
 
     /// <summary>
     /// The keys that are checked at the commit. One that is written as well is checked against the start anyway, unless it may expire.
@@ -65,6 +66,8 @@ internal sealed class TransactionReads(bool isSerializable)
     public List<ReadOnlyMemory<byte>> ToCheck(TransactionWrites writes)
     {
         List<ReadOnlyMemory<byte>> keys = [];
+        if (_unchanged is null)
+            return keys;
         foreach (byte[] key in _unchanged)
         {
             if (!writes.Contains(key) || Expiring.Contains(key))

@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+
 namespace ShardForge.Consensus.NodeLog;
 
 /// <summary>Appends one entry each to the logs of several replicas, so that all of them are found after any crash, or none (R57).</summary>
@@ -15,7 +17,8 @@ internal static class JointAppend
     /// <returns>False: none was appended.</returns>
     public static bool TryAppend(ReadOnlySpan<ReplicaLog> logs, Span<JointEntry> entries)
     {
-        PendingRecord[] records = new PendingRecord[logs.Length];
+        InlineArray4<PendingRecord> few = default;
+        Span<PendingRecord> records = logs.Length <= 4 ? few[..logs.Length] : new PendingRecord[logs.Length];
         int heldCount = 0;
         try
         {
@@ -38,7 +41,7 @@ internal static class JointAppend
         }
     }
 
-    private static bool TrySendLocked(ReadOnlySpan<ReplicaLog> logs, ReadOnlySpan<JointEntry> entries, PendingRecord[] records)
+    private static bool TrySendLocked(ReadOnlySpan<ReplicaLog> logs, ReadOnlySpan<JointEntry> entries, Span<PendingRecord> records)
     {
         NodeLog node = logs[0].Node;
         long bytes = 0;

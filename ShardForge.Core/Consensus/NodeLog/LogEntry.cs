@@ -3,17 +3,17 @@ namespace ShardForge.Consensus.NodeLog;
 /// <summary>An entry as its replica's log knows it: always its place in the group's log, its bytes as long as they are cached.</summary>
 /// <remarks>Guarded by its replica's lock; the places are written by the log thread before the entry is durable, and read only
 /// after.</remarks>
-internal sealed class LogEntry(ReplicaLog owner, LogIndex index, Term term, RaftEntryKind kind, int payloadBytes)
+internal sealed class LogEntry(ReplicaLog owner)
 {
     public ReplicaLog Owner { get; } = owner;
 
-    public LogIndex Index { get; } = index;
+    public LogIndex Index { get; private set; }
 
-    public Term Term { get; } = term;
+    public Term Term { get; private set; }
 
-    public RaftEntryKind Kind { get; } = kind;
+    public RaftEntryKind Kind { get; private set; }
 
-    public int PayloadBytes { get; } = payloadBytes;
+    public int PayloadBytes { get; private set; }
 
     /// <summary>The payload while <see cref="IsCached"/>.</summary>
     public ReadOnlyMemory<byte> Payload { get; private set; }
@@ -26,7 +26,7 @@ internal sealed class LogEntry(ReplicaLog owner, LogIndex index, Term term, Raft
     public bool IsDurable { get; set; }
 
     /// <summary>Number of the replica's record that carries it; waiting for that number is waiting for the entry.</summary>
-    public long Ticket { get; init; }
+    public long Ticket { get; private set; }
 
     /// <summary>Where its record lies; the first part of one that was cut.</summary>
     public LogPlace Place { get; private set; }
@@ -35,6 +35,13 @@ internal sealed class LogEntry(ReplicaLog owner, LogIndex index, Term term, Raft
     public LogPlace[]? Parts { get; private set; }
 
     public int BodyBytes => LogFormat.EntryHeadBytes + PayloadBytes;
+
+    /// <summary>Says which entry a blank one is. Once, before anybody else has it.</summary>
+    public LogEntry Become(LogIndex index, Term term, RaftEntryKind kind, int payloadBytes, long ticket)
+    {
+        (Index, Term, Kind, PayloadBytes, Ticket) = (index, term, kind, payloadBytes, ticket);
+        return this;
+    }
 
     public void SetPlace(LogPlace place, LogPlace[]? parts)
     {

@@ -18,6 +18,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     private readonly LogEntryQueue _entries = new();                        // [compacted + 1, last]
     private readonly List<PendingRecord> _outgoing = [];                    // empty between calls
     private readonly List<LogEntry> _configurations = [];                   // configuration entries among them, with cached payloads
+    private BlankEntries _blanks;
     private Term _term;                                                     // of the last hard state sent, durable or not
     private ReplicaId _votedFor;
     private long _visibleTerm, _lastIndex, _durableIndex, _compactedIndex, _givenUpIndex, _entryBytes, _generation;
@@ -56,7 +57,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         for (long index = _compactedIndex + 1; index <= _lastIndex; index++)
         {
             RecoveredEntry found = recovered.Entries[index];
-            LogEntry entry = new(this, new(index), found.Term, found.Kind, found.PayloadBytes) { IsDurable = true };
+            LogEntry entry = new LogEntry(this) { IsDurable = true }.Become(new(index), found.Term, found.Kind, found.PayloadBytes, 0);
             entry.SetPlace(found.Place, found.Parts);
             entry.Hold();
             _entries.Add(entry);
@@ -460,7 +461,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     private PendingRecord RecordOf(long index, Term term, RaftEntryKind kind, ReadOnlyMemory<byte> payload, long ticket)
     {
         Invariant.Require(term <= _term);
-        LogEntry entry = new(this, new(index), term, kind, payload.Length) { Ticket = ticket };
+        LogEntry entry = _blanks.Take(this).Become(new(index), term, kind, payload.Length, ticket);
         entry.Cache(payload);
         if (kind == RaftEntryKind.Configuration)
             _configurations.EnsureCapacity(_configurations.Count + _outgoing.Count + 1);

@@ -26,7 +26,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             return GetAfterWaitAsync(request, epoch, cancellationToken);
         if (CheckKey(shape, epoch, request.Key.Span) is { } refusal)
             return new(refusal);
-        if (!leader.IsIdle && IsRegistered(leader, request.Key.Span))
+        if (!leader.IsIdle && IsRegistered(leader, KeyComparer.Hash(request.Key.Span)))
             return GetAfterWaitAsync(request, epoch, cancellationToken);
         ShardResponse response = ReadChecked(shape, request.Key.Span, Timestamp.Max, request.Decided, out Timestamp expiry);
         return expiry.IsZero ? new(response) : GetNowAsync(request, epoch, cancellationToken);
@@ -155,7 +155,8 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     // False: a write or a lock may be in the way. Before the engine is read: see ReplicaLocks.
     private bool IsSettled(LeaderState leader, ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
         MayRead(shape, key, epoch)
-        && (leader.IsIdle || !IsRegistered(leader, key)) && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt);
+        && (leader.IsIdle || !IsRegistered(leader, KeyComparer.Hash(key)))
+        && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt);
 
     private bool IsStillRight(LeaderState leader, ShardShape shape, Timestamp readAt) =>
         !leader.IsLost && Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
@@ -355,10 +356,13 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
-    private bool IsRegistered(LeaderState leader, ReadOnlySpan<byte> key)
+    /// <summary>Whether any write is registered on the key with this hash.</summary>
+    public bool IsRegistered(LeaderState leader, ulong keyHash)
     {
+        if (!leader.MayBeRegistered(keyHash))
+            return false;
         lock (Core.Gate)
-            return leader.IsRegisteredLocked(key);
+            return leader.IsRegisteredLocked(keyHash);
     }
 
     // Null: the version counts.

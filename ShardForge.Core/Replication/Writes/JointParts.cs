@@ -18,8 +18,8 @@ internal sealed class JointPart(JointParts shard, WriteRequest request, Epoch ep
     /// <summary>The range under which it is evaluated.</summary>
     public ShardShape? Shape { get; set; }
 
-    /// <summary>What its entry is made of, while that is being appended; else null.</summary>
-    public List<PendingCommand>? Appending { get; set; }
+    /// <summary>Its entry is being appended.</summary>
+    public bool IsAppending { get; set; }
 
     public bool Writes => request.Writes.Length > 0;
 }
@@ -34,11 +34,15 @@ internal sealed class JointParts(
     /// <summary>How many bytes all parts may have together; 0: this shard cannot have a part now.</summary>
     public int BytesMax => Core is { Leader: { IsServing: true } leader, Fault: null } ? Core.Group!.GetJointBytesMax(leader.Term) : 0;
 
+    /// <summary>What so many parts that write share.</summary>
+    public AwaitedFate CreateFate(int partCount) => new(Core.Continuations, partCount);
+
     /// <summary>Registers the part, with the latches of its keys (R06, R09).</summary>
-    public bool TryHold(JointPart part)
+    public bool TryHold(JointPart part, AwaitedFate awaited)
     {
         part.Shape = Core.Shape;
-        part.Write = Core.Leader is { IsServing: true } leader ? writes.TryHold(part.Request, leader, part.Shape, part.Epoch) : null;
+        part.Write = Core.Leader is { IsServing: true } leader
+            ? writes.TryHold(part.Request, awaited, leader, part.Shape, part.Epoch) : null;
         return part.Write is not null;
     }
 
@@ -80,14 +84,13 @@ internal sealed class JointParts(
     public bool TryBeginAppend(JointPart part, out JointEntry entry)
     {
         RegisteredWrite write = part.Write!;
-        List<PendingCommand> commands = [write];
-        entry = new JointEntry(Core.Group!, write.Leader.Term, EntryEncoder.Encode(commands, closed: default, part.Shape!.Epoch));
+        entry = new JointEntry(Core.Group!, write.Leader.Term, EntryEncoder.Encode([write], closed: default, part.Shape!.Epoch));
         lock (Core.Gate)
         {
             if (Core.SplitLocked is not null || conflicts.CheckBeforeQueueLocked(write, part.Shape) is not null)
                 return false;
             proposals.BeginJointLocked(write.Leader);
-            part.Appending = commands;
+            part.IsAppending = true;
             return true;
         }
     }
@@ -95,11 +98,11 @@ internal sealed class JointParts(
     /// <summary>With an index, only its fate ends the write (R09). Without one, it is given up, whatever step it has come to.</summary>
     public void EndAppend(JointPart part, LogIndex? index)
     {
-        if (part.Appending is { } commands)
-            proposals.EndJoint(commands, index);
+        if (part.IsAppending)
+            proposals.EndJoint(part.Write!, index);
         if (index is null && part.Write is { } write)
             writes.Release(write);
-        part.Appending = null;
+        part.IsAppending = false;
     }
 
     /// <summary>Whether the part's entry is in the log is not known.</summary>

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Consensus;
 
 namespace ShardForge.Replication.Writes;
@@ -21,14 +22,16 @@ internal static class JointWrite
     /// <param name="parts">In the order of their slots. The id was never sent anywhere.</param>
     /// <param name="timestamps">The node's.</param>
     /// <param name="refusal">Where it has given up since a shard has found something in the way: what, and of which part.</param>
-    /// <returns>M: each part that writes has its entry, and will get its fate. Zero: it has given up.</returns>
+    /// <returns>M: each part that writes has its entry, and all wait for one fate. Zero: it has given up.</returns>
     public static Timestamp TryPropose(JointPart[] parts, ITimestampSource timestamps, out (ShardResponse Answer, JointPart Part)? refusal)
     {
-        JointEntry[]? appended = null;
+        InlineArray4<JointEntry> few = default;
+        Span<JointEntry> entries = parts.Length <= 4 ? few : new JointEntry[parts.Length];
+        bool isAppended = false;
         try
         {
             refusal = null;
-            if (!Array.TrueForAll(parts, static part => part.Shard.TryHold(part))
+            if (!TryHold(parts)
                 || (refusal = Look(parts, static part => part.Writes)) is not null
                 || Fix(parts, timestamps) is not { IsZero: false } commit
                 || (refusal = Look(parts, static part => part.Request.HasReads)) is not null)
@@ -36,15 +39,30 @@ internal static class JointWrite
                 return default;
             }
 
-            appended = TryAppend(parts);
-            return appended is null ? default : commit;
+            isAppended = TryAppend(parts, entries);
+            return isAppended ? commit : default;
         }
         finally
         {
             int at = 0;
             foreach (JointPart part in parts)
-                part.Shard.EndAppend(part, part.Writes ? appended?[at++].Index : null);
+                part.Shard.EndAppend(part, part.Writes && isAppended ? entries[at++].Index : null);
         }
+    }
+
+    private static bool TryHold(JointPart[] parts)
+    {
+        int writingCount = 0;
+        foreach (JointPart part in parts)
+            writingCount += part.Writes ? 1 : 0;
+        AwaitedFate awaited = parts[0].Shard.CreateFate(writingCount);
+        foreach (JointPart part in parts)
+        {
+            if (!part.Shard.TryHold(part, awaited))
+                return false;
+        }
+
+        return true;
     }
 
     private static (ShardResponse, JointPart)? Look(JointPart[] parts, Func<JointPart, bool> isConcerned)
@@ -72,19 +90,18 @@ internal static class JointWrite
         return default;
     }
 
-    private static JointEntry[]? TryAppend(JointPart[] parts)
+    private static bool TryAppend(JointPart[] parts, Span<JointEntry> entries)
     {
-        JointEntry[] entries = new JointEntry[parts.Length];
         int count = 0;
         foreach (JointPart part in parts)
         {
             if (part.Writes ? !part.Shard.TryBeginAppend(part, out entries[count++]) : !part.Shard.HasReadRight(part))
-                return null;
+                return false;
         }
 
         try
         {
-            return JointProposal.TryPropose(entries.AsSpan(0, count)) ? entries : null;
+            return JointProposal.TryPropose(entries[..count]);
         }
         catch (Exception error)
         {

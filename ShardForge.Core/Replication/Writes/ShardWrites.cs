@@ -14,6 +14,9 @@ internal sealed class ShardWrites(
 {
     private const int StallsForDeletesMax = 6;
 
+    // What a packed key takes in its entry beside itself and its value: lengths, escapes, timestamp, header.
+    private const int PackedOverheadBytes = 20;
+
     /// <summary>Executes a write. Its answer comes once it is applied here, or certainly not in the log, or unknown.</summary>
     public async ValueTask<ShardResponse> WriteAsync(WriteRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
@@ -37,7 +40,7 @@ internal sealed class ShardWrites(
                     : NotLeader();
             }
 
-            write = new RegisteredWrite(request, Core.Continuations) { ChargedBytes = bytes, Leader = leader };
+            write = new RegisteredWrite(request, new AwaitedFate(Core.Continuations)) { ChargedBytes = bytes, Leader = leader };
             if (request.EndsCommitted)
                 await lockEnds.LingerAsync(leader, request).ConfigureAwait(false);
         }
@@ -98,9 +101,9 @@ internal sealed class ShardWrites(
 
     /// <summary>Registers a write that is to hold its keys alone, for a caller that evaluates and proposes it by itself.</summary>
     /// <returns>Null: it would have to wait, or is refused.</returns>
-    public RegisteredWrite? TryHold(WriteRequest request, LeaderState leader, ShardShape shape, Epoch epoch)
+    public RegisteredWrite? TryHold(WriteRequest request, AwaitedFate awaited, LeaderState leader, ShardShape shape, Epoch epoch)
     {
-        RegisteredWrite write = new(request, Core.Continuations) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
+        RegisteredWrite write = new(request, awaited) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
         if (CheckKeys(request, shape, epoch) is not null || TryRegister(write, out bool hasLatches) is not null)
             return null;
         if (hasLatches)
@@ -123,7 +126,7 @@ internal sealed class ShardWrites(
                 return wrong;
         }
 
-        return request.ReadRanges.Count > 0 ? CheckRanges(shape, epoch) : null;
+        return request.ReadRanges.Count > 0 || request.Packed is not null ? CheckRanges(shape, epoch) : null;
     }
 
     // What ends locks fixes no M and is not judged by the horizon: it does something only where it meets the lock. A decision to commit is
@@ -209,6 +212,8 @@ internal sealed class ShardWrites(
     // Limits, and the rule that each key comes once (two places in one queue would wait for each other).
     private long CheckWrites(WriteRequest request)
     {
+        if (request.Packed is { } packed)
+            return packed.Bytes + ((long)packed.Count * PackedOverheadBytes);
         Limits limits = Options.Limits;
         long bytes = 0;
         foreach (KeyWrite write in request.Writes)

@@ -238,6 +238,8 @@ internal sealed class WriteEvaluation(
                 commit = Timestamp.Later(commit, newest.Next);
             }
 
+            if (request.Packed is not null)
+                commit = Timestamp.Later(commit, leader.Recent.BoundOfIndexes(write).Next);
             if (write.Met is { } met)
                 commit = Timestamp.Later(commit, met.Highest.Next);
 

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Collections.Concurrent;
 using ShardForge.Sql.Encodings;
 using ShardForge.Transactions;
 
@@ -35,24 +34,16 @@ internal static class TableEpoch
     }
 
     /// <summary>The epochs of tables, a copy of each for every shard.</summary>
-    public static ShardFence FenceOf(List<long> tables) => slots =>
+    public static ShardFence FenceOf(List<TableStorage> tables) => slots =>
     {
         int part = (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
         if (part * ClientTransaction.FenceSlots > slots.Last)
             return null;
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count];
         for (int i = 0; i < keys.Length; i++)
-            keys[i] = KeyOf(tables[i], part);
+            keys[i] = tables[i].EpochKeyOf(part);
         return keys;
     };
-
-    /// <summary>The same for many commits, of any threads: it keeps its keys.</summary>
-    public static ShardFence LastingFenceOf(long table)
-    {
-        ShardFence fence = FenceOf([table]);
-        ConcurrentDictionary<SlotRange, ReadOnlyMemory<byte>[]?> keys = new();
-        return slots => keys.GetOrAdd(slots, static (slots, fence) => fence(slots), fence);
-    }
 
     /// <summary>What the epochs of a storage begin with; null: the prefix is that of less than a storage.</summary>
     public static byte[]? PrefixOfEpochs(ReadOnlySpan<byte> storagePrefix)

@@ -28,6 +28,7 @@ internal sealed class TableStorage
     private readonly int[] _keyPlaces;
     private readonly byte[] _rowPrefix;
     private RowDecoder? _wholeRows;
+    private byte[]?[]? _epochKeys;
 
     public TableStorage(Table table)
     {
@@ -86,6 +87,10 @@ internal sealed class TableStorage
         }
     }
 
+    /// <summary>See <see cref="TableEpoch"/>. Kept, since every commit asks.</summary>
+    public byte[] EpochKeyOf(int part) =>
+        (_epochKeys ??= new byte[]?[TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
+
     // ---- rows
 
     public byte[] KeyOf(ReadOnlySpan<SqlValue> row) => _primary.KeyOfRow(row);
@@ -126,6 +131,15 @@ internal sealed class TableStorage
 
     /// <returns>Null: the index is partial, and leaves the row out.</returns>
     public StoredEntry? EntryOf(TableIndex index, SqlValue[] row) => LayoutOf(index).EntryOf(row);
+
+    /// <summary>What an index needs when a row takes the place of another; a null row is none.</summary>
+    /// <returns>The key to delete and the entry to write; null: none.</returns>
+    public (byte[]? Gone, StoredEntry? Written) ChangeOf(TableIndex index, SqlValue[]? old, SqlValue[]? row)
+    {
+        StoredEntry? before = old is null ? null : EntryOf(index, old), after = row is null ? null : EntryOf(index, row);
+        return before is { } was && after is { } now && was.Key.AsSpan().SequenceEqual(now.Key)
+            ? (null, was.Value.AsSpan().SequenceEqual(now.Value) ? null : after) : (before?.Key, after);
+    }
 
     /// <summary>Where the entry of a value is, if it is there: a unique index has one place for it.</summary>
     /// <remarks><paramref name="columns"/>: all of the index, encoded; none is NULL.</remarks>

@@ -27,7 +27,15 @@ internal static class ClrValues
 
     /// <summary>A string has no type of its own: what stands around the parameter says whether it is text, a date or a number.</summary>
     /// <exception cref="NotSupportedException">There is no such type in SQL.</exception>
-    public static StatementParameter ToParameter(object? value, DbType? given)
+    public static StatementParameter ToParameter(object? value, DbType? given) => (value, given) switch
+    {
+        // Most keys. They are spared the large frame of Convert.
+        (long number, null or DbType.Int64) => new(SqlTypes.Int8, SqlValue.From(number)),
+        (int number, null or DbType.Int32) => new(SqlTypes.Int4, SqlValue.From((long)number)),
+        _ => ToAnyParameter(value, given),
+    };
+
+    private static StatementParameter ToAnyParameter(object? value, DbType? given)
     {
         SqlType? type = given is { } dbType ? TypeOf(dbType) : null;
         if (value is null or DBNull)

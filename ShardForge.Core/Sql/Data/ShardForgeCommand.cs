@@ -92,12 +92,16 @@ public sealed class ShardForgeCommand : DbCommand
     /// <returns>How many rows were changed; -1: no statement could.</returns>
     public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken)
     {
-        if (_connection is not { } connection || cancellationToken.IsCancellationRequested || FindPrepared(connection) is not { } text)
+        if (_connection is not { } connection || cancellationToken.IsCancellationRequested
+            || FindPrepared(connection)?.RowChange is not { } change || Parameters.TryLend() is not { } parameters)
+        {
             return CountChangesAsync(cancellationToken);
-        if (TryRunNow(connection, text) is { } result)
-            return Task.FromResult((int)result.ChangedCount);
-        return TryInsertAlone(connection, text) is { } commit ? InsertAsync(commit, cancellationToken)
-            : text.RowChange is null ? CountChangesAsync(cancellationToken) : ChangeRowAsync(connection, cancellationToken);
+        }
+
+        if (ShortWays.TryChange(connection.Session, change, parameters) is not null)
+            return Task.FromResult(1);
+        return change.Lone?.TryStart(connection.Session, parameters) is { } commit
+            ? CommitAloneAsync(commit, cancellationToken) : ChangeRowAsync(connection, cancellationToken);
     }
 
     // A change is complete before anybody sees a row of it, so it needs no reader.
@@ -118,7 +122,7 @@ public sealed class ShardForgeCommand : DbCommand
         }
     }
 
-    private async Task<int> InsertAsync(ValueTask<Timestamp> commit, CancellationToken cancellationToken)
+    private async Task<int> CommitAloneAsync(ValueTask<Timestamp> commit, CancellationToken cancellationToken)
     {
         try
         {
@@ -197,43 +201,19 @@ public sealed class ShardForgeCommand : DbCommand
         }
 
         bool mayRunNow = !cancellationToken.IsCancellationRequested && !behavior.HasFlag(CommandBehavior.SchemaOnly);
-        if (mayRunNow && FindPrepared(connection) is { } text && TryRunNow(connection, text) is { } result)
-            return new(connection.Reader = new ShardForgeDataReader(connection, result, behavior));
+        if (mayRunNow && FindPrepared(connection)?.KeyQuery is { } query && Parameters.TryLend() is { } parameters
+            && ShortWays.TryQuery(connection.Session, query, parameters, connection.RoomForRows) is { } rows)
+        {
+            return new(connection.Reader = new ShardForgeDataReader(connection, query.Columns, rows, behavior));
+        }
+
         _started ??= texts => _running = texts;
         return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, _started, cancellationToken);
     }
 
-    /// <summary>Null: the text has not run last, or the connection takes no command.</summary>
+    /// <summary>Null: the text has not run of late, or the connection takes no command.</summary>
     private PreparedText? FindPrepared(ShardForgeConnection connection) =>
-        connection is { State: ConnectionState.Open, Reader: null } ? Parameters.FindPrepared(connection.Session.Engine, CommandText) : null;
-
-    private StatementResult? TryRunNow(ShardForgeConnection connection, PreparedText text)
-    {
-        try
-        {
-            return ShortWays.IsKnown(connection.Session, text) ? ShortWays.TryRun(connection.Session, text, Parameters.Lend()) : null;
-        }
-        catch (Exception error) when (IsOfValue(error))
-        {
-            return null;
-        }
-    }
-
-    private ValueTask<Timestamp>? TryInsertAlone(ShardForgeConnection connection, PreparedText text)
-    {
-        try
-        {
-            return text.RowChange?.Lone is { } insert && connection.Session.Transaction.Status == TransactionStatus.Idle
-                ? insert.TryStart(connection.Session, Parameters.Lend()) : null;
-        }
-        catch (Exception error) when (IsOfValue(error))
-        {
-            return null;
-        }
-    }
-
-    // A value that is none of its type: the ordinary way tells.
-    private static bool IsOfValue(Exception error) => error is SqlException or NotSupportedException;
+        connection is { State: ConnectionState.Open, Reader: null } ? connection.Source.Texts.Find(CommandText, Parameters) : null;
 
     /// <summary>Runs texts up to the first result that has rows, or the last one.</summary>
     internal static async ValueTask<ShardForgeDataReader> RunAsync(

@@ -54,6 +54,9 @@ public sealed partial class ShardForgeConnection : DbConnection
     /// <summary>The reader whose rows are still to come; another command would take them away.</summary>
     internal ShardForgeDataReader? Reader { get; set; }
 
+    /// <summary>For the row of a query by key. A reader lets go of it before there is another one.</summary>
+    internal List<Types.SqlValue[]> RoomForRows => field ??= new(1);
+
     /// <inheritdoc/>
     public override void Open()
     {

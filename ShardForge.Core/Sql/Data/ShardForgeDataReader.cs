@@ -32,11 +32,9 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         _behavior = behavior;
     }
 
-    internal ShardForgeDataReader(ShardForgeConnection connection, StatementResult ready, CommandBehavior behavior)
+    internal ShardForgeDataReader(ShardForgeConnection connection, ResultColumn[] columns, List<SqlValue[]> rows, CommandBehavior behavior)
     {
-        (_connection, _columns, _behavior, _hasEnded) = (connection, ColumnsOf(ready), behavior, true);
-        _rows = (ready.Rows as ReadyRows)?.Current ?? s_noRows;
-        _changedCount = ready.ChangedCount;
+        (_connection, _columns, _rows, _behavior, _hasEnded) = (connection, columns, rows, behavior, true);
         _hasRows = _rows.Count > 0;
     }
 

@@ -10,9 +10,6 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection
     private readonly List<ShardForgeParameter> _parameters = [];
     private StatementParameter[] _lent = [];
 
-    // What the command ran last: how a text is parsed depends on the names of its parameters.
-    private (SqlEngine Engine, string Text, string[] Names, PreparedText Prepared) _last;
-
     internal ShardForgeParameterCollection()
     {
     }
@@ -25,10 +22,30 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection
 
     internal IReadOnlyList<ShardForgeParameter> All => _parameters;
 
+    /// <summary>What the command ran last.</summary>
+    internal RecentTexts.Entry? LastRun { get; set; }
+
     internal StatementParameter[] ToStatement() => Fill(_parameters.Count == 0 ? [] : new StatementParameter[_parameters.Count]);
 
     /// <summary>For a statement that keeps nothing of the array: the next call fills it again.</summary>
-    internal StatementParameter[] Lend() => _lent.Length == _parameters.Count ? Fill(_lent) : _lent = ToStatement();
+    /// <returns>Null: a value is left to <see cref="ToStatement"/>, since it has no type in SQL or may be readable only once.</returns>
+    internal StatementParameter[]? TryLend()
+    {
+        foreach (ShardForgeParameter parameter in _parameters)
+        {
+            if (parameter.Value is not (string or ValueType or ICollection) and IEnumerable)
+                return null;
+        }
+
+        try
+        {
+            return _lent.Length == _parameters.Count ? Fill(_lent) : _lent = ToStatement();
+        }
+        catch (Exception error) when (error is Language.SqlException or NotSupportedException)
+        {
+            return null;
+        }
+    }
 
     private StatementParameter[] Fill(StatementParameter[] values)
     {
@@ -37,22 +54,18 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection
         return values;
     }
 
-    /// <summary>Null: the text or a name has changed since <see cref="KeepPrepared"/>.</summary>
-    internal PreparedText? FindPrepared(SqlEngine engine, string text)
+    internal bool HasNames(string[] names)
     {
-        if (_last.Engine != engine || _last.Text != text || _last.Names.Length != _parameters.Count)
-            return null;
-        for (int i = 0; i < _last.Names.Length; i++)
+        if (names.Length != _parameters.Count)
+            return false;
+        for (int i = 0; i < names.Length; i++)
         {
-            if (_last.Names[i] != _parameters[i].ParameterName)
-                return null;
+            if (names[i] != _parameters[i].ParameterName)
+                return false;
         }
 
-        return _last.Prepared;
+        return true;
     }
-
-    internal void KeepPrepared(SqlEngine engine, string text, PreparedText prepared) =>
-        _last = (engine, text, [.. _parameters.Select(static parameter => parameter.ParameterName)], prepared);
 
     /// <inheritdoc/>
     public override int Add(object value)

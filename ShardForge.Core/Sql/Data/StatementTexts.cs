@@ -28,7 +28,7 @@ internal sealed class StatementTexts : IDisposable
         SqlSession session = _session = connection.Session;
         _scripts = new ScriptRun[commands.Length];
         for (int i = 0; i < _scripts.Length; i++)
-            _scripts[i] = Start(session, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
+            _scripts[i] = Start(connection.Source.Texts, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
         _clock = connection.Clock;
         _waitMax = TimeSpan.FromSeconds(timeoutSeconds);
         _endsAt = CancellationTimer.After(session.Settings.View.StatementTimeout);
@@ -42,14 +42,14 @@ internal sealed class StatementTexts : IDisposable
     /// <summary>Of a batch: each is told how many rows its text has changed.</summary>
     public ShardForgeBatchCommand[]? Counted { get; set; }
 
-    private ScriptRun Start(SqlSession session, string text, ShardForgeParameterCollection given, bool isFirst, bool isLast)
+    private ScriptRun Start(RecentTexts recent, string text, ShardForgeParameterCollection given, bool isFirst, bool isLast)
     {
-        if (given.FindPrepared(session.Engine, text) is { } prepared)
-            return session.Start(prepared, given.ToStatement(), isFirst, isLast, _cancel.Token);
+        if (recent.Find(text, given) is { } prepared)
+            return _session.Start(prepared, given.ToStatement(), isFirst, isLast, _cancel.Token);
         bool hasNames = given.All.Any(static parameter => parameter.PlainName is [not (>= '0' and <= '9'), ..]);
         string[]? names = hasNames ? [.. given.All.Select(static parameter => parameter.PlainName)] : null;
-        ScriptRun script = session.Start(ClrValues.RequireWhole(text), given.ToStatement(), names, isFirst, isLast, _cancel.Token);
-        given.KeepPrepared(session.Engine, text, script.Text);
+        ScriptRun script = _session.Start(ClrValues.RequireWhole(text), given.ToStatement(), names, isFirst, isLast, _cancel.Token);
+        recent.Keep(text, given, script.Text);
         return script;
     }
 

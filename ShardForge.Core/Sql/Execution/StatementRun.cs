@@ -27,7 +27,11 @@ internal sealed class StatementRun : IAsyncDisposable
     public required EvaluationContext Context { get; init; }
 
     /// <summary>What functions are given: the same with the statement's cancellation.</summary>
-    public EvaluationContext CallContext => field ??= Cancellation.CanBeCanceled ? Context.EndedBy(Cancellation) : Context;
+    public EvaluationContext CallContext => field ??= GivesUpLongCalls ? Context.EndedBy(new CancellationToken(canceled: true))
+        : Cancellation.CanBeCanceled ? Context.EndedBy(Cancellation) : Context;
+
+    /// <summary>A function that takes long ends with an <see cref="OperationCanceledException"/>.</summary>
+    public bool GivesUpLongCalls { get; init; }
 
     public required IRowStore Store { get; init; }
 

@@ -13,7 +13,7 @@ namespace ShardForge.Sql.Plan;
 /// <remarks><paramref name="Tag"/>: the word that clients are told: <c>SELECT</c>, <c>INSERT</c>.
 /// <paramref name="Width"/>: places of a row.
 /// <paramref name="ParameterTypes"/>: given or found out.</remarks>
-internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, IReadOnlyList<SqlType> ParameterTypes, CatalogImage Catalog)
+internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlType[] ParameterTypes, CatalogImage Catalog)
 {
     public bool IsChange => Tag != "SELECT";
 

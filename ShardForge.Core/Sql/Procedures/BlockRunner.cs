@@ -310,7 +310,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
             if (parsed.Statement is Do inner)
                 await new BlockRunner(session, cancellationToken) { Depth = Depth + 1 }.RunAsync(inner).ConfigureAwait(false);
             else
-                outcome = await ReadAsync(text.Statements.Count == 1 ? text : new PreparedText([parsed], null), parameters, memory)
+                outcome = await ReadAsync(text.Statements.Count == 1 ? text : new PreparedText([parsed], null), [.. parameters], memory)
                     .ConfigureAwait(false);
             if (parsed.Statement is not (Query or Insert or Update or Delete or Merge))
                 await _variables.ReloadAsync().ConfigureAwait(false);
@@ -319,7 +319,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         return outcome;
     }
 
-    private async ValueTask<Outcome> ReadAsync(PreparedText text, IReadOnlyList<StatementParameter> parameters,
+    private async ValueTask<Outcome> ReadAsync(PreparedText text, StatementParameter[] parameters,
         StatementMemory.Share? memory)
     {
         using ScriptRun script = new(session, text, parameters, cancellationToken) { IsFirstOfBatch = false, IsLastOfBatch = false };

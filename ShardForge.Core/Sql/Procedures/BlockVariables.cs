@@ -25,12 +25,12 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
 
     public int Count => _values.Count;
 
-    public IReadOnlyList<StatementParameter> Values => [.. _values];
+    public StatementParameter[] Values => [.. _values];
 
     /// <summary>After a statement that may have changed definitions or settings, and after a rollback.</summary>
     public async ValueTask ReloadAsync()
     {
-        TransactionStore store = await session.Transaction.GetStoreAsync(cancellationToken).ConfigureAwait(false);
+        TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
         _context = session.CreateContext(await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false));
         Forget();

@@ -42,7 +42,6 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     private Timestamp _readAt = transaction.Start;
     private SortedMap? _frozen;
     private List<(byte[] Key, byte[] Value)>? _seen;
-    private long _uncontendedCount;
     private bool _hasCatalogChanged;
     private (SharedKey Key, byte[]? Value)? _shared;        // what the statement was planned by
     private bool _lacksSnapshot;                            // the statement has not needed one so far
@@ -62,13 +61,6 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     public SnapshotUse Use => use;
 
     public bool InsistsOnSnapshot(byte[] key) => use == SnapshotUse.Transaction;
-
-    /// <summary>It has inserted or locked so much that its inserts take no locks, and has changed no definition.</summary>
-    public bool IsLoading =>
-        use == SnapshotUse.Statement && Transaction.LockCount + _uncontendedCount >= InsertLocksMax && Schema is null && !_hasCatalogChanged;
-
-    /// <summary>The insert that it ran last, while it <see cref="IsLoading"/>.</summary>
-    public RepeatedInsert? Repeated { get; set; }
 
     public override Timestamp ReadAt => _readAt;
 
@@ -136,8 +128,32 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     public bool HasCommittedCatalog(CatalogReader catalogs) =>
         use != SnapshotUse.Transaction && Schema is null && !Transaction.Writes.Contains(catalogs.VersionKey);
 
-    /// <summary>False: the statement sees a value, or it is not known without a wait.</summary>
-    public bool IsKnownAbsent(byte[] key) => (TryGetOwn(key, out byte[]? value) || _reads.TryGet(key, _readAt, out value)) && value is null;
+    /// <summary>Locks and writes what a <see cref="PureChange"/> has worked out from the statement's snapshot.</summary>
+    /// <returns>False: nothing was written, since this transaction or another one has touched a key. Locks that were taken stay.</returns>
+    public bool TryWriteNow(Table table, List<RowWrite> writes, bool isInsert)
+    {
+        int readCount = 0;
+        foreach ((byte[] key, _, bool wasRead, _) in writes)
+        {
+            if (wasRead && Transaction.Writes.Contains(key))
+                return false;
+            readCount += wasRead ? 1 : 0;
+        }
+
+        bool locks = MayLock(readCount, isInsert ? InsertLocksMax : int.MaxValue);
+        foreach ((byte[] key, _, bool wasRead, byte[]? found) in writes)
+        {
+            if (wasRead && !locks)
+                Transaction.NoteUnlocked(key, _readAt);
+            else if (wasRead && !Transaction.TryLockUnchanged(key, found, _readAt))
+                return false;
+        }
+
+        NoteChange(table, writes[0].Key);
+        foreach ((byte[] key, byte[]? value, _, _) in writes)
+            Put(key, value);
+        return true;
+    }
 
     private bool CanRenewSnapshot =>
         use == SnapshotUse.Statement && _putsBeforeStatement == Transaction.Writes.PutCount && _shared is not null;
@@ -241,18 +257,18 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
     public ValueTask<byte[]?[]> GetToInsertAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         GetToWriteAsync(keys, InsertLocksMax, cancellationToken);
 
-    public ValueTask<byte[]?[]> GetUncontendedAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
-    {
-        _uncontendedCount += keys.Count;
-        return GetToWriteAsync(keys, locksMax: 0, cancellationToken);
-    }
+    public ValueTask<byte[]?[]> GetUncontendedAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        GetToWriteAsync(keys, locksMax: 0, cancellationToken);
+
+    private bool MayLock(int count, int locksMax) =>
+        count <= Math.Min(locksMax, client.Context.Limits.TransactionLocksMax) - Transaction.LockCount;
 
     /// <summary>Keys beyond the bound are read at the statement's snapshot, and the commit fails where one has changed since.</summary>
     private ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int locksMax, CancellationToken cancellationToken)
     {
         if (!LocksRows || (keys.Count > 0 && IsPrivate(keys[0]) && keys.All(IsPrivate)))
             return GetManyAsync(keys, cancellationToken);
-        if (keys.Count <= Math.Min(locksMax, client.Context.Limits.TransactionLocksMax) - Transaction.LockCount)
+        if (MayLock(keys.Count, locksMax))
             return IsCatalogUnconfirmed ? LockAndConfirmAsync(keys, cancellationToken) : LockAsync(keys, cancellationToken);
         if (_lacksSnapshot)
             return GetToWriteLaterAsync(keys, locksMax, cancellationToken);

@@ -27,7 +27,6 @@ internal sealed class KeyQuery
     private readonly TableScanNode _scan;
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
-    private readonly SqlType[] _plannedTypes;
     private readonly bool _isOneRow, _mayReadClock;
     private ShortScan? _range;
     private int _callsToSkip;       // about right is enough
@@ -37,17 +36,19 @@ internal sealed class KeyQuery
     {
         (_plan, _givenTypes, _settings) = (plan, givenTypes, settings);
         _scan = scan.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
-        _plannedTypes = [.. plan.ParameterTypes];
+        Columns = ResultRows.Describe(plan);
         _isOneRow = scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
-        _mayReadClock = StatementParameter.MayReadClock(_plannedTypes);
+        _mayReadClock = StatementParameter.MayReadClock(plan.ParameterTypes);
     }
 
+    public ResultColumn[] Columns { get; }
+
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
-    public static KeyQuery? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
+    public static KeyQuery? TryCreate(StatementPlan plan, StatementParameter[] parameters, string settings) =>
         (plan.ShortWay ??= new(Examine(plan, parameters, settings))).Value;
 
-    private static KeyQuery? Examine(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
+    private static KeyQuery? Examine(StatementPlan plan, StatementParameter[] parameters, string settings) =>
         plan.IsReusable && ScanOf(plan.Rows.Node) is { IsPureRange: true } scan
         && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value))
             ? new KeyQuery(plan, scan, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
@@ -57,8 +58,10 @@ internal sealed class KeyQuery
         node is LimitNode { Inputs: [TableScanNode { Wanted: (not null, null) } limited] } ? limited : node as TableScanNode;
 
     /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
-    /// <remarks><paramref name="store"/>: of the transaction that it is in, if there is one.</remarks>
-    public StatementResult? TryRunNow(SqlSession session, IReadOnlyList<StatementParameter> parameters, CommittedStore? store = null)
+    /// <remarks><paramref name="store"/>: of the transaction that it is in, if there is one. <paramref name="room"/>: a list whose rows
+    /// nobody needs any more, and which may come back with those of the result.</remarks>
+    public List<SqlValue[]>? TryRunNow(
+        SqlSession session, StatementParameter[] parameters, CommittedStore? store, List<SqlValue[]> room)
     {
         TransactionWrites? own = store?.Transaction.Writes;
         TransactionContext context = session.Engine.Client.Context;
@@ -69,23 +72,25 @@ internal sealed class KeyQuery
             return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
-                ? Finish(run, row, key, value, store) : null;
+                ? Finish(run, row, key, value, store, room) : null;
         }
-        catch (Exception error) when (error is SqlException or CorruptionException)
+        catch (Exception error) when (ShortRun.GivesUpAt(error))
         {
-            return null;        // the ordinary way meets it again, unless the plan was outdated
+            return null;
         }
     }
 
     /// <summary>The same where other nodes have to be asked.</summary>
     public async ValueTask<StatementResult?> TryRunAsync(
-        SqlSession session, IReadOnlyList<StatementParameter> parameters, CommittedStore? store, CancellationToken cancellationToken)
+        SqlSession session, StatementParameter[] parameters, CommittedStore? store, CancellationToken cancellationToken)
     {
         TransactionWrites? own = store?.Transaction.Writes;
         cancellationToken.ThrowIfCancellationRequested();
-        StatementResult? result = TryRunNow(session, parameters, store);
-        if (result is not null || !_isOneRow)
-            return result;
+        List<SqlValue[]> room = [];
+        if (TryRunNow(session, parameters, store, room) is { } rows)
+            return ResultOf(rows);
+        if (!_isOneRow)
+            return null;
         TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
         try
@@ -103,15 +108,15 @@ internal sealed class KeyQuery
             }
 
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
-                ? Finish(run, row, key, value, store) : null;
+                ? ResultOf(Finish(run, row, key, value, store, room)) : null;
         }
-        catch (SqlException)
+        catch (Exception error) when (ShortRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
         {
             return null;
         }
     }
 
-    private StatementResult? TryReadRange(SqlSession session, IReadOnlyList<StatementParameter> parameters)
+    private List<SqlValue[]>? TryReadRange(SqlSession session, StatementParameter[] parameters)
     {
         if (_callsToSkip > 0)
         {
@@ -127,40 +132,37 @@ internal sealed class KeyQuery
         if (range.Cached is { } cached && range.TryFind(cached, run, seed) is { } found
             && catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max) && range.TryShow(cached, found, run, seed) is { } shown)
         {
-            return ResultOf(shown);
+            return shown;
         }
 
         if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !catalogs.IsCurrent(_plan.Catalog, context, now))
             return null;
         if (range.TryRead(context.Reads, now, run, seed) is { } rows)
-            return ResultOf(rows);
+            return rows;
         _callsToSkip = CallsSkippedAfterFailure;
         return null;
     }
 
-    private (StatementRun? Run, SqlValue[]? Row, byte[]? Key) TryBegin(SqlSession session, IReadOnlyList<StatementParameter> parameters)
+    private (StatementRun? Run, SqlValue[]? Row, byte[]? Key) TryBegin(SqlSession session, StatementParameter[] parameters)
     {
         if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
             return default;
-        EvaluationContext evaluation = _mayReadClock ? session.CreateContext(_plan.Catalog) : session.GetTimelessContext(_plan.Catalog);
-        if (session.LastKeyQuery is not (var query, { } run, var row) || query != this || !ReferenceEquals(run.Context, evaluation))
-        {
-            run = new() { Parameters = new SqlValue[_plannedTypes.Length], Context = evaluation, Store = null!, Width = _plan.Width };
-            session.LastKeyQuery = (this, run, row = new SqlValue[_plan.Width]);
-        }
-
-        StatementParameter.ConvertAll(parameters, _plannedTypes, evaluation, run.Parameters);
-        return (run, row, _isOneRow ? _scan.SingleKeyOf(run, row) : null);
+        ShortRun run = ShortRun.Begin(session, _plan, parameters, _mayReadClock);
+        return (run.Statement, run.Places, _isOneRow ? _scan.SingleKeyOf(run.Statement, run.Places) : null);
     }
 
-    private StatementResult Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value, CommittedStore? store)
+    private List<SqlValue[]> Finish(
+        StatementRun run, SqlValue[] row, byte[] key, byte[]? value, CommittedStore? store, List<SqlValue[]> room)
     {
+        room.Clear();
         if (value is null)
-            return ResultOf([]);
+            return room;
         store?.NoteSeen(key, value);
-        return ResultOf(_scan.Show(key, value, row, run) is { } shown ? [shown] : []);
+        if (_scan.Show(key, value, row, run) is { } shown)
+            room.Add(shown);
+        return room;
     }
 
     private StatementResult ResultOf(List<SqlValue[]> rows) =>
-        new() { Tag = _plan.Tag, Columns = ResultRows.Describe(_plan), HasRows = true, Rows = rows.ToBatches() };
+        new() { Tag = _plan.Tag, Columns = Columns, HasRows = true, Rows = rows.ToBatches() };
 }

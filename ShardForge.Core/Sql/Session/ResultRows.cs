@@ -9,7 +9,9 @@ namespace ShardForge.Sql.Session;
 /// <summary>Turns the rows of a plan, which have places for everything, into those that a client sees.</summary>
 internal static class ResultRows
 {
-    public static ResultColumn[] Describe(StatementPlan plan) => plan.Description ??=
+    public static ResultColumn[] Describe(StatementPlan plan) => plan.Description ??= ColumnsOf(plan);
+
+    private static ResultColumn[] ColumnsOf(StatementPlan plan) =>
         [.. plan.Rows.Columns.Select((column, i) => new ResultColumn(
             column.Name, column.Value.Type, plan.Modifiers[i], (column.Value as SlotValue)?.Origin ?? default))];
 

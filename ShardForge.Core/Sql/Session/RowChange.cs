@@ -20,11 +20,13 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
 
     private readonly bool _hasReferences = plan.Catalog.GetReferences(change.Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
 
+    private readonly PureChange? _pure = PureChange.TryCreate(plan, change);
+
     /// <summary>Its way outside of a transaction; null: it has no shorter one there.</summary>
-    public LoneInsert? Lone { get; } = PureInsert.TryCreate(plan) is { } insert ? new LoneInsert(insert, givenTypes, settings) : null;
+    public LoneChange? Lone => _pure is null ? null : field ??= new LoneChange(_pure, givenTypes, settings);
 
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
-    public static RowChange? TryCreate(StatementPlan plan, IReadOnlyList<StatementParameter> parameters, string settings) =>
+    public static RowChange? TryCreate(StatementPlan plan, StatementParameter[] parameters, string settings) =>
         plan is { IsReusable: true, CallsVolatileRoutine: false, Estimates.Matter: false }
         && plan.Rows.Node is IRowChange { IsOfOneRow: true } change
             ? new RowChange(plan, change, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
@@ -32,9 +34,26 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
     /// <summary>False: it takes the ordinary way.</summary>
-    public bool Fits(SqlSession session, ScriptRun script, CommittedStore store) =>
-        script.ComputeParameters is null && session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, script.Parameters)
+    public bool Fits(SqlSession session, StatementParameter[] parameters, CommittedStore store) =>
+        session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, parameters)
         && !session.Transaction.IsReadOnly && store.HasCommittedCatalog(session.Engine.Catalogs);
+
+    /// <summary>Runs one that <see cref="Fits"/> on the caller's thread, where it is a <see cref="PureChange"/> and nobody is in its way.
+    /// </summary>
+    /// <returns>Null: nothing was written, and <see cref="RunAsync"/> has to follow.</returns>
+    public StatementResult? TryRunNow(SqlSession session, StatementParameter[] parameters, CommittedStore store)
+    {
+        CatalogReader catalogs = session.Engine.Catalogs;
+        if (_pure is null || catalogs.Version.SeemsElsewhere || store is not { Use: SnapshotUse.Statement, Transaction.HasRead: false }
+            || !store.TryBeginStatementNow(catalogs, plan.Catalog) || !store.Writer(session).TryEnter(plan.Targets))
+        {
+            return null;
+        }
+
+        long bytesLeft = session.Engine.Client.Context.Limits.TransactionBytesMax - store.Transaction.Writes.Bytes;
+        return _pure.TryBuild(session, parameters, store.ReadAt, store.Id, bytesLeft) is { } writes
+            && store.TryWriteNow(_pure.Table, writes, _pure.IsInsert) ? _pure.Changed : null;
+    }
 
     /// <summary>One that <see cref="Fits"/>. Where the statement has to begin again (R45), it does so the ordinary way.</summary>
     public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, CommittedStore store)
@@ -75,7 +94,6 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
             StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
             if (references is not null)
                 await references.CompleteAsync(run).ConfigureAwait(false);
-            ShortWays.NoteLoad(session, script, plan, run);
             return result;
         }
         catch (StatementOutdatedException) when (store.LocksRows)

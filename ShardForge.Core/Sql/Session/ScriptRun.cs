@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Session;
 /// <summary>Runs the statements of one text, one after the other, as its caller asks for their results.</summary>
 /// <remarks>Several statements without BEGIN are one transaction, which is committed behind the last one: so whoever wants them to count
 /// must ask until there is no more.</remarks>
-internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnlyList<StatementParameter> parameters,
+internal sealed class ScriptRun(SqlSession session, PreparedText text, StatementParameter[] parameters,
     CancellationToken cancellationToken) : IDisposable
 {
     private int _next;
@@ -20,10 +20,10 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
 
     public PreparedText Text { get; } = text;
 
-    public IReadOnlyList<StatementParameter> Parameters { get; private set; } = parameters;
+    public StatementParameter[] Parameters { get; private set; } = parameters;
 
     /// <summary>Of EXECUTE: gives the parameters once the types that it needs are known; null: they are there.</summary>
-    public Func<CatalogImage, EvaluationContext, IReadOnlyList<StatementParameter>>? ComputeParameters { get; init; }
+    public Func<CatalogImage, EvaluationContext, StatementParameter[]>? ComputeParameters { get; init; }
 
     /// <summary>For a plan that is used once.</summary>
     public ParameterTable CreateParameters() =>
@@ -102,19 +102,20 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, IReadOnly
         if (isAlone && !session.Settings.View.HasModes && statement is not Copy)
         {
             return ComputeParameters is null && !Cancellation.IsCancellationRequested
-                && Text.RowChange?.Lone?.TryStart(session, Parameters) is { } commit ? InsertAsync(commit) : session.RunAloneAsync(run, index);
+                && Text.RowChange?.Lone is { } lone && lone.TryStart(session, Parameters) is { } commit
+                ? CommitAloneAsync(commit, lone.Changed) : session.RunAloneAsync(run, index);
         }
 
         transaction.Begin(modes: null, isImplicit: true);
         return session.RunInTransactionAsync(run, index);
     }
 
-    private async ValueTask<StatementResult> InsertAsync(ValueTask<Timestamp> commit)
+    private async ValueTask<StatementResult> CommitAloneAsync(ValueTask<Timestamp> commit, StatementResult changed)
     {
         try
         {
             await commit.ConfigureAwait(false);
-            return PureInsert.Inserted;
+            return changed;
         }
         catch (ShardForgeException error) when (error.IsTransient)
         {

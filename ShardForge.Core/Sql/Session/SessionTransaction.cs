@@ -97,13 +97,13 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// <summary>What <see cref="GetStoreAsync"/> would give, where that has nothing to do; else null.</summary>
     public TransactionStore? ReadyStore => IsUsed && Store is { Schema: null } ? Store : null;
 
-    /// <summary>The store for the next statement.</summary>
-    public async ValueTask<TransactionStore> GetStoreAsync(CancellationToken cancellationToken)
+    /// <summary>The store for the next statement. Only one that <paramref name="beginsNow"/> may read at the start of a new one.</summary>
+    public async ValueTask<TransactionStore> GetStoreAsync(bool beginsNow, CancellationToken cancellationToken)
     {
         bool isNew = Store is null;
         TransactionStore store = await OpenAsync(cancellationToken).ConfigureAwait(false);
         if (isNew && store is CommittedStore committed)
-            committed.IsFresh = true;
+            committed.IsFresh = beginsNow;
         if (!isNew && !IsUsed && store is SnapshotStore)
             store.Transaction.MoveTo(await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
         if (store.Schema is { } schema)
@@ -165,7 +165,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// <returns>Takes back what was done since, so that the transaction goes on.</returns>
     public async ValueTask<Action> OpenPartAsync(CancellationToken cancellationToken)
     {
-        TransactionStore store = await GetStoreAsync(cancellationToken).ConfigureAwait(false);
+        TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         Action undo = store.SetSavepoint() + session.Remember();
         _openParts++;
         return () =>
@@ -229,7 +229,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public async ValueTask SetSavepointAsync(string name, CancellationToken cancellationToken)
     {
         RequireBlock("SAVEPOINT");
-        TransactionStore store = await GetStoreAsync(cancellationToken).ConfigureAwait(false);
+        TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         bool wasReadOnly = IsReadOnly;
         _savepoints.Add((name, store.SetSavepoint() + session.Remember() + session.Cursors.SetSavepoint() + (() => IsReadOnly = wasReadOnly)));
     }

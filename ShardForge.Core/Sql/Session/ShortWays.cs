@@ -1,40 +1,44 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Statements that have run before and can run on the caller's thread: <see cref="KeyQuery"/>, <see cref="RepeatedInsert"/>.</summary>
-/// <remarks>A <see cref="RowChange"/> may have to wait for its row, so the session runs it.</remarks>
+/// <summary>Statements that have run before and can run on the caller's thread: <see cref="KeyQuery"/>, <see cref="RowChange"/>.</summary>
+/// <remarks>Where one gives null, nothing was done that counts, and the statement takes the ordinary way.</remarks>
 internal static class ShortWays
 {
-    /// <summary>Whether <see cref="TryRun"/> is worth a try.</summary>
-    public static bool IsKnown(SqlSession session, PreparedText text) =>
-        text.KeyQuery is not null || (session.Transaction.Store as CommittedStore)?.Repeated?.IsOf(text) == true;
-
     /// <summary>Outside of a transaction only for a statement that is alone.</summary>
-    /// <returns>Null: nothing was done, and the statement takes the ordinary way.</returns>
-    public static StatementResult? TryRun(SqlSession session, PreparedText text, IReadOnlyList<StatementParameter> parameters)
+    /// <remarks><paramref name="room"/>: see <see cref="KeyQuery.TryRunNow"/>.</remarks>
+    public static List<SqlValue[]>? TryQuery(
+        SqlSession session, KeyQuery query, StatementParameter[] parameters, List<SqlValue[]> room)
     {
         if (session.Transaction.Status == TransactionStatus.Idle && !session.Locks.HoldsAny)
         {
             session.Settings.EndTransaction();
-            return text.KeyQuery?.TryRunNow(session, parameters);
+            return query.TryRunNow(session, parameters, store: null, room);
         }
 
-        if (FindStore(session) is not { } store)
+        if (FindStore(session) is not { } store || !store.HasCommittedCatalog(session.Engine.Catalogs))
             return null;
-        if (text.KeyQuery is not { } query || !store.HasCommittedCatalog(session.Engine.Catalogs))
-            return store.Repeated is { } insert && insert.IsOf(text) ? insert.TryRunNow(session, parameters) : null;
-        StatementResult? result = query.TryRunNow(session, parameters, store);
-        session.Transaction.IsUsed |= result is not null;
-        return result;
+        List<SqlValue[]>? rows = query.TryRunNow(session, parameters, store, room);
+        session.Transaction.IsUsed |= rows is not null;
+        return rows;
     }
 
     /// <summary>The same in the open transaction, where other nodes may have to be asked.</summary>
-    public static ValueTask<StatementResult?> TryRunAsync(SqlSession session, ScriptRun script) =>
+    public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>
         script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog(session.Engine.Catalogs)
-            ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation)
-            : new(TryRun(session, script.Text, script.Parameters));
+            ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation) : default;
+
+    /// <summary>In the open transaction.</summary>
+    public static StatementResult? TryChange(SqlSession session, RowChange change, StatementParameter[] parameters)
+    {
+        if (FindStore(session) is not { } store || !change.Fits(session, parameters, store))
+            return null;
+        session.Transaction.IsUsed = true;
+        return change.TryRunNow(session, parameters, store);
+    }
 
     /// <summary>A query is about to take the ordinary way.</summary>
     public static void NoteQuery(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
@@ -46,16 +50,8 @@ internal static class ShortWays
     /// <summary>A statement has changed rows the ordinary way.</summary>
     public static void NoteChange(SqlSession session, ScriptRun script, StatementPlan plan, StatementRun run)
     {
-        NoteLoad(session, script, plan, run);
         if (script.Text.RowChange?.IsOf(plan) != true && IsOfAnySession(session, script, run.Store))
             script.Text.RowChange = RowChange.TryCreate(plan, script.Parameters, session.Settings.View.Key);
-    }
-
-    /// <summary>A statement has changed rows in any way.</summary>
-    public static void NoteLoad(SqlSession session, ScriptRun script, StatementPlan plan, StatementRun run)
-    {
-        if (run.Store is CommittedStore { IsLoading: true } store)
-            store.Repeated = RepeatedInsert.TryCreate(script, plan, run, session.Settings.View);
     }
 
     private static CommittedStore? FindStore(SqlSession session) =>

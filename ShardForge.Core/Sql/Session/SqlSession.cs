@@ -91,11 +91,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>Advisory ones.</summary>
     public SessionLocks Locks => _locks ??= new SessionLocks(this);
 
-    /// <summary>What the last query by key has worked in, for its next call. No result refers to it.</summary>
-    public (KeyQuery? Query, StatementRun? Run, SqlValue[] Row) LastKeyQuery { get; set; }
-
-    /// <summary>The same of the last <see cref="LoneInsert"/>.</summary>
-    public (LoneInsert? Insert, StatementRun? Run, PureInsert.Buffers Built) LastLoneInsert { get; set; }
+    /// <summary>The first of those that it keeps; null: no statement has taken a short way.</summary>
+    public ShortRun? NewestShortRun { get; set; }
 
     /// <summary>Of the last statement, for its values as text.</summary>
     public EvaluationContext Context { get; private set; } = EvaluationContext.Default;
@@ -103,7 +100,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>Nothing happens before the first <see cref="ScriptRun.NextAsync"/>.</summary>
     /// <exception cref="SqlException">The text is no SQL; a transaction that is open has failed.</exception>
     public ScriptRun Start(
-        string text, IReadOnlyList<StatementParameter> parameters, IReadOnlyList<string>? parameterNames, bool isFirstOfBatch,
+        string text, StatementParameter[] parameters, IReadOnlyList<string>? parameterNames, bool isFirstOfBatch,
             bool isLastOfBatch,
         CancellationToken cancellationToken)
     {
@@ -126,7 +123,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     /// <summary>Of a text that is parsed already.</summary>
     public ScriptRun Start(
-        PreparedText text, IReadOnlyList<StatementParameter> parameters, bool isFirstOfBatch, bool isLastOfBatch,
+        PreparedText text, StatementParameter[] parameters, bool isFirstOfBatch, bool isLastOfBatch,
         CancellationToken cancellationToken)
     {
         if (Transaction.Status == TransactionStatus.Idle)
@@ -261,19 +258,22 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         Transaction.ReadyStore is { } store ? RunInStoreAsync(script, index, store) : OpenAndRunAsync(script, index);
 
     private async ValueTask<StatementResult> OpenAndRunAsync(ScriptRun script, int index) =>
-        await RunInStoreAsync(script, index, await Transaction.GetStoreAsync(script.Cancellation).ConfigureAwait(false))
+        await RunInStoreAsync(script, index, await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation).ConfigureAwait(false))
             .ConfigureAwait(false);
 
     private ValueTask<StatementResult> RunInStoreAsync(ScriptRun script, int index, TransactionStore store)
     {
         script.Cancellation.ThrowIfCancellationRequested();
-        return script.ComputeParameters is null && ShortWays.IsKnown(this, script.Text)
+        if (script is { ComputeParameters: null, Text.RowChange: { } change }
+            && ShortWays.TryChange(this, change, script.Parameters) is { } done)
+            return new(done);
+        return script is { ComputeParameters: null, Text.KeyQuery: not null }
             ? TryShortWayAsync(script, index, store) : ChooseWayAsync(script, index, store, script.Cancellation);
     }
 
     private async ValueTask<StatementResult> TryShortWayAsync(ScriptRun script, int index, TransactionStore store)
     {
-        if (await ShortWays.TryRunAsync(this, script).ConfigureAwait(false) is not { } result)
+        if (await ShortWays.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
             return await ChooseWayAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
         (store as CommittedStore)?.IsFresh = false;
         return result;
@@ -284,7 +284,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         CommittedStore? committed = store as CommittedStore;
         committed?.LockTimeout = Settings.View.LockTimeout;
-        return committed is not null && script.Text.RowChange is { } change && change.Fits(this, script, committed)
+        return committed is not null && script is { ComputeParameters: null, Text.RowChange: { } change }
+            && change.Fits(this, script.Parameters, committed)
             ? change.RunAsync(this, script, committed) : RunUntilCurrentAsync(script, index, store, cancellationToken);
     }
 

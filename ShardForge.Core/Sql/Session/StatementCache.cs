@@ -36,7 +36,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
 
     /// <summary>The plan of a statement, a kept one if nothing has changed that it depends on.</summary>
     public StatementPlan GetPlan(
-        int index, CatalogImage catalog, IReadOnlyList<StatementParameter> parameters, EvaluationContext evaluation, string settings)
+        int index, CatalogImage catalog, StatementParameter[] parameters, EvaluationContext evaluation, string settings)
     {
         lock (_plans)
         {
@@ -45,7 +45,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
                 return kept;
         }
 
-        SqlType[] types = new SqlType[parameters.Count];
+        SqlType[] types = new SqlType[parameters.Length];
         for (int i = 0; i < types.Length; i++)
             types[i] = parameters[i].Type;
         StatementPlan plan = StatementPlan.Create(Statements[index].Statement, catalog, evaluation,
@@ -57,9 +57,9 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
         return plan;
     }
 
-    public static bool HasTypes(SqlType[] types, IReadOnlyList<StatementParameter> parameters)
+    public static bool HasTypes(SqlType[] types, StatementParameter[] parameters)
     {
-        if (types.Length != parameters.Count)
+        if (types.Length != parameters.Length)
             return false;
         for (int i = 0; i < types.Length; i++)
         {

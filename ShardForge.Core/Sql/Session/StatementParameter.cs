@@ -19,17 +19,17 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
         new(type, SqlValue.From(bytes.ToArray())) { IsBinary = true };
 
     /// <summary>The values in the types that a plan has found for them.</summary>
-    public static SqlValue[] ConvertAll(IReadOnlyList<StatementParameter> given, IReadOnlyList<SqlType> types, EvaluationContext context)
+    public static SqlValue[] ConvertAll(StatementParameter[] given, SqlType[] types, EvaluationContext context)
     {
-        SqlValue[] values = types.Count == 0 ? [] : new SqlValue[types.Count];
+        SqlValue[] values = types.Length == 0 ? [] : new SqlValue[types.Length];
         ConvertAll(given, types, context, values);
         return values;
     }
 
-    public static void ConvertAll(IReadOnlyList<StatementParameter> given, IReadOnlyList<SqlType> types, EvaluationContext context, SqlValue[] values)
+    public static void ConvertAll(StatementParameter[] given, SqlType[] types, EvaluationContext context, SqlValue[] values)
     {
-        if (values.Length > given.Count)
-            throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${given.Count + 1}");
+        if (values.Length > given.Length)
+            throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${given.Length + 1}");
         for (int i = 0; i < values.Length; i++)
             values[i] = given[i].ConvertTo(types[i], context);
     }

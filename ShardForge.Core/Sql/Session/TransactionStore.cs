@@ -14,6 +14,7 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
 {
     private readonly Dictionary<(long Table, int Part), Guid?> _epochs = [];
     private readonly List<(long Storage, Guid? Old, Guid New)> _replacedEpochs = [];
+    private readonly List<TableStorage> _changedTables = [];
     private uint _rowCount;
     private GatedWriter? _writer;
 
@@ -110,8 +111,10 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
 
     public void NoteChange(Table table, byte[] rowKey)
     {
-        if (!IsPrivate(rowKey))
-            _epochs.TryAdd((table.StorageId, TableEpoch.PartOf(rowKey)), table.Epoch);
+        if (IsPrivate(rowKey) || !_epochs.TryAdd((table.StorageId, TableEpoch.PartOf(rowKey)), table.Epoch))
+            return;
+        if (!_changedTables.Contains(table.Storage))
+            _changedTables.Add(table.Storage);
     }
 
     /// <summary>From the commit on, nobody writes to the storage who has planned with this definition.</summary>
@@ -146,14 +149,7 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
         if (await HasCatalogOfSnapshotAsync(cancellationToken).ConfigureAwait(false))
         {
             // An epoch changes with the catalog alone, so those of the snapshot need not be read.
-            List<long> tables = [];
-            foreach ((long table, _) in _epochs.Keys)
-            {
-                if (!tables.Contains(table))
-                    tables.Add(table);
-            }
-
-            Transaction.Fence = TableEpoch.FenceOf(tables);
+            Transaction.Fence = TableEpoch.FenceOf(_changedTables);
             return;
         }
 

@@ -40,7 +40,27 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null;
 
+    public TableScanNode? Lookup => null;
+
     public override string Describe() => $"Insert on {Table.Name}";
+
+    public bool IsPure(References.TableReferences references) =>
+        ReadsOnlyItsKeys && references is { Outgoing: [], Deferrable: [] } && Rules.ArePure
+        && PureExpressions.AreAll(((ValuesNode)Source).Rows[0])
+        && Array.TrueForAll(Values, static value => value is not null && PureExpressions.Is(value));
+
+    public SqlValue[] ComputePure(SqlValue[]? old, SqlValue[] shown, StatementRun run)
+    {
+        ValuesNode source = (ValuesNode)Source;
+        BoundExpression[] given = source.Rows[0];
+        for (int i = 0; i < given.Length; i++)
+            shown[source.Slots[i]] = given[i].Evaluate(shown, run);
+        SqlValue[] row = BoundExpression.EvaluateAll(Values!, shown, run);
+        Rules.Generate(row, shown, run);
+        Rules.Show(row, shown);
+        Rules.Check(row, shown, run);
+        return row;
+    }
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
     {

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
@@ -13,11 +14,19 @@ internal sealed class UpdateNode(PlanNode source, RowUpdate update, int keySlot,
 
     public bool IsOfOneRow => source is TableScanNode { IsPureLookup: true } && update.Checks is null;
 
+    public TableScanNode Lookup => (TableScanNode)source;
+
     public override string Describe() => $"Update on {update.Table.Name}";
+
+    public bool IsPure(TableReferences references) =>
+        update.IsPure && references.Deferrable is [] && references.Guarded.Append(Table.PrimaryKey).All(update.Keeps)
+        && Table.ForeignKeys.All(key => key.Columns.All(update.KeepsColumn));
+
+    public SqlValue[] ComputePure(SqlValue[]? old, SqlValue[] shown, StatementRun run) => update.Compute(old!, shown, run);
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
     {
-        if (await FoundRows.ReadOneAsync((TableScanNode)source, run, seed).ConfigureAwait(false) is not { } shown)
+        if (await FoundRows.ReadOneAsync(Lookup, run, seed).ConfigureAwait(false) is not { } shown)
             return null;
         byte[] key = shown[keySlot].Bytes;
         SqlValue[] old = Table.Storage.Read(key, shown[valueSlot].Bytes), row = update.Compute(old, shown, run);
@@ -66,11 +75,17 @@ internal sealed class DeleteNode(PlanNode source, Table table, int keySlot, int 
 
     public bool IsOfOneRow => source is TableScanNode { IsPureLookup: true };
 
+    public TableScanNode Lookup => (TableScanNode)source;
+
     public override string Describe() => $"Delete on {table.Name}";
+
+    public bool IsPure(TableReferences references) => references.Incoming is [];
+
+    public SqlValue[]? ComputePure(SqlValue[]? old, SqlValue[] shown, StatementRun run) => null;
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
     {
-        if (await FoundRows.ReadOneAsync((TableScanNode)source, run, seed).ConfigureAwait(false) is not { } shown)
+        if (await FoundRows.ReadOneAsync(Lookup, run, seed).ConfigureAwait(false) is not { } shown)
             return null;
         SqlValue[] row = table.Storage.Read(shown[keySlot].Bytes, shown[valueSlot].Bytes);
         TableWriter writer = new(table, run);

@@ -15,9 +15,18 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
     public PlanNode? Steps { get; init; }
 
     /// <summary>It cannot change the key of a row, nor an entry of a unique index.</summary>
-    public bool KeepsUniqueKeys => _keepsUniqueKeys ??= Table.Indexes.Where(static index => index.IsUnique).All(index =>
-        index is { Condition: null, Included.Count: 0 } && Table.Storage.LayoutOf(index).Ordinals
-            .All(ordinal => ordinal >= 0 && Values[ordinal] is null && Table.Columns[ordinal].Generated is null));
+    public bool KeepsUniqueKeys => _keepsUniqueKeys ??= Table.Indexes.Where(static index => index.IsUnique).All(Keeps);
+
+    /// <summary><see cref="Compute"/> needs nothing but <see cref="PureExpressions"/>.</summary>
+    public bool IsPure => Rules.ArePure && PureExpressions.AreAll(Values.OfType<BoundExpression>());
+
+    /// <summary>Whether the columns of an index stay as they are, whatever the row.</summary>
+    public bool Keeps(TableIndex index) =>
+        index is { Condition: null, Included.Count: 0 }
+        && index.Columns.All(column => column.Expression is null && KeepsColumn(column.ColumnId));
+
+    public bool KeepsColumn(int id) =>
+        Table.Columns.Zip(Values).Any(each => each.First.Id == id && each is (First: { Generated: null }, Second: null));
 
     /// <summary>Computes the new row and writes it.</summary>
     /// <param name="writer">Of the table.</param>

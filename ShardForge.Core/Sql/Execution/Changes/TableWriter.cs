@@ -204,13 +204,10 @@ internal sealed class TableWriter(Table table, StatementRun run)
         {
             if (index.IsPrimary)
                 continue;
-            StoredEntry? before = Storage.EntryOf(index, old), after = Storage.EntryOf(index, row);
-            bool isSame = IsSame(before?.Key, after?.Key);
-            if (isSame && IsSame(before?.Value, after?.Value))
-                continue;
-            if (!isSame && before is { } gone)
-                Put(gone.Key, null);
-            if (after is { } entry)
+            (byte[]? gone, StoredEntry? written) = Storage.ChangeOf(index, old, row);
+            if (gone is not null)
+                Put(gone, null);
+            if (written is { } entry)
                 Put(entry);
         }
     }

@@ -1,5 +1,5 @@
-using System.Runtime.CompilerServices;
 using ShardForge.Replication;
+using ShardForge.Routing;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
@@ -7,6 +7,9 @@ namespace ShardForge.Sql.Session.SchemaChanges;
 /// <summary>Writes to key ranges that no committed definition names.</summary>
 internal static class BulkEntries
 {
+    // Unpacked for another node, so many are no large object yet.
+    private const int PackedKeysMax = 1_600;
+
     /// <summary>Writes the sorted entries, or deletes their keys.</summary>
     /// <remarks>Cancellation lets the parts under way finish. After any other error a part may still arrive, so the range is of no use.
     /// </remarks>
@@ -30,12 +33,10 @@ internal static class BulkEntries
             {
                 await foreach (EntryBuffer entries in buffers.ConfigureAwait(false))
                 {
-                    for (int next = 0; next < entries.Count;)
-                    {
-                        cancellationToken.ThrowIfCancellationRequested();
-                        next = AddSome(writes, entries, next, deletes, context.Limits, out ValueTask room);
-                        await room.ConfigureAwait(false);
-                    }
+                    if (deletes)
+                        await DeleteAsync(writes, entries, cancellationToken).ConfigureAwait(false);
+                    else
+                        await PutAsync(context, writes, entries, cancellationToken).ConfigureAwait(false);
                 }
 
                 await writes.FlushAsync(CancellationToken.None).ConfigureAwait(false);
@@ -51,19 +52,24 @@ internal static class BulkEntries
         }
     }
 
-    /// <returns>The first entry that was not added. It has to wait for <paramref name="room"/>.</returns>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private static int AddSome(BulkWrites writes, EntryBuffer entries, int next, bool deletes, Limits limits, out ValueTask room)
+    private static async Task PutAsync(
+        TransactionContext context, BulkWrites writes, EntryBuffer entries, CancellationToken cancellationToken)
     {
-        room = default;
-        for (int end = Math.Min(entries.Count, next + writes.PartKeysMax); next < end && room.IsCompletedSuccessfully; next++)
+        ShardMap map = context.Router.Maps.Current!;
+        foreach ((ShardRoute route, PackedWrites part) in entries.Cut(map, PackedKeysMax, writes.PartBytesMax, context.Limits))
         {
-            KeyWrite write = new(entries.KeyAt(next), deletes ? null : (ReadOnlyMemory<byte>?)entries.ValueAt(next));
-            limits.CheckKey(write.Key.Span);
-            limits.CheckValue(write.Value?.Length ?? 0);
-            room = writes.AddAsync(write, CancellationToken.None);
+            cancellationToken.ThrowIfCancellationRequested();
+            await writes.AddAsync(part, route, CancellationToken.None).ConfigureAwait(false);
         }
+    }
 
-        return next;
+    // Not packed: others may have known these keys.
+    private static async Task DeleteAsync(BulkWrites writes, EntryBuffer entries, CancellationToken cancellationToken)
+    {
+        for (int i = 0; i < entries.Count; i++)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            await writes.AddAsync(new KeyWrite(entries.KeyAt(i), Value: null), CancellationToken.None).ConfigureAwait(false);
+        }
     }
 }

@@ -2,28 +2,30 @@ using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
+using ShardForge.Replication;
+using ShardForge.Routing;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
 /// <summary>Keys and values, packed into blocks so that millions of them cost the garbage collector little, and sorted by key.</summary>
-/// <remarks><code>
-/// entry    | key length 4 | value length 4 | key | value |
-/// place    | block 32 bits | offset 32 bits |
-/// </code></remarks>
-internal sealed class EntryBuffer
+/// <remarks>Entries and their places are those of <see cref="PackedWrites"/>.</remarks>
+/// <param name="expectedCount">For how many places it has room at first.</param>
+internal sealed class EntryBuffer(int expectedCount = 0)
 {
-    private const int HeadBytes = 8;
+    private const int HeadBytes = PackedWrites.HeadBytes;
 
     // The collector frees small blocks soon and cheaply, but copies those that live long; large ones it never moves.
     private const int SmallBlockBytes = 32 * 1024, SmallBlocksMax = 32, LargeBlockBytes = 128 * 1024;
 
     private readonly List<byte[]> _blocks = [];
-    private readonly List<long> _places = [];
+    private readonly List<long> _places = new(expectedCount);
     private int _freeBytes;
 
     public int Count => _places.Count;
 
     public long Bytes { get; private set; }
+
+    private ReadOnlySpan<byte[]> Blocks => CollectionsMarshal.AsSpan(_blocks);
 
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
@@ -56,21 +58,62 @@ internal sealed class EntryBuffer
         Bytes += other.Bytes;
     }
 
-    public ReadOnlyMemory<byte> KeyAt(int index) => KeyOf(_places[index]);
+    public ReadOnlyMemory<byte> KeyAt(int index) => PackedWrites.WriteAt(Blocks, _places[index]).Key;
 
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public ReadOnlyMemory<byte> ValueAt(int index)
+    public ReadOnlyMemory<byte> ValueAt(int index) => PackedWrites.WriteAt(Blocks, _places[index]).Value!.Value;
+
+    /// <summary>Cuts the sorted entries into parts of one shard each. Those of a shard come in the order of their keys.</summary>
+    /// <exception cref="LimitExceededException">A key or value is too long.</exception>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public List<(ShardRoute Route, PackedWrites Writes)> Cut(ShardMap map, int partKeysMax, int partBytesMax, Limits limits)
     {
-        (byte[] block, int offset) = (_blocks[(int)(_places[index] >> 32)], unchecked((int)_places[index]));
-        return block.AsMemory(offset + HeadBytes + BinaryPrimitives.ReadInt32LittleEndian(block.AsSpan(offset)),
-            BinaryPrimitives.ReadInt32LittleEndian(block.AsSpan(offset + 4)));
+        List<(ShardRoute, PackedWrites)> parts = [];
+        PackedWrites?[] filling = new PackedWrites?[map.Shards.Count];
+        byte[][] blocks = [.. _blocks];
+        foreach (long place in CollectionsMarshal.AsSpan(_places))
+        {
+            ReadOnlySpan<byte> key = PackedWrites.Read(blocks, place, out ReadOnlySpan<byte> value);
+            limits.CheckKey(key);
+            limits.CheckValue(value.Length);
+            int shard = map.IndexOf(NamespaceKey.SlotOf(key).Value);
+            if (filling[shard] is not { } part || part.Count == partKeysMax || part.Bytes >= partBytesMax)
+                parts.Add((map.Shards[shard], filling[shard] = part = new PackedWrites(blocks, Math.Min(Count, partKeysMax))));
+            part.Add(place, key.Length + value.Length);
+        }
+
+        return parts;
     }
 
     /// <summary>Sorts by eight bytes at a time, as numbers, and then each run of equal numbers by the next eight.</summary>
     /// <remarks>No key is the beginning of another, so the zeros behind a short one decide nothing.</remarks>
     /// <returns>The lowest key that is there twice; null: none is.</returns>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public byte[]? Sort()
+    {
+        if (IsInOrder(descending: true))
+            _places.Reverse();
+        else if (!IsInOrder(descending: false))
+            return SortByWords();
+        return null;
+    }
+
+    // Times and serial numbers follow the primary key. For any other column the first few entries tell that they do not.
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private bool IsInOrder(bool descending)
+    {
+        ReadOnlySpan<byte> before = [];
+        for (int i = 0; i < Count; i++)
+        {
+            ReadOnlySpan<byte> key = KeyOf(_places[descending ? Count - 1 - i : i]);
+            if (before.SequenceCompareTo(key) >= 0)
+                return false;
+            before = key;
+        }
+
+        return true;
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private byte[]? SortByWords()
     {
         ulong[] numbers = GC.AllocateUninitializedArray<ulong>(Count);
         Stack<(int First, int Count, int Depth)> runs = new(Count > 1 ? [(0, Count, 0)] : []);
@@ -78,14 +121,14 @@ internal sealed class EntryBuffer
         {
             Span<long> places = CollectionsMarshal.AsSpan(_places).Slice(run.First, run.Count);
             Span<ulong> heads = numbers.AsSpan(run.First, run.Count);
-            ReadOnlySpan<byte> first = KeyOf(places[0]).Span;
+            ReadOnlySpan<byte> first = KeyOf(places[0]);
             int depth = first.Length;
             for (int i = 1; i < places.Length && depth > run.Depth; i++)
-                depth = first[..depth].CommonPrefixLength(KeyOf(places[i]).Span);
+                depth = first[..depth].CommonPrefixLength(KeyOf(places[i]));
             if (depth == first.Length)
                 return first.ToArray();
             for (int i = 0; i < places.Length; i++)
-                heads[i] = KeyWord.Of(KeyOf(places[i]).Span[depth..]);
+                heads[i] = KeyWord.Of(KeyOf(places[i])[depth..]);
             RadixSort.Sort(heads, places);
             for (int end = heads.Length, start = end - 1; end > 0; end = start--)
             {
@@ -100,9 +143,5 @@ internal sealed class EntryBuffer
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private ReadOnlyMemory<byte> KeyOf(long place)
-    {
-        (byte[] block, int offset) = (_blocks[(int)(place >> 32)], unchecked((int)place));
-        return block.AsMemory(offset + HeadBytes, BinaryPrimitives.ReadInt32LittleEndian(block.AsSpan(offset)));
-    }
+    private ReadOnlySpan<byte> KeyOf(long place) => PackedWrites.Read(Blocks, place, out _);
 }

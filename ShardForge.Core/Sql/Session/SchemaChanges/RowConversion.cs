@@ -141,7 +141,7 @@ internal sealed class RowConversion : IScanProgram
         public bool IsFull => Entries.Count >= EntriesMax || conversion._run.Cancellation.IsCancellationRequested;
 
         /// <summary>Sorted, where no index is unique.</summary>
-        public EntryBuffer Entries { get; } = new();
+        public EntryBuffer Entries { get; } = new(EntriesMax);
 
         public int RowCount { get; private set; }
 

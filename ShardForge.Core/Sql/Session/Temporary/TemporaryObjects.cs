@@ -130,7 +130,7 @@ internal sealed class TemporaryObjects(SqlSession session)
             return;
         }
 
-        TransactionStore store = await session.Transaction.GetStoreAsync(cancellationToken).ConfigureAwait(false);
+        TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
         DefinitionContext own = await new DefinitionContext(store, CatalogImage.Empty, session.CreateContext(CatalogImage.Empty),
             cancellationToken).ReloadAsync(checksNothing: true).ConfigureAwait(false);

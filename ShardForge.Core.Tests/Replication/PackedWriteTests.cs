@@ -1,0 +1,50 @@
+using ShardForge.Replication;
+using static ShardForge.Tests.Replication.Requests;
+
+namespace ShardForge.Tests.Replication;
+
+/// <summary>A packed write latches its first key only. The others are in order with scans and writes all the same.</summary>
+internal sealed class PackedWriteTests
+{
+    [Test]
+    public async Task R58_A_scan_waits_for_a_packed_write_that_has_any_key_in_its_range()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        shard.Group.HoldsCommits = true;
+        Task<ShardResponse> writing = RunAsync(shard, Packed());
+        Task<ShardResponse> scanning = RunAsync(shard, Scan(await NowAsync(shard), KeyRange.Between(Bytes("b"), Bytes("c"))));
+
+        shard.Group.HoldsCommits = false;
+        shard.Group.Commit();
+
+        Assert.That((await writing).Status, Is.EqualTo(ShardStatus.Ok));
+        Assert.That(Page(await scanning), Is.EqualTo("b=p"));
+    }
+
+    [Test]
+    public async Task R58_Its_versions_lie_above_earlier_ones_and_below_later_ones()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        ShardResponse before = await RunAsync(shard, Put("b", "earlier"));
+        ShardResponse packed = await RunAsync(shard, Packed());
+        ShardResponse after = await RunAsync(shard, Put("c", "later"));
+
+        Assert.That(packed.Timestamp, Is.GreaterThan(before.Timestamp).And.LessThan(after.Timestamp));
+        Assert.That(Page(await RunAsync(shard, Scan(await NowAsync(shard)))), Is.EqualTo("a=p b=p c=later"));
+    }
+
+    private static async Task<ulong> NowAsync(ScriptedShard shard) =>
+        (await shard.Oracle.CreateSource().NextAsync(CancellationToken.None)).Value;
+
+    private static Task<ShardResponse> RunAsync(ScriptedShard shard, ShardRequest request) =>
+        shard.Leader.ExecuteAsync(request, CancellationToken.None).AsTask();
+
+    private static WriteRequest Packed()
+    {
+        byte[] block = [.. "abc".SelectMany(static key => new byte[] { 1, 0, 0, 0, 1, 0, 0, 0, (byte)key, (byte)'p' })];
+        PackedWrites packed = new([block], expectedCount: 3);
+        for (int place = 0; place < block.Length; place += PackedWrites.HeadBytes + 2)
+            packed.Add(place, bytes: 2);
+        return Put("a", "p") with { Packed = packed };
+    }
+}
