@@ -10,6 +10,9 @@ namespace ShardForge.Sql.Execution.Spilling;
 /// The folder is emptied when the node opens, so a crash leaves nothing to recover.</remarks>
 internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
 {
+    // The file system of a test cluster keeps a deleted file open until its folder is flushed: a power cut could bring it back.
+    private const int FilesBetweenFlushes = 128;
+
     private long _bytes;
     private long _lastFile;
 
@@ -31,6 +34,9 @@ internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
     public IFile CreateFile()
     {
         files.CreateDirectory(folder);
-        return files.Open(Path.Combine(folder, $"sql-{Interlocked.Increment(ref _lastFile)}.rows"), FileOpenMode.CreateOrTruncate);
+        long number = Interlocked.Increment(ref _lastFile);
+        if (number % FilesBetweenFlushes == 0)
+            files.FlushDirectory(folder);
+        return files.Open(Path.Combine(folder, $"sql-{number}.rows"), FileOpenMode.CreateOrTruncate);
     }
 }
