@@ -33,6 +33,17 @@ internal sealed class PackedWriteTests
         Assert.That(Page(await RunAsync(shard, Scan(await NowAsync(shard)))), Is.EqualTo("a=p b=p c=later"));
     }
 
+    [Test]
+    public async Task R58_One_that_was_cut_for_an_earlier_epoch_is_refused_though_its_first_key_has_stayed()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        foreach (ShardReplica replica in shard.Replicas)
+            replica.Reshape(new Epoch(1), SlotRange.All);
+
+        Assert.That((await RunAsync(shard, Packed())).Status, Is.EqualTo(ShardStatus.WrongShard));
+        Assert.That((await RunAsync(shard, Put("a", "plain"))).Status, Is.EqualTo(ShardStatus.Ok));
+    }
+
     private static async Task<ulong> NowAsync(ScriptedShard shard) =>
         (await shard.Oracle.CreateSource().NextAsync(CancellationToken.None)).Value;
 
