@@ -7,7 +7,7 @@ namespace ShardForge.Common;
 /// <remarks>Only a wish: any address is harmless, and where the processor has no such instruction nothing happens.</remarks>
 internal static unsafe class Prefetch
 {
-    private const int LineBytes = 64;
+    public const int LineBytes = 64;
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static void Line(void* address)

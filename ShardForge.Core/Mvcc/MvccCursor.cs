@@ -11,7 +11,7 @@ namespace ShardForge.Mvcc;
 /// over the older ones to the next key; a key with many versions is left by a seek instead. In reverse a step back lands on the previous
 /// key's oldest version: seek forward from there to the visible one, then back before the key's prefix (R24).
 /// <para>Where nothing but deleted keys comes for a while, it looks whether they lie in a <see cref="VacantRange"/>, and goes on behind
-/// that.</para>
+/// that. A long scan forward takes most of its versions from <see cref="VersionsAhead"/>.</para>
 /// </remarks>
 internal sealed class MvccCursor : IDisposable
 {
@@ -35,6 +35,7 @@ internal sealed class MvccCursor : IDisposable
     private int _userKeyBytes;      // -1: not taken out of the engine key yet
     private int _headerBytes;
     private State _state;
+    private VersionsAhead _ahead;   // while it is on a version, that is the current one, and _key is not
 
     private enum State : byte
     {
@@ -73,7 +74,7 @@ internal sealed class MvccCursor : IDisposable
     public ReadOnlySpan<byte> Key => _userKeyBytes >= 0 ? _userKey.AsSpan(0, _userKeyBytes) : ReadUserKey();
 
     /// <summary>The current value; lives until the next move.</summary>
-    public ReadOnlySpan<byte> Value => _versions.Value[_headerBytes..];
+    public ReadOnlySpan<byte> Value => Version[_headerBytes..];
 
     /// <summary>Timestamp of the current version.</summary>
     public Timestamp Timestamp { get; private set; }
@@ -91,6 +92,8 @@ internal sealed class MvccCursor : IDisposable
     /// An engine key from which on it stepped over many deleted keys that lie in no vacant range known to it; null: it did not.
     /// </summary>
     public byte[]? UnknownVacancy => _hasUnknownVacancy ? _absentFrom[.._absentFromBytes] : null;
+
+    private ReadOnlySpan<byte> Version => _ahead.IsOnVersion ? _ahead.Current.Value : _versions.Value;
 
     /// <summary>To the next key that is present; in reverse to the one before.</summary>
     public bool MoveNext() => MoveNext(out _);
@@ -115,14 +118,19 @@ internal sealed class MvccCursor : IDisposable
         return false;
     }
 
-    public void Dispose() => _versions.Dispose();
+    public void Dispose()
+    {
+        _ahead.Clear();
+        _versions.Dispose();
+    }
 
     // False: nothing lies behind it.
     private bool LeaveVacancy()
     {
-        if (!VacantRange.TrySkip(Vacant, _versions.Key, _readAt, _reverse, out byte[]? bound))
+        ReadOnlySpan<byte> key = _ahead.IsOnVersion ? _ahead.Current.Key : _versions.Key;
+        if (!VacantRange.TrySkip(Vacant, key, _readAt, _reverse, out byte[]? bound))
         {
-            NoteAbsent(_versions.Key);
+            NoteAbsent(key);
             return true;
         }
 
@@ -130,6 +138,7 @@ internal sealed class MvccCursor : IDisposable
         if (!_reverse)
         {
             _state = State.BeforeKey;
+            _ahead.Clear();
             return _versions.Seek(bound);
         }
 
@@ -157,7 +166,27 @@ internal sealed class MvccCursor : IDisposable
     }
 
     // Ends on the visible version of the next key that has one.
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private bool MoveToNextKey()
+    {
+        if (!_ahead.MoveNext() && !TryReadAhead())
+            return StepToNextKey();
+        Timestamp = MvccKey.ReadSuffix(_ahead.Current.Key[^MvccKey.SuffixBytes..]);
+        _userKeyBytes = -1;
+        return true;
+    }
+
+    // What was read ahead has ended where only a step goes on: at the end of a block, say.
+    private bool TryReadAhead()
+    {
+        if (!_ahead.IsOnVersion)
+            return _state == State.OnKey && _ahead.TryRead(_versions, _key.AsSpan(0, _prefixBytes), _readAt);
+        SetKey(_ahead.Current.Key);
+        _ahead.Clear();
+        return false;
+    }
+
+    private bool StepToNextKey()
     {
         State from = _state;
         _state = State.OnKey;
@@ -234,7 +263,7 @@ internal sealed class MvccCursor : IDisposable
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private bool IsPresent(out ReadOnlySpan<byte> value)
     {
-        value = _versions.Value;
+        value = Version;
         VersionHeader header = VersionHeader.IsPlain(value, out _headerBytes) ? default : VersionHeader.Read(value, out _headerBytes);
         value = value[_headerBytes..];
         Expiry = header.Expiry;
@@ -270,9 +299,9 @@ internal sealed class MvccCursor : IDisposable
 
     private ReadOnlySpan<byte> ReadUserKey()
     {
-        ReadOnlySpan<byte> key = _key.AsSpan(0, _prefixBytes + MvccKey.SuffixBytes);
+        ReadOnlySpan<byte> key = _ahead.IsOnVersion ? _ahead.Current.Key : _key.AsSpan(0, _prefixBytes + MvccKey.SuffixBytes);
         if (_userKey.Length < key.Length)
-            _userKey = new byte[_key.Length];
+            _userKey = new byte[Math.Max(key.Length, 2 * _userKey.Length)];
         if (!MvccKey.TryReadVersion(key, _userKey, out int length, out _))
             ThrowMalformed(key);
         return _userKey.AsSpan(0, _userKeyBytes = length);
@@ -285,7 +314,7 @@ internal sealed class MvccCursor : IDisposable
     }
 
     [DoesNotReturn]
-    private static void ThrowMalformed(ReadOnlySpan<byte> key) =>
+    internal static void ThrowMalformed(ReadOnlySpan<byte> key) =>
         throw new InvalidDataException(
             $"An engine key among the versions is none: {Convert.ToHexString(key[..Math.Min(key.Length, 32)])} ({key.Length} bytes).");
 }

@@ -48,6 +48,13 @@ internal abstract unsafe class EntryCursor : IDisposable
 
     public abstract void MoveNext();
 
+    /// <summary>Moves forward over entries that are at hand, as long as they are values that a sequence number sees.</summary>
+    /// <param name="entries">Gets them; the cursor ends on the last one.</param>
+    /// <param name="sequence">What is seen.</param>
+    /// <param name="end">Their keys lie before it; empty: anywhere.</param>
+    /// <returns>False: it has not moved.</returns>
+    public virtual bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end) => false;
+
     public abstract void MovePrevious();
 
     public abstract void Dispose();

@@ -9,7 +9,7 @@ namespace ShardForge.Storage.Lsm.Reads;
 /// disposed, whatever becomes of the engine. One thread. The step forward and the look at an entry are short cuts around
 /// <see cref="RangeIterator"/>, with the same rules.
 /// </remarks>
-internal sealed class LsmIterator : RangeIterator
+internal sealed class LsmIterator : RangeIterator, IReadsAhead
 {
     /// <summary>After so many entries that are not wanted, a seek is cheaper.</summary>
     private const int SkipsBeforeSeek = 16;
@@ -73,6 +73,16 @@ internal sealed class LsmIterator : RangeIterator
         bool isPlain = merge.IsValid && _tombstones.Length == 0 && EntryTrailer.Sequence(merge.Trailer) <= _sequence
             && EntryTrailer.Kind(merge.Trailer) == EntryKind.Put && !ShortBytes.AreEqual(key, _cursors.SavedKey);
         return Settle(isPlain ? _end is null || IsBefore(key, _end) : FindForward(skipsKey: true));
+    }
+
+    public EntriesAhead? ReadAhead()
+    {
+        if (!CanStep || _copied || _tombstones.Length > 0)
+            return null;
+        LeaveEntry();
+        bool hasMoved = _merge.TryReadAhead(_cursors.Ahead, _sequence, _end);
+        Settle(onEntry: true);
+        return hasMoved ? _cursors.Ahead : null;
     }
 
     // The end of a range is mostly far away, and differs within the first eight bytes.

@@ -81,6 +81,25 @@ internal sealed class MergeCursor : EntryCursor
             FixTop(top);
     }
 
+    /// <summary>In the cursor on top, up to the key on which the next best one stands.</summary>
+    public override bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end)
+    {
+        Invariant.Check(!_backward);
+        for (int child = 1; child < Math.Min(_count, 3); child++)
+        {
+            ReadOnlySpan<byte> key = _heap[child].Key;
+            if (key.IsEmpty)
+                return false;
+            if (end.IsEmpty || key.SequenceCompareTo(end) < 0)
+                end = key;
+        }
+
+        if (!_heap[0].TryReadAhead(entries, sequence, end))
+            return false;
+        StandOn(_heap[0]);
+        return true;
+    }
+
     public override void MovePrevious()
     {
         Invariant.Check(_backward);

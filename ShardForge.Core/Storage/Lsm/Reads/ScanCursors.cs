@@ -22,6 +22,8 @@ internal sealed class ScanCursors
     /// <summary>Whether blocks that are read come into the cache.</summary>
     public bool FillsCache { get; set; } = true;
 
+    public EntriesAhead Ahead => field ??= new();
+
     public ReadOnlySpan<byte> SavedKey => _key.AsSpan(0, _keyBytes);
 
     public ReadOnlySpan<byte> SavedValue => _value.AsSpan(0, _valueBytes);

@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Runtime.Intrinsics;
 using System.Runtime.Intrinsics.X86;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
@@ -124,7 +125,62 @@ internal sealed unsafe class BlockCursor
         return true;
     }
 
+    /// <summary>See <see cref="EntryCursor.TryReadAhead"/>.</summary>
+    public bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end)
+    {
+        byte* next = _value + _valueBytes, key = entries.KeyRoom, keysEnd = key + EntriesAhead.KeyBytesMax, restartKey = _key;
+        int count = 0, countMax = Math.Min(EntriesAhead.CountMax, _block.EntryCount - _entry - 1);
+        for (; count < countMax; count++)
+        {
+            ulong trailer = _block.Trailer(_entry + 1);
+            _block.DecodeEntry(ref next, out int shared, out int own, out int valueBytes);
+            bool isRestart = _untilRestart == 0;
+
+            // A step meets what is malformed again, and tells.
+            if (EntryTrailer.Kind(trailer) != EntryKind.Put || EntryTrailer.Sequence(trailer) > sequence
+                || shared > (isRestart ? 0 : _sharedMax) || (long)shared + own > keysEnd - key)
+            {
+                break;
+            }
+
+            CopyVectors(restartKey, key, shared);
+            CopyVectors(next, key + shared, own);
+            if (!end.IsEmpty && ShortBytes.Compare(new(key, shared + own), end) >= 0)
+                break;
+            if (isRestart)
+                restartKey = next;
+            (_untilRestart, _sharedMax) = isRestart ? (_block.RestartInterval - 1, own) : (_untilRestart - 1, shared);
+            _entry++;
+            entries[count] = new(key, shared + own, next + own, valueBytes);
+            key += shared + own;
+            next += own + valueBytes;
+        }
+
+        entries.Count = count;
+        if (count > 0)
+            StandOn(entries[count - 1]);
+        return count > 0;
+    }
+
     public void MovePrevious() => SeekEntry(_entry - 1);
+
+    /// <summary>Reads and writes up to sixteen bytes more.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static void CopyVectors(byte* source, byte* target, int bytes)
+    {
+        Vector128.Load(source).Store(target);
+        for (int at = Vector128<byte>.Count; at < bytes; at += Vector128<byte>.Count)
+            Vector128.Load(source + at).Store(target + at);
+    }
+
+    private void StandOn(in EntriesAhead.Entry entry)
+    {
+        (_keyBytes, _valueBytes) = (entry.Key.Length, entry.Value.Length);
+        if (_keyBytes > _room)
+            Grow(_keyBytes);
+        ShortBytes.Copy(entry.Key, _buffer);
+        _value = entry.ValueAt;
+    }
 
     private void SeekEntry(int entry)
     {

@@ -140,9 +140,12 @@ internal readonly unsafe struct BlockView
         }
         else
         {
-            shared = ReadVarint(ref at);
-            own = ReadVarint(ref at);
-            valueBytes = ReadVarint(ref at);
+            // By a copy: the caller's pointer stays in a register only if no call gets its address.
+            byte* rest = at;
+            shared = ReadVarint(ref rest);
+            own = ReadVarint(ref rest);
+            valueBytes = ReadVarint(ref rest);
+            at = rest;
         }
 
         if ((long)own + valueBytes > _trailers - at)

@@ -77,6 +77,15 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
             ToFirstFrom(_block + 1);
     }
 
+    public override bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end)
+    {
+        if (!_data.TryReadAhead(entries, sequence, _table!.EndsBefore(_block, end) ? [] : end))
+            return false;
+        entries.DistanceOfNext = _table.PrefetchNext(_block, _pin.Block);
+        Stand();
+        return true;
+    }
+
     public override void MovePrevious()
     {
         _data.MovePrevious();

@@ -170,6 +170,23 @@ internal sealed unsafe class TableReader : IDisposable
             BlockTags.PrefetchEntry(block, hash);
     }
 
+    /// <summary>Has the ends of the block behind a pinned one fetched, as if the two were alike. Reads nothing of it.</summary>
+    /// <returns>How far it lies from that one; 0: it is not in the cache.</returns>
+    public nint PrefetchNext(int number, CachedBlock* block)
+    {
+        CachedBlock* next = Peek(number + 1);
+        if (next == null)
+            return 0;
+        nint distance = (nint)next - (nint)block;
+        Prefetch.Line(next);
+        Prefetch.Lines(CachedBlock.Content(block) + distance, 3 * Prefetch.LineBytes);
+        Prefetch.Lines(CachedBlock.Content(block) + block->TrailersAt + distance, 3 * Prefetch.LineBytes);
+        return distance;
+    }
+
+    /// <summary>True: all keys of a block lie before this one.</summary>
+    public bool EndsBefore(int number, ReadOnlySpan<byte> key) => _index!.Separator(number).SequenceCompareTo(key) < 0;
+
     /// <summary>The first block that can have an entry at or after (key, trailer); <see cref="BlockCount"/>: none.</summary>
     public int FindBlock(ReadOnlySpan<byte> key, ulong trailer) => _index!.Find(key, trailer);
 
