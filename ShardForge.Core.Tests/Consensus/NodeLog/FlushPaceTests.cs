@@ -29,6 +29,16 @@ public sealed class FlushPaceTests
         Assert.That(pace.Awake.TotalMicroseconds, Is.EqualTo(awake).Within(1));
     }
 
+    [TestCase(5, 0, TestName = "Nobody_is_waited_for_where_a_flush_costs_nothing")]
+    [TestCase(1_000, 500, TestName = "Returning_writers_have_half_a_flush")]
+    [TestCase(1_000_000, 2_000, TestName = "The_wait_for_returning_writers_has_a_bound")]
+    public void Patience(int flush, int patience)
+    {
+        FlushPace pace = NewPace();
+        Note(pace, batches: 100, records: 4, flush, apart: flush + 50);
+        Assert.That(pace.Patience.TotalMicroseconds, Is.EqualTo(patience).Within(1));
+    }
+
     [Test]
     public void Many_fast_writers_wait_for_each_other()
     {

@@ -43,6 +43,12 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
     /// <summary>The longest time awake, in shortest pauses: beyond that a wake-up is a small part of the writer's time.</summary>
     private const int LongestAwake = 2;
 
+    /// <summary>Writers that need longer do better to work while the others are flushed.</summary>
+    private const double PatienceInFlushes = 0.5;
+
+    /// <summary>In shortest pauses: one flush that hung must not make the next ones wait.</summary>
+    private const int LongestPatience = 20;
+
     /// <summary>Weight of the latest batch in the means.</summary>
     private const double Weight = 1 / 8.0;
 
@@ -59,6 +65,10 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
 
     /// <summary>How long to stay awake after a batch, where no record waits; mostly zero.</summary>
     public TimeSpan Awake => _records < BatchMin && _promptShare > 0.5 ? TimeSpan.FromSeconds(AwakeTicks / ticksPerSecond) : default;
+
+    /// <summary>How long to wait for <see cref="ReturningWriters"/>; zero where a flush costs too little for that.</summary>
+    public TimeSpan Patience => 2 * _flushTicks < _shortestTicks ? default
+        : TimeSpan.FromSeconds(Math.Min(PatienceInFlushes * _flushTicks, LongestPatience * _shortestTicks) / ticksPerSecond);
 
     private double AwakeTicks => Math.Min(_flushTicks, LongestAwake * _shortestTicks);
 

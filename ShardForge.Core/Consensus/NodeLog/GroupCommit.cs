@@ -9,10 +9,13 @@ namespace ShardForge.Consensus.NodeLog;
 /// bytes).</remarks>
 internal sealed class GroupCommit : DeferredWakes.IWakeable
 {
+    private static readonly TimeSpan s_awakeMax = TimeSpan.FromMicroseconds(200), s_nap = TimeSpan.FromMicroseconds(10);
+
     private readonly object _gate = new();                                  // a monitor: the log thread waits on it
     private List<PendingRecord> _waiting = [];
     private long _waitingBytes;
     private int _companionCount;
+    private volatile int _writerCount;
     private bool _isWoken, _isSleeping;
     private GroupCommitState _state;
     private Exception? _failure;
@@ -23,6 +26,9 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
     /// <summary>Of the log thread: how many of the records that it has taken came behind another one of the same writer. It counts them
     /// off.</summary>
     public int TakenCompanionCount { get; set; }
+
+    /// <summary>Whose records wait here.</summary>
+    public int WriterCount => _writerCount;
 
     public Exception? Failure => Volatile.Read(ref _failure);
 
@@ -54,6 +60,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
 
             bool followsOwn = DeferredWakes.Holds(this);
             _companionCount += followsOwn ? records.Length : records is [{ JointCount: > 0 }, ..] ? records.Length - 1 : 0;
+            _writerCount = _waiting.Count - _companionCount;
             if (!followsOwn && !DeferredWakes.TryDefer(this))
                 WakeForWorkLocked();
         }
@@ -84,7 +91,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
             if (_isSleeping)
                 Monitor.Wait(_gate, patience);
             _isWoken = _isSleeping = false;
-            (TakenCompanionCount, _companionCount) = (TakenCompanionCount + _companionCount, 0);
+            (TakenCompanionCount, _companionCount, _writerCount) = (TakenCompanionCount + _companionCount, 0, 0);
             if (_waiting.Count == 0)
                 return false;
             records.AddRange(_waiting);
@@ -101,6 +108,23 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         long begun = Stopwatch.GetTimestamp();
         while (WaitingBytes == 0 && Stopwatch.GetElapsedTime(begun) < longest)
             Thread.Yield();
+    }
+
+    /// <summary>For the log thread: waits until so many writers are here. It sleeps only where it has the time to oversleep.</summary>
+    /// <returns>False: they were not here in time.</returns>
+    public bool WaitForWriters(int count, TimeSpan patience)
+    {
+        for (long begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun) < patience;)
+        {
+            if (_writerCount >= count)
+                return true;
+            if (patience > s_awakeMax)
+                ShortSleep.For(s_nap);
+            else
+                Thread.Yield();
+        }
+
+        return false;
     }
 
     /// <summary>For the log thread, when it can write nothing: waits for <see cref="Wake"/>, a kill, or so long.</summary>

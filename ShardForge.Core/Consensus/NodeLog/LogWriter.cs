@@ -10,7 +10,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// Invariants: <c>durable</c> is the end of the last flushed batch and never goes back; a segment is left only when its last batch is
 /// durable, so the next batch's promise can always name all that is before it (R29).
 /// <para>Where many write, it lets more records come for a moment before it writes: <see cref="FlushPace"/>. Not for groups of one
-/// member: no answers travel there, and the writers would idle.</para>
+/// member: no answers travel there, and the writers would idle. There it waits for <see cref="ReturningWriters"/>.</para>
 /// <para>A write that meets a full disk is tried again; appends are refused meanwhile (R34). After any other error of a write, or one of a
 /// flush, nothing is written any more (R35): the kernel may have dropped the pages, and a second flush could succeed without them.</para>
 /// </remarks>
@@ -31,9 +31,10 @@ internal sealed partial class LogWriter
     private readonly List<TaskCompletionSource> _due = [];
     private readonly LogBatch _batch = new();
     private readonly FlushPace _pace;
+    private readonly ReturningWriters _returning = new();
     private readonly Thread _thread;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private int _cachedCountMax = CachedCountMin;
+    private int _cachedCountMax = CachedCountMin, _expectedCount;
     private List<PendingRecord> _work = [], _rest = [];
     private LogSegment _current;
     private long _offset, _batchNumber;
@@ -140,7 +141,7 @@ internal sealed partial class LogWriter
 
             bool idles = _owesPromise && _options.IdleDelay != Timeout.InfiniteTimeSpan;
             bool came = _queue.Take(_work, _work.Count > 0 ? TimeSpan.Zero : idles ? _options.IdleDelay : Timeout.InfiniteTimeSpan);
-            if (came && _pace.Gathers(_work.Count) && _work.Exists(static record => record.Owner.LoneConfiguration is null))
+            if (came && _pace.Gathers(_work.Count) && HasReplicatedWork())
             {
                 ShortSleep.For(_pace.Pause);
                 _queue.Take(_work, TimeSpan.Zero);
@@ -153,10 +154,15 @@ internal sealed partial class LogWriter
             else if (idles && !came)
                 WriteIdlePromise();
             Trim();
-            if (came && Environment.ProcessorCount > 1)
+            if (_expectedCount > 0)
+                _returning.Note(_queue.WaitForWriters(_expectedCount, _pace.Patience));
+            else if (came && Environment.ProcessorCount > 1)
                 _queue.StayAwake(_pace.Awake);
+            _expectedCount = 0;
         }
     }
+
+    private bool HasReplicatedWork() => _work.Exists(static record => record.Owner.LoneConfiguration is null);
 
     private void WriteBatch()
     {
@@ -173,7 +179,10 @@ internal sealed partial class LogWriter
             long begun = Stopwatch.GetTimestamp();
             WriteAndFlush();
             _options.Instruments.LogFlushed(begun);
-            _pace.Note(Math.Max(1, _batch.Placed.Count - _queue.TakenCompanionCount), begun, Stopwatch.GetTimestamp());
+            int writerCount = Math.Max(1, _batch.Placed.Count - _queue.TakenCompanionCount);
+            _pace.Note(writerCount, begun, Stopwatch.GetTimestamp());
+            if (_rest.Count == 0 && !HasReplicatedWork())
+                _expectedCount = _returning.Expect(writerCount, _queue.WriterCount);
             _queue.TakenCompanionCount = 0;
             Complete();
             _owesPromise = true;

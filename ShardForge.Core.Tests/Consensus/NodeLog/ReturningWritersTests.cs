@@ -1,0 +1,41 @@
+using ShardForge.Consensus.NodeLog;
+
+namespace ShardForge.Tests.Consensus.NodeLog;
+
+/// <summary>When the log thread waits for those whom it has just told.</summary>
+public sealed class ReturningWritersTests
+{
+    [TestCase(1, 0, 0, TestName = "Nobody_is_expected_beside_a_lone_writer")]
+    [TestCase(1, 1, 2, TestName = "Two_writers_that_take_turns_are_brought_together")]
+    [TestCase(16, 0, 16, TestName = "Writers_that_share_a_flush_stay_together")]
+    public void Expected(int told, int waiting, int expected) =>
+        Assert.That(new ReturningWriters().Expect(told, waiting), Is.EqualTo(expected));
+
+    [Test]
+    public void Writers_that_do_not_come_back_are_seldom_waited_for_and_always_again_once_they_do()
+    {
+        ReturningWriters writers = new();
+        Assert.That(CountWaits(writers, static _ => false), Is.InRange(10, 50));
+        Assert.That(CountWaits(writers, static _ => true), Is.GreaterThan(9_700));
+    }
+
+    [Test]
+    public void Waits_end_where_every_second_one_is_in_vain() =>
+        Assert.That(CountWaits(new ReturningWriters(), static wait => wait % 2 == 0), Is.LessThan(100));
+
+    [Test]
+    public void A_rare_miss_costs_a_few_batches() =>
+        Assert.That(CountWaits(new ReturningWriters(), static wait => wait % 50 != 0), Is.GreaterThan(9_000));
+
+    private static int CountWaits(ReturningWriters writers, Func<int, bool> comeInTime)
+    {
+        int count = 0;
+        for (int batch = 0; batch < 10_000; batch++)
+        {
+            if (writers.Expect(told: 4, waiting: 4) > 0)
+                writers.Note(comeInTime(count++));
+        }
+
+        return count;
+    }
+}
