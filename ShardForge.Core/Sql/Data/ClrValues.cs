@@ -193,9 +193,9 @@ internal static class ClrValues
             return ToArray(element, value.Array, context);
         return type.Format switch
         {
-            TextFormat => value.Text,
-            BooleanFormat => value.Boolean,
             IntegerFormat => type.Length switch { 2 => (object)(short)value.Integer, 4 => (int)value.Integer, _ => value.Integer },
+            BooleanFormat => value.Boolean,
+            TextFormat => value.Text,
             OidFormat => (uint)value.Integer,
             FloatFormat => type == SqlTypes.Float4 ? (object)(float)value.Float : value.Float,
             NumericFormat => ToDecimal(value.Numeric),

@@ -101,7 +101,14 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool TryAddSmall(SqlNumeric left, SqlNumeric right, out SqlNumeric sum)
     {
-        bool areSmall = TryAlign(ref left, ref right);
+        bool areSmall = ReferenceEquals(left.Reference, right.Reference) && left.Reference is Scale;
+        if (!areSmall)
+        {
+            // By copies: what a call gets the address of cannot stay in registers.
+            (SqlNumeric first, SqlNumeric second) = (left, right);
+            (areSmall, left, right) = (TryAlign(ref first, ref second), first, second);
+        }
+
         sum = new SqlNumeric(unchecked(left.Bits + right.Bits), left.Reference);
         return areSmall && ((left.Bits ^ sum.Bits) & (right.Bits ^ sum.Bits)) >= 0;
     }

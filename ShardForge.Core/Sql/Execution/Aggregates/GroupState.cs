@@ -24,17 +24,18 @@ internal sealed class GroupState
 
     public void Add(SqlValue[] row, StatementRun run)
     {
-        for (int i = 0; i < _calls.Length; i++)
+        (AggregateCall[] calls, Accumulator[] accumulators, EvaluationContext context) = (_calls, _accumulators, run.Context);
+        for (int i = 0; i < calls.Length; i++)
         {
-            AggregateCall call = _calls[i];
+            AggregateCall call = calls[i];
             if (call.Filter is { } filter && filter.Evaluate(row, run) is not { IsNull: false, Boolean: true })
                 continue;
-            if (!call.IsPlain)
-                _memory!.Add(i, _number, row);
+            if (_memory is not null && !call.IsPlain)
+                _memory.Add(i, _number, row);
             else if (call.OnlyArgument is { } only)
-                _accumulators[i].Add([only.Evaluate(row, run)], run.Context);
+                accumulators[i].Add(only.Evaluate(row, run), context);
             else
-                _accumulators[i].Add([], run.Context);
+                accumulators[i].Add([], context);
         }
     }
 

@@ -26,12 +26,19 @@ internal sealed class KeyTable(BoundExpression[] keys)
     /// <returns>Null: its key was not added.</returns>
     public int? Find(SqlValue[] row, StatementRun run)
     {
-        ulong hash = 0;
         for (int i = 0; i < keys.Length; i++)
+            keys[i].Evaluate(row, run).CopyTo(ref Key[i]);
+        return FindKey();
+    }
+
+    /// <summary>The same of what is in <see cref="Key"/>.</summary>
+    public int? FindKey()
+    {
+        SqlValue[] key = Key;
+        ulong hash = 0;
+        for (int i = 0; i < key.Length; i++)
         {
-            SqlValue value = keys[i].Evaluate(row, run);
-            value.CopyTo(ref Key[i]);
-            uint part = value.IsNull ? 1 : (uint)_formats[i].Hash(value);
+            uint part = key[i].IsNull ? 1 : (uint)_formats[i].Hash(key[i]);
             hash = unchecked((BitOperations.RotateLeft(hash, 29) ^ part) * 0x9E37_79B9_7F4A_7C15);
         }
 

@@ -36,13 +36,13 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
     private sealed class Sink(ProbeStage stage, RowSink next, StatementRun run) : PassingSink(next)
     {
         private readonly SqlValue[] _key = new SqlValue[stage.Join.Keys.Length];
+        private readonly DenseJoinTable? _dense = stage._dense;
+        private readonly BoundExpression? _denseKey = stage._dense is null ? null : stage.Join.Keys[0];
         private readonly bool _hasConditions = stage.Join.Conditions.Count > 0;
 
         public override void Add(SqlValue[] row)
         {
-            bool isMatched = stage._dense is { } dense
-                ? dense.TryCopyTo(stage.Join.Keys[0].Evaluate(row, run), row) && TryPass(row)
-                : PassAll(row);
+            bool isMatched = _dense is null ? PassAll(row) : _dense.TryCopyTo(_denseKey!.Evaluate(row, run), row) && TryPass(row);
             if (isMatched || !stage.Join.KeepsProbe)
                 return;
             foreach (int place in stage.Build.Places)

@@ -87,7 +87,12 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
     {
         private readonly RowSink _sink = sink ?? (program.Stage ?? CollectStage.Instance).Begin(program.Run);
         private readonly SqlValue[] _row = [.. program.Seed];
-        private readonly Halves _decoders = program.Split;
+        private readonly RowDecoder _first = program.Split.First;
+        private readonly RowDecoder? _rest = program.Split.Rest;
+        private readonly BoundExpression[] _filter = program.Filter;
+        private readonly StatementRun _run = program.Run;
+        private readonly CancellationToken _cancellation = program.Run.Cancellation;
+        private readonly bool _givesEntries = program.Stage is null;
 
         /// <summary>Entries that were read into it on this node.</summary>
         public int Count { get; private set; }
@@ -104,17 +109,17 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
         {
-            program.Run.Cancellation.ThrowIfCancellationRequested();
+            _cancellation.ThrowIfCancellationRequested();
             Count++;
-            _decoders.First.Read(key, value, _row);
-            foreach (BoundExpression condition in program.Filter)
+            _first.Read(key, value, _row);
+            foreach (BoundExpression condition in _filter)
             {
-                if (condition.Evaluate(_row, program.Run) is not { IsNull: false, Boolean: true })
+                if (condition.Evaluate(_row, _run) is not { IsNull: false, Boolean: true })
                     return;
             }
 
-            _decoders.Rest?.Read(key, value, _row);
-            _sink.Add(program.Stage is null ? [SqlValue.From(key.ToArray()), SqlValue.From(value.ToArray())] : _row);
+            _rest?.Read(key, value, _row);
+            _sink.Add(_givesEntries ? [SqlValue.From(key.ToArray()), SqlValue.From(value.ToArray())] : _row);
         }
 
         public void NoteRest(ReadOnlyMemory<byte>? lowestKey) => Rest = lowestKey;

@@ -12,6 +12,7 @@ internal sealed class FunctionValue : BoundExpression
     private readonly ResolvedFunction _resolved;
     private readonly FunctionBody _body;
     private readonly BoundExpression[] _arguments;
+    private readonly BoundExpression? _first, _second;      // where one or two are computed
 
     // A NULL that is written in the statement decides before anything else is computed, and so before it can fail.
     private readonly bool _isNull;
@@ -23,6 +24,8 @@ internal sealed class FunctionValue : BoundExpression
         _body = resolved.Function.Bind(resolved.Arguments);
         _arguments = arguments;
         _isNull = Function.IsStrict && Array.Exists(arguments, IsAlwaysNull);
+        if (!_isNull && arguments.Length <= 2)
+            (_first, _second) = (arguments.ElementAtOrDefault(0), arguments.ElementAtOrDefault(1));
     }
 
     private static bool IsAlwaysNull(BoundExpression value) =>
@@ -38,21 +41,18 @@ internal sealed class FunctionValue : BoundExpression
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        if (_isNull)
-            return SqlValue.Null;
-        switch (_arguments.Length)
+        if (_second is { } second)
         {
-            case 1:
-                SqlValue only = _arguments[0].Evaluate(row, run);
-                return only.IsNull && Function.IsStrict ? SqlValue.Null : Call(new ReadOnlySpan<SqlValue>(in only), run);
-            case 2:
-                InlineArray2<SqlValue> two = default;
-                two[0] = _arguments[0].Evaluate(row, run);
-                two[1] = _arguments[1].Evaluate(row, run);
-                return Function.IsStrict && (two[0].IsNull || two[1].IsNull) ? SqlValue.Null : Call(two, run);
-            default:
-                return EvaluateMany(row, run);
+            InlineArray2<SqlValue> two = default;
+            two[0] = _first!.Evaluate(row, run);
+            two[1] = second.Evaluate(row, run);
+            return (two[0].IsNull || two[1].IsNull) && Function.IsStrict ? SqlValue.Null : Call(two, run);
         }
+
+        if (_first is null)
+            return _isNull ? SqlValue.Null : EvaluateMany(row, run);
+        SqlValue only = _first.Evaluate(row, run);
+        return only.IsNull && Function.IsStrict ? SqlValue.Null : Call(new ReadOnlySpan<SqlValue>(in only), run);
     }
 
     private SqlValue EvaluateMany(SqlValue[] row, StatementRun run)

@@ -13,6 +13,9 @@ internal abstract class Accumulator
 
     public abstract void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context);
 
+    /// <summary>The same with one argument, which comes in registers.</summary>
+    public virtual void Add(SqlValue argument, EvaluationContext context) => Add([argument], context);
+
     /// <summary>Takes in the rows of another one of the same aggregate, as if they came now. That one stays as it is.</summary>
     public virtual void Append(Accumulator later) => throw new NotSupportedException();
 

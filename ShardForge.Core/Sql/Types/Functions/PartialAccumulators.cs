@@ -26,6 +26,8 @@ internal sealed class RowCount : PartialAccumulator
     public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) =>
         Count += arguments.IsEmpty || !arguments[0].IsNull ? 1 : 0;
 
+    public override void Add(SqlValue argument, EvaluationContext context) => Count += argument.IsNull ? 0 : 1;
+
     public override void Merge(long count, SqlValue partial) => Count += count;
 
     public override SqlValue GetResult() => SqlValue.From(Count);
@@ -36,15 +38,28 @@ internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValu
 {
     private SqlNumeric _sum = SqlNumeric.Zero;
     private SqlValue _small = SqlValue.From(SqlNumeric.Zero);       // of the last values; goes to the sum before it needs an allocation
+    private long _integers;                                         // the same for integers
 
-    public override SqlValue Partial => SqlValue.From(_sum + _small.Numeric);
+    public override SqlValue Partial => SqlValue.From(_sum + (isOfIntegers ? SqlNumeric.From(_integers) : _small.Numeric));
 
-    public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
+    public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) => Add(arguments[0], context);
+
+    public override void Add(SqlValue argument, EvaluationContext context)
     {
-        if (arguments[0].IsNull)
+        if (argument.IsNull)
             return;
         Count++;
-        SqlNumeric value = isOfIntegers ? SqlNumeric.From(arguments[0].Integer) : arguments[0].Numeric;
+        long total = unchecked(_integers + argument.Integer);
+        if (!isOfIntegers)
+            AddNumeric(argument.Numeric);
+        else if (((_integers ^ total) & (argument.Integer ^ total)) >= 0)
+            _integers = total;
+        else
+            (_sum, _integers) = (_sum + SqlNumeric.From(_integers), argument.Integer);
+    }
+
+    private void AddNumeric(SqlNumeric value)
+    {
         if (SqlNumeric.TryAddSmall(_small.Numeric, value, out SqlNumeric total))
             SqlValue.From(total).CopyTo(ref _small);
         else
