@@ -90,7 +90,7 @@ public sealed class PureChangeTests
 
     [Test]
     public async Task A_statement_after_a_first_savepoint_sees_what_was_committed_since(
-        [Values("read committed", "repeatable read")] string level)
+        [Values("read committed", "repeatable read", "serializable")] string level)
     {
         await using ShardForgeCluster node = await OpenAsync();
         await using ShardForgeConnection own = await node.Sql.OpenConnectionAsync(), other = await node.Sql.OpenConnectionAsync();
@@ -100,6 +100,10 @@ public sealed class PureChangeTests
         await AnswerAsync(other, "insert into t values (1)");
 
         Assert.That(await AnswerAsync(own, "select id from t"), Is.EqualTo("id integer\n1"));
+        await AnswerAsync(own, "rollback to s");
+        await AnswerAsync(own, "savepoint later");
+        await AnswerAsync(other, "delete from t");
+        Assert.That(await AnswerAsync(own, "select count(*) from t"), Does.EndWith(level == "read committed" ? "0" : "1"));
     }
 
     [Test]

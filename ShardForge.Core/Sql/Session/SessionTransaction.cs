@@ -22,6 +22,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 {
     private readonly List<(string Name, Action Undo)> _savepoints = [];
     private int _openParts;
+    private bool _hasOnlySavepoints;        // it is used, but its snapshot is still that of the next statement
     private Action? _restoreSession;
 
     public TransactionStatus Status { get; private set; }
@@ -95,7 +96,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     }
 
     /// <summary>What <see cref="GetStoreAsync"/> would give, where that has nothing to do; else null.</summary>
-    public TransactionStore? ReadyStore => IsUsed && Store is { Schema: null } ? Store : null;
+    public TransactionStore? ReadyStore => IsUsed && !_hasOnlySavepoints && Store is { Schema: null } ? Store : null;
 
     /// <summary>The store for the next statement. Only one that <paramref name="beginsNow"/> may read at the start of a new one.</summary>
     public async ValueTask<TransactionStore> GetStoreAsync(bool beginsNow, CancellationToken cancellationToken)
@@ -104,11 +105,11 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         TransactionStore store = await OpenAsync(cancellationToken).ConfigureAwait(false);
         if (isNew && store is CommittedStore committed)
             committed.IsFresh = beginsNow;
-        if (!isNew && !IsUsed && store is SnapshotStore)
+        if (!isNew && (!IsUsed || _hasOnlySavepoints) && store is SnapshotStore)
             store.Transaction.MoveTo(await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
         if (store.Schema is { } schema)
             await schema.SettleAsync(cancellationToken).ConfigureAwait(false);
-        IsUsed = true;
+        (IsUsed, _hasOnlySavepoints) = (true, false);
         return store;
     }
 
@@ -207,7 +208,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// <summary>Keys of the user's, read and written in the same transaction.</summary>
     public ClientTransaction ShareWithKeys()
     {
-        IsUsed = true;
+        (IsUsed, _hasOnlySavepoints) = (true, false);
         return Store!.Transaction;
     }
 
@@ -216,7 +217,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         _restoreSession?.Invoke();
         _restoreSession = null;
-        IsUsed = IsReadOnly = ReadsPast = false;
+        IsUsed = IsReadOnly = ReadsPast = _hasOnlySavepoints = false;
         Store?.Transaction.Rollback();
         Store = null;
         _savepoints.Clear();
@@ -229,7 +230,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public async ValueTask SetSavepointAsync(string name, CancellationToken cancellationToken)
     {
         RequireBlock("SAVEPOINT");
+        bool comesFirst = !IsUsed || _hasOnlySavepoints;
         TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
+        _hasOnlySavepoints = comesFirst;
         bool wasReadOnly = IsReadOnly;
         _savepoints.Add((name, store.SetSavepoint() + session.Remember() + session.Cursors.SetSavepoint() + (() => IsReadOnly = wasReadOnly)));
     }
