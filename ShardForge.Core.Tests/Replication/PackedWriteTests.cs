@@ -1,4 +1,6 @@
 using ShardForge.Replication;
+using ShardForge.Routing;
+using ShardForge.Transactions;
 using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
@@ -42,6 +44,22 @@ internal sealed class PackedWriteTests
 
         Assert.That((await RunAsync(shard, Packed())).Status, Is.EqualTo(ShardStatus.WrongShard));
         Assert.That((await RunAsync(shard, Put("a", "plain"))).Status, Is.EqualTo(ShardStatus.Ok));
+    }
+
+    [Test]
+    public async Task R58_After_a_split_its_values_follow_as_a_batch_over_both_shards()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        ShardMap before = node.Node.Transactions.Router.Maps.Current!;
+        string[] keys = ["a", "b", "c"];
+        await node.SplitShardAsync(before.Shards[0].Shard.Value, keys.Max(key => (int)before.PartitionRule.SlotOf(Bytes(key)).Value));
+
+        BulkWrites writes = new(node.Node.Transactions);
+        await writes.AddAsync(Packed().Packed!, before.Shards[0], CancellationToken.None);
+        await writes.FlushAsync(CancellationToken.None);
+
+        foreach (string key in keys)
+            Assert.That(await node.GetAsync(Bytes(key)), Is.EqualTo(Bytes("p")), key);
     }
 
     private static async Task<ulong> NowAsync(ScriptedShard shard) =>
