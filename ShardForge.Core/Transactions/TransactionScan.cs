@@ -59,15 +59,10 @@ internal sealed class TransactionScan(
         if (options.Limit == 0 || range.Keys.IsEmpty)
             yield break;
         reads.HasRead = true;
-        SortedMap own = writes.Current;
-        MergedScan scan = new(context.Router, new ScanSettings(transaction.StartDeadline, context.Limits.ScanPageBytesMax));
-        bool hasOwn = own.HasAny(range.Keys);
         long left = options.Limit ?? long.MaxValue;
-        int pageEntries = (int)Math.Min(TransactionContext.PageEntriesMax, Math.Max(left, hasOwn ? own.Count : 0));
-        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries =
-            scan.RunAsync(range, _ => new(transaction.Start), options.Reverse, pageEntries, cancellationToken);
-        if (hasOwn)
-            entries = OwnWritesMerge.RunAsync(entries, own, range, options);
+        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = options.ReadsInPlace && transaction.IsInTime
+            ? context.Reads.ScanAsync(range, transaction.Start, writes.Current, options, cancellationToken)
+            : AskAsync(range, options, cancellationToken);
         await foreach (KeyValuePair<byte[], byte[]> entry in entries.ConfigureAwait(false))
         {
             transaction.CheckOpen();
@@ -76,6 +71,18 @@ internal sealed class TransactionScan(
                 yield break;
             transaction.CheckOpen();
         }
+    }
+
+    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> AskAsync(
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
+    {
+        SortedMap own = writes.Current;
+        MergedScan scan = new(context.Router, new ScanSettings(transaction.StartDeadline, context.Limits.ScanPageBytesMax));
+        bool hasOwn = own.HasAny(range.Keys);
+        int pageEntries = Math.Min(TransactionContext.PageEntriesMax, Math.Max(options.Limit ?? int.MaxValue, hasOwn ? own.Count : 0));
+        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries =
+            scan.RunAsync(range, _ => new(transaction.Start), options.Reverse, pageEntries, cancellationToken);
+        return hasOwn ? OwnWritesMerge.RunAsync(entries, own, range, options) : entries;
     }
 
     // It is validated at the commit: the caller may use its memory again after the scan.

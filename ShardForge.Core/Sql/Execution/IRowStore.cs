@@ -12,6 +12,9 @@ internal interface IRowStore
     /// <summary>The same snapshot, for reading definitions.</summary>
     IRowStore ForCatalog() => this;
 
+    /// <summary>The same snapshot, for a reader that goes through a range to its end, and reads nothing else from it.</summary>
+    IRowStore ForAllOf(PlacedRange range) => this;
+
     /// <summary>Reads a key that every statement reads.</summary>
     ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken) => GetOneAsync(key.Key, cancellationToken);
 

@@ -19,8 +19,21 @@ internal sealed class SerializableStore(ClientTransaction transaction, Operation
     {
         _hasPlanned = true;
         Transaction.PinSnapshot();
-        return new CommittedStore(Transaction, Operation, engine.Client, SnapshotUse.Transaction);
+        return Unchecked();
     }
+
+    /// <summary>The range counts as read from now on, so programs may run over it.</summary>
+    public IRowStore ForAllOf(PlacedRange range)
+    {
+        if (!Transaction.IsInTime)
+            return this;
+        Transaction.KeepUnchanged(range);
+        return Unchecked();
+    }
+
+    public override IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
+        Transaction.ScanAsync(range, options with { ReadsInPlace = true }, cancellationToken);
 
     public override async ValueTask PrepareCommitAsync(StoreClient client, CancellationToken cancellationToken)
     {
@@ -31,6 +44,8 @@ internal sealed class SerializableStore(ClientTransaction transaction, Operation
             Transaction.KeepUnchanged(version);
         await base.PrepareCommitAsync(client, cancellationToken).ConfigureAwait(false);
     }
+
+    private CommittedStore Unchecked() => new(Transaction, Operation, engine.Client, SnapshotUse.Transaction);
 
     private async ValueTask PassOtherChangesAsync(CancellationToken cancellationToken)
     {

@@ -17,10 +17,11 @@ internal static class ProgramScans
     public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(RowProgram program, PlacedRange range)
     {
         StatementRun run = program.Run;
-        bool mayCompute = range.Slots == SlotRange.All && run.Store.TryCompute(range.Keys, program, run.Cancellation) is not null;
+        IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
+        bool mayCompute = range.Slots == SlotRange.All && store.TryCompute(range.Keys, program, run.Cancellation) is not null;
         RowProgram.Page page = new(program);
         IAsyncEnumerable<IScanResult>? rest = null;
-        IRowStore store = mayCompute ? run.Store.Freeze() ?? run.Store : run.Store;
+        store = mayCompute ? store.Freeze() ?? store : store;
         long count = 0;
         await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, mayCompute ? s_first : s_all, run.Cancellation)
             .ConfigureAwait(false))
