@@ -18,6 +18,9 @@ internal sealed class SnapshotReads(TransactionContext context)
     // Some dozen for each shard.
     private const int BatchKeysMax = 256;
 
+    // Each costs a request to every shard.
+    private const int OwnWritesOfProgramMax = 32;
+
     private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax);
 
     /// <summary>False: not known here and now. <paramref name="readAt"/>: <see cref="Timestamp.Max"/> for the newest value.</summary>
@@ -108,6 +111,37 @@ internal sealed class SnapshotReads(TransactionContext context)
     public IAsyncEnumerable<IScanResult> ComputeAsync(
         KeyRange range, Timestamp readAt, IScanProgram program, CancellationToken cancellationToken) =>
         new ComputedScan(context.Router, _settings, readAt, program).RunAsync(range, cancellationToken);
+
+    /// <summary>The same with a transaction's own writes: it runs over what lies between them, and over each of them here.</summary>
+    /// <returns>Null: they are too many.</returns>
+    public IAsyncEnumerable<IScanResult>? TryCompute(
+        KeyRange range, Timestamp readAt, SortedMap own, IScanProgram program, CancellationToken cancellationToken) =>
+        own.In(range, reverse: false).Take(OwnWritesOfProgramMax + 1).ToArray() is { Length: <= OwnWritesOfProgramMax } writes
+            ? ComputeAroundAsync(range, readAt, writes, program, cancellationToken) : null;
+
+    private async IAsyncEnumerable<IScanResult> ComputeAroundAsync(
+        KeyRange rest, Timestamp readAt, SortedMapEntry[] writes, IScanProgram program,
+        [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        for (int i = 0; ; i++)
+        {
+            if ((i < writes.Length ? KeyRange.Between(rest.Start, writes[i].Key) : rest) is { IsEmpty: false } stored)
+            {
+                await foreach (IScanResult page in ComputeAsync(stored, readAt, program, cancellationToken).ConfigureAwait(false))
+                    yield return page;
+            }
+
+            if (i == writes.Length)
+                yield break;
+            rest = MergedScan.Behind(rest, writes[i].Key, reverse: false);
+            if (writes[i].Value is not { } value)
+                continue;
+            IScanResult written = program.Begin();
+            written.Add(writes[i].Key, value);
+            written.Complete();
+            yield return written;
+        }
+    }
 
     private async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, Timestamp readAt, bool reverse, int? limit, [EnumeratorCancellation] CancellationToken cancellationToken)

@@ -38,7 +38,8 @@ internal interface IScanResult
     /// <summary>For the node that sent the program; null: the program has failed, and that node is to meet the error itself.</summary>
     byte[]? TryEncode() => null;
 
-    /// <summary>Told before the result is shown: no later result of the scan is made of a key below this one; null: it is the last.</summary>
+    /// <summary>Told before the result is shown: no later result of the scan is made of a key below this one; null, or not told: none
+    /// is made of a key below any that was read so far.</summary>
     void NoteRest(ReadOnlyMemory<byte>? lowestKey)
     {
     }

@@ -248,8 +248,10 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
         _reads.ScanAsync(range, _readAt, Own, options, cancellationToken);
 
+    /// <remarks>Own writes count only where they are frozen: others may be younger than the scan that goes on by a program.</remarks>
     public override IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) =>
-        Own.HasAny(range) ? null : _reads.ComputeAsync(range, _readAt, program, cancellationToken);
+        !Own.HasAny(range) ? _reads.ComputeAsync(range, _readAt, program, cancellationToken)
+        : _frozen is null ? null : _reads.TryCompute(range, _readAt, _frozen, program, cancellationToken);
 
     public override ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         GetToWriteAsync(keys, int.MaxValue, cancellationToken);

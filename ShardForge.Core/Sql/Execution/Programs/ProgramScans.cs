@@ -18,10 +18,10 @@ internal static class ProgramScans
     {
         StatementRun run = program.Run;
         IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
+        store = store.Freeze() ?? store;
         bool mayCompute = range.Slots == SlotRange.All && store.TryCompute(range.Keys, program, run.Cancellation) is not null;
         RowProgram.Page page = new(program);
         IAsyncEnumerable<IScanResult>? rest = null;
-        store = mayCompute ? store.Freeze() ?? store : store;
         long count = 0;
         await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, mayCompute ? s_first : s_all, run.Cancellation)
             .ConfigureAwait(false))
