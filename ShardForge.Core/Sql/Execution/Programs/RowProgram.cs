@@ -53,12 +53,17 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
     // The columns that the filter reads, and those that are decoded only for rows that have passed it.
     private Halves SplitDecoder()
     {
-        StoredField[] later = Filter.Length == 0 ? [] : Array.FindAll(Decoder.Stored, stored => !IsFilteredBy(stored));
-        return later.Length == 0 ? new(Decoder, Rest: null)
-            : new(Decoder with { Stored = Array.FindAll(Decoder.Stored, IsFilteredBy) }, new RowDecoder(Decoder.PrefixBytes, [], later));
+        if (Filter.Length == 0)
+            return new(Decoder, Rest: null);
+        bool isKeyFirst = Array.Exists(Decoder.Key, each => IsFilteredBy(each.Place));
+        StoredField[] first = Array.FindAll(Decoder.Stored, each => IsFilteredBy(each.Place));
+        StoredField[] later = Array.FindAll(Decoder.Stored, each => !IsFilteredBy(each.Place));
+        RowDecoder rest = new(Decoder.PrefixBytes, isKeyFirst ? [] : Decoder.Key, later);
+        return rest is { Key: [], Stored: [] } ? new(Decoder, Rest: null)
+            : new(Decoder with { Key = isKeyFirst ? Decoder.Key : [], Stored = first }, rest);
     }
 
-    private bool IsFilteredBy(StoredField stored) => Array.Exists(Filter, each => SlotFinder.Any(each, place => place == stored.Place));
+    private bool IsFilteredBy(int place) => Array.Exists(Filter, each => SlotFinder.Any(each, read => read == place));
 
     private byte[]? TryEncodeFilter(BoundExpression[] filter) =>
         ProgramCodec.TryEncode(new RowProgram(Decoder, filter, CollectStage.Instance, Seed, Run), CollectStage.Instance);
