@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
@@ -9,14 +10,15 @@ namespace ShardForge.Mvcc;
 /// <remarks>
 /// Versions of a key lie newest first, so the visible one is the first at or below the timestamp. Forward: step over the newer ones, and
 /// over the older ones to the next key; a key with many versions is left by a seek instead. In reverse a step back lands on the previous
-/// key's oldest version: seek forward from there to the visible one, then back before the key's prefix (R24).
+/// key's oldest version: go on to the key before, with a copy of the last version that was visible. Where there are many, seek forward to
+/// the visible one, then back before the key's prefix (R24).
 /// <para>Where nothing but deleted keys comes for a while, it looks whether they lie in a <see cref="VacantRange"/>, and goes on behind
 /// that. A long scan forward takes most of its versions from <see cref="VersionsAhead"/>.</para>
 /// </remarks>
 internal sealed class MvccCursor : IDisposable
 {
-    // A step costs about a tenth of a seek, so this is where a seek begins to pay.
-    private const int StepsBeforeSeek = 8;
+    // A step costs about a tenth of a seek, so this is where a seek begins to pay. A step back costs more.
+    private const int StepsBeforeSeek = 8, StepsBackBeforeSeek = 3;
 
     // Deleted keys in a row, after each of which a look for a vacant range costs little beside the steps; and after which somebody should
     // look how many more there are.
@@ -35,6 +37,7 @@ internal sealed class MvccCursor : IDisposable
     private int _userKeyBytes;      // -1: not taken out of the engine key yet
     private int _headerBytes;
     private State _state;
+    private ArrayBufferWriter<byte>? _copied;       // in reverse: the current version
     private VersionsAhead _ahead;   // while it is on a version, that is the current one, and _key is not
 
     private enum State : byte
@@ -93,7 +96,7 @@ internal sealed class MvccCursor : IDisposable
     /// </summary>
     public byte[]? UnknownVacancy => _hasUnknownVacancy ? _absentFrom[.._absentFromBytes] : null;
 
-    private ReadOnlySpan<byte> Version => _ahead.IsOnVersion ? _ahead.Current.Value : _versions.Value;
+    private ReadOnlySpan<byte> Version => _ahead.IsOnVersion ? _ahead.Current.Value : _reverse ? _copied!.WrittenSpan : _versions.Value;
 
     /// <summary>To the next key that is present; in reverse to the one before.</summary>
     public bool MoveNext() => MoveNext(out _);
@@ -127,7 +130,7 @@ internal sealed class MvccCursor : IDisposable
     // False: nothing lies behind it.
     private bool LeaveVacancy()
     {
-        ReadOnlySpan<byte> key = _ahead.IsOnVersion ? _ahead.Current.Key : _versions.Key;
+        ReadOnlySpan<byte> key = _ahead.IsOnVersion ? _ahead.Current.Key : _reverse ? SuffixedKey(Timestamp) : _versions.Key;
         if (!VacantRange.TrySkip(Vacant, key, _readAt, _reverse, out byte[]? bound))
         {
             NoteAbsent(key);
@@ -135,19 +138,9 @@ internal sealed class MvccCursor : IDisposable
         }
 
         _absentCount = 0;
-        if (!_reverse)
-        {
-            _state = State.BeforeKey;
-            _ahead.Clear();
-            return _versions.Seek(bound);
-        }
-
-        // As if the current key were the first one of the range.
-        if (_key.Length < bound.Length + MvccKey.SuffixBytes)
-            _key = new byte[bound.Length + MvccKey.SuffixBytes];
-        bound.CopyTo(_key, 0);
-        _prefixBytes = bound.Length;
-        return true;
+        _state = State.BeforeKey;
+        _ahead.Clear();
+        return _reverse ? _versions.SeekForPrevious(bound) : _versions.Seek(bound);
     }
 
     // The lowest of the first long run of deleted keys.
@@ -241,23 +234,40 @@ internal sealed class MvccCursor : IDisposable
         }
     }
 
+    // The iterator ends before the key, so the state is that of the next move.
     private bool MoveToPreviousKey()
     {
-        bool any = _state == State.BeforeFirst ? _versions.SeekLast() : _versions.SeekForPrevious(_key.AsSpan(0, _prefixBytes));
-        _state = State.OnKey;
-        while (any)
+        bool any = _state == State.BeforeKey || _versions.SeekLast(), isFound = false;
+        while (any && !isFound)
         {
-            SetKey(_versions.Key);
-            if (_versions.Seek(SuffixedKey(_readAt)) && IsOnKey(out Timestamp timestamp))
+            Timestamp timestamp = SetKey(_versions.Key);
+            bool isOnKey = true;
+            for (int steps = 0; isOnKey && steps < StepsBackBeforeSeek; steps++)
             {
-                Timestamp = timestamp;
-                return true;
+                isFound |= TryCopyVisible(timestamp);
+                isOnKey = (any = _versions.MovePrevious()) && IsOnKey(out timestamp);
             }
 
+            if (!isOnKey)
+                continue;
+            isFound = _versions.Seek(SuffixedKey(_readAt)) && IsOnKey(out timestamp) && TryCopyVisible(timestamp);
             any = _versions.SeekForPrevious(_key.AsSpan(0, _prefixBytes));
         }
 
-        return false;
+        _state = any ? State.BeforeKey : State.AfterLast;
+        return isFound;
+    }
+
+    private bool TryCopyVisible(Timestamp timestamp)
+    {
+        if (timestamp > _readAt)
+            return false;
+        Timestamp = timestamp;
+        ReadOnlySpan<byte> version = _versions.Value;
+        (_copied ??= new()).ResetWrittenCount();
+        version.CopyTo(_copied.GetSpan(version.Length));
+        _copied.Advance(version.Length);
+        return true;
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]

@@ -16,7 +16,11 @@ internal struct VersionsAhead
 
     public readonly bool IsOnVersion => _count > 0;
 
-    public readonly ref readonly EntriesAhead.Entry Current => ref _entries![_at];
+    public readonly ref readonly EntriesAhead.Entry Current
+    {
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        get => ref _entries![_at];
+    }
 
     /// <summary>False: it stays on the last one.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]

@@ -4,7 +4,7 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Mvcc;
 
 /// <summary>Long scans of the default engine, which reads ahead, against those of the engine in memory, which steps.</summary>
-internal sealed class ReadAheadTests
+internal sealed class VersionsAheadTests
 {
     private const int KeyCount = 600, TimestampMax = 12;
 
@@ -44,7 +44,10 @@ internal sealed class ReadAheadTests
                 Timestamp? after = random.Next(4) == 0 ? new(readAt.Value / 2) : null;
                 using MvccCursor ahead = new(tables, range, readAt, reverse: false, ofTables) { After = after };
                 using MvccCursor steps = new(model, range, readAt, reverse: false, ofModel) { After = after };
-                Assert.That(Show(ahead), Is.EqualTo(Show(steps)), $"round {round}");
+                using MvccCursor back = new(tables, range, readAt, reverse: true, ofTables) { After = after };
+                string expected = string.Concat(Show(steps));
+                Assert.That(string.Concat(Show(ahead)), Is.EqualTo(expected), $"round {round}");
+                Assert.That(string.Concat(Show(back).Reverse()), Is.EqualTo(expected), $"round {round}, in reverse");
             }
         }
 
@@ -110,12 +113,10 @@ internal sealed class ReadAheadTests
         return key[..MvccKey.WriteVersion(key, userKey, new((ulong)timestamp))];
     }
 
-    private static string Show(MvccCursor cursor)
+    private static IEnumerable<string> Show(MvccCursor at)
     {
-        List<string> lines = [];
-        while (cursor.MoveNext())
-            lines.Add($"{Convert.ToHexString(cursor.Key)} {cursor.Timestamp.Value} {cursor.IsDeleted} {Convert.ToHexString(cursor.Value)}");
-        return string.Join('\n', lines);
+        while (at.MoveNext())
+            yield return $"{Convert.ToHexString(at.Key)} {at.Timestamp.Value} {at.IsDeleted} {Convert.ToHexString(at.Value)}\n";
     }
 
     private async Task<IStorageEngine> OpenAsync(IStorageEngineFactory factory, bool isOnDisk = true) =>
