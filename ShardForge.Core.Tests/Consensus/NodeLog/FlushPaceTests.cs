@@ -40,6 +40,15 @@ public sealed class FlushPaceTests
     }
 
     [Test]
+    public void One_flush_that_hangs_does_not_make_the_next_ones_wait()
+    {
+        FlushPace pace = NewPace();
+        Note(pace, batches: 100, records: 4, flush: 200, apart: 250);
+        Note(pace, batches: 1, records: 4, flush: 20_000, apart: 20_050);
+        Assert.That(pace.Patience.TotalMicroseconds, Is.LessThan(120));
+    }
+
+    [Test]
     public void Many_fast_writers_wait_for_each_other()
     {
         FlushPace pace = NewPace();

@@ -46,7 +46,7 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
     /// <summary>Writers that need longer do better to work while the others are flushed.</summary>
     private const double PatienceInFlushes = 0.5;
 
-    /// <summary>In shortest pauses: one flush that hung must not make the next ones wait.</summary>
+    /// <summary>In shortest pauses: who needs longer does not write again at once.</summary>
     private const int LongestPatience = 20;
 
     /// <summary>Weight of the latest batch in the means.</summary>
@@ -55,6 +55,7 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
     private readonly double _shortestTicks = pause.TotalSeconds * ticksPerSecond;
     private double _records = 1, _flushTicks, _ticks = pause.TotalSeconds * ticksPerSecond * LullPauses;
     private double _promptShare;        // of batches that began within AwakeTicks of the one before
+    private double _usualTicks;         // of a flush: falls at once and rises slowly, so that one that hung does not count
     private long _lastEnd;
 
     /// <summary>How long to let more come.</summary>
@@ -67,8 +68,8 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
     public TimeSpan Awake => _records < BatchMin && _promptShare > 0.5 ? TimeSpan.FromSeconds(AwakeTicks / ticksPerSecond) : default;
 
     /// <summary>How long to wait for <see cref="ReturningWriters"/>; zero where a flush costs too little for that.</summary>
-    public TimeSpan Patience => 2 * _flushTicks < _shortestTicks ? default
-        : TimeSpan.FromSeconds(Math.Min(PatienceInFlushes * _flushTicks, LongestPatience * _shortestTicks) / ticksPerSecond);
+    public TimeSpan Patience => 2 * _usualTicks < _shortestTicks ? default
+        : TimeSpan.FromSeconds(Math.Min(PatienceInFlushes * _usualTicks, LongestPatience * _shortestTicks) / ticksPerSecond);
 
     private double AwakeTicks => Math.Min(_flushTicks, LongestAwake * _shortestTicks);
 
@@ -93,5 +94,6 @@ internal sealed class FlushPace(TimeSpan pause, long ticksPerSecond)
         _records += (records - _records) * Weight;
         _ticks += (ticks - _ticks) * Weight;
         _flushTicks += (ended - begun - _flushTicks) * Weight;
+        _usualTicks = Math.Min(ended - begun, Math.Max(_usualTicks * (1 + Weight), _shortestTicks));
     }
 }
