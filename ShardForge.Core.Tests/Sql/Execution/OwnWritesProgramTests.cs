@@ -8,7 +8,8 @@ public sealed class OwnWritesProgramTests
 {
     private static readonly string[] s_queries =
     [
-        "select count(*), sum(id), sum(n), min(n) from t", "select n % 3, sum(id) from t where id between 50 and 9000 group by 1 order by 1",
+        "select count(*), sum(id), sum(n), min(n) from t",
+        "select n % 3, sum(id) from t where id between 50 and 9000 group by 1 order by 1",
         "select id from t order by n, id limit 40", "select sum(a.id) from t a join t b on a.n = -b.n",
         "declare c cursor for select * from t where n < 0 or n % 500 = 0 order by id",
     ];
@@ -18,7 +19,8 @@ public sealed class OwnWritesProgramTests
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        await AnswerAsync(connection, "create table t (id int primary key, n int); insert into t select i, i from generate_series(1, 10000) i");
+        await AnswerAsync(connection, "create table t (id int primary key, n int)");
+        await AnswerAsync(connection, "insert into t select i, i from generate_series(1, 10000) i");
         int[][] rounds = [[9_500], [1, 1_024, 1_025, 1_026, 9_000, 9_001, 10_000, 10_001], Spread(32), Spread(33)];
         foreach (int[] ids in rounds)
         {

@@ -5,8 +5,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// without   | flush a b | flush c d | flush a b |          two halves take turns: a commit lasts two flushes
 /// with      | flush a b c d | . | flush a b c d |          one flush, and the time that they need to come back
 /// </code>
-/// It pays where they are back well before a flush would end. After each wait in vain more batches go without one, so writers that take their
-/// time, or come only once, lose next to nothing. Only for groups of one member: elsewhere a flush alone tells nobody.
+/// It pays where they are back well before a flush would end. After each wait in vain more batches go without one, so writers that take
+/// their time, or come only once, lose next to nothing. Only for groups of one member: elsewhere a flush alone tells nobody.
 /// <para>Decides only. Used by the log thread only.</para></remarks>
 internal sealed class ReturningWriters
 {
