@@ -19,6 +19,9 @@ internal static class FeatureLevels
     /// <summary>Settings of the cluster that are changed while it runs.</summary>
     public const int Settings = Namespaces;
 
+    /// <summary>PostgreSQL's lock model: table locks, four row lock modes, the wait-for graph and ordered sequences.</summary>
+    public const int Locks = 4;
+
     /// <summary>The highest one that this build knows.</summary>
-    public const int Supported = Namespaces;
+    public const int Supported = Locks;
 }
