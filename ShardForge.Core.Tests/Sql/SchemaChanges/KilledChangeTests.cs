@@ -21,7 +21,7 @@ public sealed class KilledChangeTests
         : Enum.GetNames<RebuildPhase>().SelectMany(static phase => s_changes.Select((_, i) => new object[] { i, phase }));
 
     [TestCaseSource(nameof(Cases))]
-    public async Task Another_node_applies_the_statement_once(int change, string phase)
+    public async Task R74_the_statement_is_rolled_back_so_that_its_client_applies_it_once(int change, string phase)
     {
         await using ShardForgeTestCluster cluster = await StartAsync();
         TaskCompletionSource killed = new();
@@ -35,7 +35,9 @@ public sealed class KilledChangeTests
         Assert.That(() => cluster[0].RunAsync(s_changes[change].Text), Throws.Exception);
         await killed.Task.WaitAsync(SqlCalls.Limit);
 
-        await SqlCalls.UntilAsync(async () => await cluster[1].RunAsync(s_changes[change].Proof) == "t", "the change");
+        await cluster[1].UntilSweptAsync();
+        Assert.That(await cluster[1].RunAsync(s_changes[change].Proof), Is.EqualTo("f"));
+        await cluster[1].RunAsync(s_changes[change].Text);
         await cluster[2].RunAsync("insert into t values (0, 0)");
         await cluster[1].UntilSweptAsync();
         await cluster[1].AssertIndexesAgreeAsync();
@@ -43,7 +45,7 @@ public sealed class KilledChangeTests
     }
 
     [Test]
-    public async Task A_node_that_was_taken_for_dead_does_not_apply_its_statement_again()
+    public async Task A_node_that_was_taken_for_dead_does_not_apply_its_statement()
     {
         await using ShardForgeTestCluster cluster = await StartAsync();
         cluster[0].Changes().OnPhase = async entered =>
@@ -51,11 +53,11 @@ public sealed class KilledChangeTests
             if (entered != RebuildPhase.CatchingUp)
                 return;
             cluster.Partition([0]);
-            await SqlCalls.UntilAsync(async () => await cluster[1].RunAsync(s_changes[1].Proof) == "t", "the change");
+            await cluster[1].UntilSweptAsync();
             cluster.Heal();
         };
-        Assert.That(await cluster[0].RunAsync(s_changes[1].Text).StateAsync(), Is.EqualTo("40003"));
-        Assert.That(await cluster[1].RunAsync(s_changes[1].Proof), Is.EqualTo("t"));
+        Assert.That(await cluster[0].RunAsync(s_changes[1].Text).StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await cluster[1].RunAsync(s_changes[1].Proof), Is.EqualTo("f"));
     }
 
     [Test]

@@ -70,9 +70,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>A commit has more to do than to write.</summary>
     public bool HasWorkAtCommit => HasChannelWork || _temporary is not null;
 
-    /// <summary>The session runs the statement of a node that has died; null: it has a client.</summary>
-    public SchemaJob? ResumedJob { get; init; }
-
     public SessionSettings Settings { get; } = new();
 
     public SessionTransaction Transaction => field ??= new SessionTransaction(Engine.Client, this);

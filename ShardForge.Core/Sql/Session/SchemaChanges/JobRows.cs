@@ -4,25 +4,20 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>A statement that another node may run in the place of one that died.</summary>
-/// <remarks><paramref name="Settings"/>: of its session, names and values in turn. It runs only in the same
-/// <paramref name="Cluster"/>, not in one restored from it, and only while the catalog has the same <paramref name="Version"/>.</remarks>
-internal sealed record JobStatement(string Text, IReadOnlyList<string> Settings, Guid Cluster, Guid Version);
-
-/// <summary><paramref name="Beat"/>: counted up while the job's node lives. <paramref name="Statement"/>: null: it dies with it.</summary>
-internal sealed record JobRow(Guid Id, long Beat, JobStatement? Statement);
+/// <summary>A job as it is stored. Its node counts <paramref name="Beat"/> up for as long as it lives.</summary>
+internal sealed record JobRow(Guid Id, long Beat);
 
 /// <summary>How jobs are stored.</summary>
 /// <remarks><code>
-/// 24 jobs      (id)             beat, statement, settings, cluster, version
+/// 24 jobs      (id)             beat; columns 3 to 6 are retired, since older builds run the statement that they find there
 /// 25 claims    (job, prefix)    a key range that the job writes outside of its transaction
 /// </code>
 /// A claim is written before the first key of its range. It is deleted either by the commit that publishes the range, or by the end of
 /// the job, which hands the range to <see cref="DroppedRows"/>. Both write the claim, so only one of them succeeds.</remarks>
 internal static class JobRows
 {
-    private static readonly TableStorage s_jobs = SystemTables.Define(24, "jobs", 1, ("id", SqlTypes.Uuid), ("beat", SqlTypes.Int8),
-        ("statement", SqlTypes.Text), ("settings", SqlTypes.Text.Array), ("cluster", SqlTypes.Uuid), ("version", SqlTypes.Uuid)).Storage;
+    private static readonly TableStorage s_jobs =
+        SystemTables.Define(24, "jobs", 1, ("id", SqlTypes.Uuid), ("beat", SqlTypes.Int8)).Storage;
 
     private static readonly TableStorage s_claims =
         SystemTables.Define(25, "claims", 2, ("job", SqlTypes.Uuid), ("prefix", SqlTypes.Bytea)).Storage;
@@ -34,21 +29,13 @@ internal static class JobRows
 
     public static byte[] KeyOfClaim(Guid job, byte[] prefix) => s_claims.KeyOf([SqlValue.From(job), SqlValue.From(prefix)]);
 
-    public static void Put(ClientTransaction transaction, JobRow job)
-    {
-        SqlValue[] statement = job.Statement is not { } it ? [SqlValue.Null, SqlValue.Null, SqlValue.Null, SqlValue.Null] :
-        [
-            SqlValue.From(it.Text), SqlValue.From(SqlArray.Of(SqlTypes.Text, [.. it.Settings.Select(SqlValue.From)])),
-            SqlValue.From(it.Cluster), SqlValue.From(it.Version),
-        ];
-        transaction.Put(KeyOf(job.Id), s_jobs.ValueOf([default, SqlValue.From(job.Beat), .. statement], transaction: 0));
-    }
+    public static void Put(ClientTransaction transaction, JobRow job) =>
+        transaction.Put(KeyOf(job.Id), s_jobs.ValueOf([default, SqlValue.From(job.Beat)], transaction: 0));
 
     public static IAsyncEnumerable<JobRow> ReadAllAsync(StoreClient client, CancellationToken cancellationToken) => client
         .ScanAsync(SystemTables.RangeOf(s_jobs.Table.Id, s_jobs.Table.Id), new ScanOptions(), cancellationToken)
         .Select(static entry => s_jobs.Read(entry.Key, entry.Value))
-        .Select(static row => new JobRow(row[0].Uuid, row[1].Integer, row[2].IsNull ? null
-            : new JobStatement(row[2].Text, [.. row[3].Array.Elements.Select(static text => text.Text)], row[4].Uuid, row[5].Uuid)));
+        .Select(static row => new JobRow(row[0].Uuid, row[1].Integer));
 
     /// <summary>Deletes a job, and gives up the ranges that it has not published.</summary>
     /// <returns>False: somebody else has.</returns>

@@ -48,14 +48,23 @@ internal sealed class SchemaChangeService
     /// <summary>Awaited as a change enters each phase: where tests stop a node.</summary>
     public Func<RebuildPhase, Task>? OnPhase { get; set; }
 
-    public Guid ClusterId => _peers.State.ClusterId;
-
     /// <summary>This node cleans up after others: it leads the shard of the catalog, in a cluster that may have tables.</summary>
     public bool IsOnDuty => _peers.State.FeatureLevel >= FeatureLevels.Namespaces && Client.Context.IsLocal(CatalogRows.VersionKey);
 
     /// <summary>The store does not answer, or the node stops.</summary>
     public static bool IsOfOutage(Exception error) => error is ShardForgeException or OperationCanceledException or ObjectDisposedException;
 
+    /// <summary>Deletes a job, and has the ranges swept that it has not published.</summary>
+    /// <returns>False if it had ended already.</returns>
+    public async Task<bool> EndJobAsync(Guid job)
+    {
+        bool wasRunning = await Client.RunInTransactionAsync(
+            (transaction, cancellation) => JobRows.EndAsync(transaction, job, cancellation), JobRows.Options, Client.Context.Stopping)
+            .ConfigureAwait(false);
+        Dropped.Wake();
+        return wasRunning;
+    }
+
     /// <summary>Ends with the node.</summary>
-    public Task RunAsync(SqlEngine engine, ILogger logger) => Task.WhenAll(Dropped.RunAsync(), new JobRecovery(engine, logger).RunAsync());
+    public Task RunAsync(ILogger logger) => Task.WhenAll(Dropped.RunAsync(), new JobRecovery(this, logger).RunAsync());
 }

@@ -1,10 +1,12 @@
 using System.Buffers.Binary;
 using ShardForge.Common;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>The durable record of work that writes outside of its transaction, so that others can clean up after it or redo it.</summary>
+/// <summary>The durable record of work that writes outside of its transaction, so that others can clean up after it.</summary>
 /// <remarks>It lasts for one transaction, or for all attempts of a statement that runs alone. Nothing is stored until it is started, which
 /// small changes never do. Threads: its session; the heartbeat runs beside it.</remarks>
 internal sealed class SchemaJob(SchemaChangeService service)
@@ -17,32 +19,25 @@ internal sealed class SchemaJob(SchemaChangeService service)
 
     public Guid Id { get; } = ToGuid(service.Client.Context.NextId());
 
-    public JobStatement? Statement { get; set; }
-
     /// <summary>An index that an earlier attempt of the statement has filled.</summary>
     public FilledIndexes? Filled { get; set; }
 
     public bool IsStarted => _beating is not null;
 
-    /// <summary>Stores the job. <paramref name="replaced"/>: a silent one that ends in the same step.</summary>
-    /// <returns>False: that one had ended already, and this one is not started.</returns>
-    public async ValueTask<bool> StartAsync(Guid? replaced, CancellationToken cancellationToken)
+    /// <summary>Stores the job, unless it is stored already.</summary>
+    public async ValueTask StartAsync(CancellationToken cancellationToken)
     {
         if (IsStarted)
-            return true;
+            return;
         _mayBeStored = true;
-        bool isStored = await service.Client.RunInTransactionAsync(
-            async (transaction, cancellation) =>
+        await service.Client.RunInTransactionAsync(
+            (transaction, _) =>
             {
-                if (replaced is { } other && !await JobRows.EndAsync(transaction, other, cancellation).ConfigureAwait(false))
-                    return false;
-                JobRows.Put(transaction, new JobRow(Id, Beat: 0, Statement));
-                return true;
+                JobRows.Put(transaction, new JobRow(Id, Beat: 0));
+                return Task.FromResult(true);
             },
             JobRows.Options, cancellationToken).ConfigureAwait(false);
-        if (isStored)
-            service.Client.Context.Background.Track(_beating = BeatAsync());
-        return isStored;
+        service.Client.Context.Background.Track(_beating = BeatAsync());
     }
 
     /// <summary>Comes before the first write to a range.</summary>
@@ -50,7 +45,7 @@ internal sealed class SchemaJob(SchemaChangeService service)
     {
         if (_claims.ContainsKey(prefix))
             return;
-        await StartAsync(replaced: null, cancellationToken).ConfigureAwait(false);
+        await StartAsync(cancellationToken).ConfigureAwait(false);
         _claims[prefix] = await RenewAsync(prefix, cancellationToken).ConfigureAwait(false) ?? throw Lost();
     }
 
@@ -64,40 +59,32 @@ internal sealed class SchemaJob(SchemaChangeService service)
         transaction.Put(key, null);
     }
 
-    /// <summary>
-    /// Comes after the snapshot of each further attempt: the statement must not be applied by two nodes, one after the other.
-    /// </summary>
+    /// <summary>Comes before each further attempt, which must not use ranges that the cluster has given up.</summary>
     public async ValueTask CheckOwnAsync(CancellationToken cancellationToken)
     {
         if (IsStarted && await RenewAsync(claimed: null, cancellationToken).ConfigureAwait(false) is null)
             throw Lost();
     }
 
-    /// <returns>Whether it is certain that no other node runs the statement.</returns>
-    public async Task<bool> EndAsync()
+    public async Task EndAsync()
     {
         _ended.TrySetResult();
         if (!_mayBeStored)
-            return true;
+            return;
         try
         {
             await (_beating ?? Task.CompletedTask).ConfigureAwait(false);
-            bool wasOwn = await service.Client.RunInTransactionAsync(
-                (transaction, cancellation) => JobRows.EndAsync(transaction, Id, cancellation), JobRows.Options,
-                service.Client.Context.Stopping).ConfigureAwait(false);
-            service.Dropped.Wake();
-            return wasOwn || Statement is null;
+            await service.EndJobAsync(Id).ConfigureAwait(false);
         }
         catch (Exception error) when (SchemaChangeService.IsOfOutage(error))
         {
-            // It is silent from now on, and ended for that.
-            return Statement is null;
+            // The job is silent from now on, so JobRecovery ends it.
         }
     }
 
-    private ShardForgeException Lost() => Statement is null
-        ? new TransactionConflictException("This node was taken for dead, and what the transaction had loaded was given up.")
-        : new OutcomeUnknownException("This node was taken for dead, and another one has taken the statement over. It may be applied.");
+    private static SqlException Lost() => new(RuntimeState.SerializationFailure,
+        "the cluster has rolled the transaction back, because its node was not heard from")
+    { Hint = "Nothing was written. Run the transaction again." };
 
     private async Task BeatAsync()
     {
@@ -126,7 +113,7 @@ internal sealed class SchemaJob(SchemaChangeService service)
             {
                 if (await transaction.GetAsync(JobRows.KeyOf(Id), cancellation).ConfigureAwait(false) is null)
                     return null;
-                JobRows.Put(transaction, new JobRow(Id, Interlocked.Increment(ref _beat), Statement));
+                JobRows.Put(transaction, new JobRow(Id, Interlocked.Increment(ref _beat)));
                 if (claimed is not null)
                     transaction.Put(JobRows.KeyOfClaim(Id, claimed), claimed);
                 return transaction;

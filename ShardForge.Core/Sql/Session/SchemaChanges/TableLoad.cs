@@ -64,8 +64,6 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
         bool isBulk = Position.IsUnsettled || bytes > (rows.Count < RowsMin ? 3 * quarter : Math.Min(BufferedBytesMin, quarter));
         if (isBulk)
         {
-            // Its source may be of this session only, so no other node runs the statement.
-            work.Job.Statement = null;
             await work.Job.ClaimAsync(storage.TablePrefix, run.Cancellation).ConfigureAwait(false);
             _prefixes.Add(storage.TablePrefix);
             Position = new Mark(Position.Batches + 1, IsUnsettled: true);

@@ -128,10 +128,7 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
 
     private async ValueTask StartJobAsync(byte[][] ranges)
     {
-        // In another session the name of a temporary table means something else.
-        if (Temporary.TemporarySchemas.IsOne(old.Schema))
-            _work.Job.Statement = null;
-        await _work.Job.StartAsync(replaced: null, _cancellation).ConfigureAwait(false);
+        await _work.Job.StartAsync(_cancellation).ConfigureAwait(false);
         await EnterAsync(RebuildPhase.Initializing).ConfigureAwait(false);
         foreach (byte[] prefix in ranges)
             await _work.Job.ClaimAsync(prefix, _cancellation).ConfigureAwait(false);
