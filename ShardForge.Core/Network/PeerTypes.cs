@@ -34,6 +34,9 @@ internal enum PeerService : ushort
 
     /// <summary>A sequence was set: the numbers that a node has taken of it are void.</summary>
     Sequences = 10,
+
+    /// <summary>An advisory lock was granted to a session that waits for it.</summary>
+    AdvisoryGrants = 13,
 }
 
 /// <summary>What goes first when several things wait for one link. A lower one still gets a turn now and then.</summary>

@@ -273,6 +273,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch("upkeep of transactions", transactions.RunAsync(_core.Stopping)),
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new OwnLabels(_core).RunAsync(),
+            _core.Tasks.Watch("upkeep of leases", Sql.SweepLeasesAsync()),
             _core.Tasks.Watch("upkeep of tables", Sql.SchemaChanges.RunAsync(_core.Loggers.CreateLogger("ShardForge.Sql"))),
             _core.Tasks.Watch("upkeep of cached ranges", Sql.Ranges.RunAsync()),
             _core.Tasks.Watch(ShardSizes.TaskName, new ShardSizes(_core, _replicas).RunAsync()),
@@ -370,6 +371,8 @@ internal sealed class NodeRuntime
             // What was acknowledged is decided; this only spares others the finding out.
             using CancellationTokenSource limit = new(s_drainLimit);
             await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
+            using CancellationTokenSource leaseLimit = new(s_drainLimit);
+            await Sql.Leases.GiveUpAsync(leaseLimit.Token).ConfigureAwait(false);
             await HandOverAsync().ConfigureAwait(false);
         }
 

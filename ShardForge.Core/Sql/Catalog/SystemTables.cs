@@ -18,6 +18,7 @@ namespace ShardForge.Sql.Catalog;
 /// 21 epochs       (table, part)     see TableEpoch
 /// 22 dropped      (prefix of keys)  see DroppedRows
 /// 23 to 25        schema changes    see StorageIds, JobRows
+/// 25 to 28        sessions          see AdvisoryRows, LeaseRows
 /// 30 to 34        roles and rights  see SecurityTables
 /// 40 to 44        types, routines   see ObjectTables
 /// </code>

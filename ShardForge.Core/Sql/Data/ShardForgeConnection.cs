@@ -37,7 +37,8 @@ public sealed partial class ShardForgeConnection : DbConnection
     public override string ServerVersion => "16.0";
 
     /// <inheritdoc/>
-    public override ConnectionState State => _session is null ? ConnectionState.Closed : ConnectionState.Open;
+    public override ConnectionState State =>
+        _session is null or { Lease.IsTerminated: true } ? ConnectionState.Closed : ConnectionState.Open;
 
     /// <inheritdoc/>
     public override bool CanCreateBatch => true;
@@ -60,8 +61,9 @@ public sealed partial class ShardForgeConnection : DbConnection
     /// <inheritdoc/>
     public override void Open()
     {
-        if (_session is not null)
+        if (State == ConnectionState.Open)
             throw new InvalidOperationException("The connection is open already.");
+        Close();
         _session = new SqlSession(_source.Engine);
         ConnectNotices();
         OnStateChange(s_opened);

@@ -65,16 +65,16 @@ public sealed class ShardForgeDbTransaction : DbTransaction
     /// <inheritdoc/>
     public override void Rollback()
     {
-        CheckOpen();
-        _hasEnded = true;
-        _connection.Session.Rollback();
+        if (RollbackAsync() is { IsCompleted: false } releasing)
+            Synchronous.Run(() => releasing);
     }
 
     /// <inheritdoc/>
     public override Task RollbackAsync(CancellationToken cancellationToken = default)
     {
-        Rollback();
-        return Task.CompletedTask;
+        CheckOpen();
+        _hasEnded = true;
+        return _connection.Session.RollbackAsync();
     }
 
     /// <inheritdoc/>
@@ -113,6 +113,14 @@ public sealed class ShardForgeDbTransaction : DbTransaction
     {
         if (!IsOpen)
             throw new InvalidOperationException("The transaction has ended.");
+    }
+
+    /// <inheritdoc/>
+    public override async ValueTask DisposeAsync()
+    {
+        if (IsOpen)
+            await RollbackAsync().ConfigureAwait(false);
+        await base.DisposeAsync().ConfigureAwait(false);
     }
 
     /// <inheritdoc/>

@@ -8,9 +8,18 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
 {
     private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(2);
 
+    public string NodeId => nodeId;
+
     public ClusterState State => state();
 
     public void Register(PeerService service, IPeerRequestHandler handler) => network.Register(service, handler);
+
+    /// <summary>Sends a message that has no answer and may be lost.</summary>
+    public void Tell(PeerService service, byte[] message)
+    {
+        foreach (string node in State.NodesBut(nodeId).Select(static node => node.NodeId))
+            network.TrySend(node, service, PeerBuffer.Copy(message), PeerPriority.Request);
+    }
 
     /// <returns>The answers; null in the place of one that did not come.</returns>
     public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(

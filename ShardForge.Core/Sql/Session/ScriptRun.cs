@@ -63,7 +63,14 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (session.HasChannelWork)
             session.Transaction.Begin(modes: null, isImplicit: true);
         session.DeliverNotices();
-        return IsLastOfBatch && session.Transaction.IsImplicit ? GuardAsync(index: null) : default;
+        return IsLastOfBatch && session.Transaction.IsImplicit ? GuardAsync(index: null)
+            : session.Locks.Released.IsCompleted ? default : AwaitReleaseAsync();
+    }
+
+    private async ValueTask<StatementResult?> AwaitReleaseAsync()
+    {
+        await session.Locks.Released.ConfigureAwait(false);
+        return null;
     }
 
     private async ValueTask<StatementResult> RunBlockAsync(Do block)
@@ -77,7 +84,6 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     {
         Statement statement = Text.Statements[index].Statement;
         SessionTransaction transaction = session.Transaction;
-        session.Locks.ThrowIfLost();
         if (transaction.Status == TransactionStatus.Failed && statement is not (Commit or Rollback or RollbackToSavepoint))
         {
             throw new SqlException(
@@ -130,6 +136,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         try
         {
             StatementResult? result = null;
+            if (!session.Lease.IsCertain)
+                await session.Lease.ConfirmAsync(Cancellation).ConfigureAwait(false);
             if (index is null)
                 await session.CommitAsync(Cancellation).ConfigureAwait(false);
             else
@@ -146,6 +154,11 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
                 throw told;
             throw;
         }
+        finally
+        {
+            // A lock that this statement has released, by ROLLBACK or by failing, is free before the client hears of it.
+            await session.Locks.Released.ConfigureAwait(false);
+        }
     }
 
     /// <summary>Also for an error that comes while rows are read.</summary>
@@ -153,6 +166,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     {
         _next = Text.Statements.Count;
         EndReading();
+        if (session.Lease.IsTerminated)
+            session.Rollback();
         session.Transaction.Fail();
         session.DeliverNotices();
     }

@@ -13,7 +13,7 @@ internal static class ShortWays
     public static List<SqlValue[]>? TryQuery(
         SqlSession session, KeyQuery query, StatementParameter[] parameters, List<SqlValue[]> room)
     {
-        if (session.Transaction.Status == TransactionStatus.Idle && !session.Locks.HoldsAny)
+        if (session.Transaction.Status == TransactionStatus.Idle && !session.Locks.HoldsAny && session.Lease.IsCertain)
         {
             session.Settings.EndTransaction();
             return query.TryRunNow(session, parameters, store: null, room);
@@ -56,7 +56,7 @@ internal static class ShortWays
 
     private static CommittedStore? FindStore(SqlSession session) =>
         session.Transaction is { Status: TransactionStatus.Open, IsReadOnly: false, Store: CommittedStore store }
-        && !session.Locks.HoldsAny && store.Transaction.IsInTime ? store : null;
+        && !session.Locks.HoldsAny && session.Lease.IsCertain && store.Transaction.IsInTime ? store : null;
 
     private static bool IsOfAnySession(SqlSession session, ScriptRun script, IRowStore store) =>
         script.Text.Statements is [{ AsOf: null }] && (store as CommittedStore)?.HasCommittedCatalog(session.Engine.Catalogs) == true;

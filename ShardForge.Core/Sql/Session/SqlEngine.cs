@@ -4,6 +4,7 @@ using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.Leases;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Temporary;
@@ -36,7 +37,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public SchemaChangeService SchemaChanges { get; } = new(client, broadcast);
 
-    public AdvisoryLocks AdvisoryLocks { get; } = new(client);
+    public AdvisoryLocks AdvisoryLocks { get; } = new(client, broadcast);
+
+    public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
 
     public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
 
@@ -51,6 +54,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public ClusterClients Clients { get; } = new(client, peers);
 
     public LoginRoles Roles => new(this);
+
+    /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
+    public Task SweepLeasesAsync() => new LeaseSweep(this, broadcast).RunAsync();
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId) & (ClusterClients.FirstProcessId - 1);
 }

@@ -9,6 +9,7 @@ using ShardForge.Sql.Session.Advisory;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Session.Leases;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Temporary;
@@ -88,6 +89,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>Advisory ones.</summary>
     public SessionLocks Locks => _locks ??= new SessionLocks(this);
 
+    public SessionLease Lease => field ??= new SessionLease(this);
+
     /// <summary>The first of those that it keeps; null: no statement has taken a short way.</summary>
     public ShortRun? NewestShortRun { get; set; }
 
@@ -125,7 +128,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         if (Transaction.Status == TransactionStatus.Idle)
             Settings.EndTransaction();
-        _locks?.ThrowIfLost();
         return new ScriptRun(this, text, parameters, cancellationToken)
         {
             IsFirstOfBatch = isFirstOfBatch,
@@ -220,6 +222,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
             if (HasChannelWork)
                 await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
+            await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
             await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
             return done;
         }
@@ -323,7 +326,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         EvaluationContext evaluation = CreateContext(catalog);
         Statement statement = script.Text.Statements[index].Statement;
-        Engine.TemporarySchemas.Watch(catalog);
+        _temporary?.RequireSchema(catalog, store);
         script.SetParameters(catalog, evaluation);
         if (statement is Explain explain)
         {
@@ -560,6 +563,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             if (isOpen && store is not null)
                 await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
             await Cursors.EndTransactionAsync(isOpen).ConfigureAwait(false);
+            if (isOpen && store is not null)
+                await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
             if (!await Transaction.CommitAsync(cancellationToken).ConfigureAwait(false))
                 return false;
             if (store is null)
@@ -570,8 +575,15 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
         finally
         {
-            Rollback();
+            await RollbackAsync().ConfigureAwait(false);
         }
+    }
+
+    /// <summary>Ends the transaction, and completes when its advisory locks are free for others.</summary>
+    public Task RollbackAsync()
+    {
+        Rollback();
+        return _locks?.Released ?? Task.CompletedTask;
     }
 
     /// <summary>Ends the transaction. What was committed stays.</summary>

@@ -77,6 +77,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                     continue;
                 if (!IsInTransaction)
                     await _extended.ClosePortalsAsync().ConfigureAwait(false);
+                await session.Locks.Released.ConfigureAwait(false);
                 WriteReady();
             }
         }
@@ -123,6 +124,8 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
         // Drivers repeat the work after 57P01, so it must not hide that a commit may have happened.
         if (connection.Aborted.IsCancellationRequested && translated.SqlState == Execution.RuntimeState.OutcomeUnknown)
+            throw translated;
+        if (session.Lease.IsTerminated && translated.SqlState == WireState.Stopping)
             throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
         session.Transaction.Fail();

@@ -1,237 +1,207 @@
-using System.Diagnostics.CodeAnalysis;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
+using System.Collections.Concurrent;
+using ShardForge.Metadata;
+using ShardForge.Network;
+using ShardForge.Sql.Session.Leases;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Advisory;
 
-/// <summary>Takes and gives back advisory locks for the sessions of a node. One for a node; safe for concurrent use.</summary>
-/// <remarks>A lock is a row with its holders, so it outlives any leader. Whoever meets another holder tries again: at once when this
-/// node gives something back, else at growing distances. After a second a waiter writes down what it waits for, and looks whether the
-/// holders wait for it in turn: who closes the circle gives up.</remarks>
-[SuppressMessage(
-    "Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
-internal sealed class AdvisoryLocks(StoreClient client)
+/// <summary>The advisory locks of the cluster, as the sessions of one node use them. Safe for concurrent use.</summary>
+/// <remarks>A lock is a row with its holders and its queue, so it outlives any leader. The transaction that releases a lock also grants it
+/// to those who are next (R70), and then tells their nodes. That message may be lost, so a waiter also reads the row now and then.
+/// Whatever stands in a row under a lease that has ended does not count.</remarks>
+internal sealed class AdvisoryLocks : IPeerRequestHandler
 {
-    private static readonly TimeSpan s_firstPause = TimeSpan.FromMilliseconds(2);
-    private static readonly TimeSpan s_longestPause = TimeSpan.FromMilliseconds(100);
-    private static readonly TimeSpan s_deadlockCheck = TimeSpan.FromSeconds(1);
+    private const int KeysPerTransactionMax = 64;
 
-    private static readonly TransactionOptions s_strict = new() { Isolation = IsolationLevel.Serializable, MaxAttempts = 1_000 };
+    // Older builds tell nobody of a release.
+    private static readonly TimeSpan s_poll = TimeSpan.FromMilliseconds(500), s_pollBesideOlderBuilds = TimeSpan.FromMilliseconds(50);
 
-    private readonly SemaphoreSlim _leaseGate = new(1, 1);
-    private readonly Lock _gate = new();
-    private TaskCompletionSource _released = NewSignal();
-    private NodeLease? _lease;
-    private int _heldCount;
+    private static readonly TransactionOptions s_options = new() { MaxAttempts = 1_000 };
 
-    private static TaskCompletionSource NewSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly ConcurrentDictionary<AdvisoryRequest, TaskCompletionSource> _waiting = new();
+    private readonly StoreClient _client;
+    private readonly PeerBroadcast _peers;
 
-    /// <summary>Counts a lock that is about to be taken; <see cref="ForgetAsync"/> undoes it.</summary>
-    public async ValueTask<NodeLease> UseLeaseAsync(CancellationToken cancellationToken)
+    public AdvisoryLocks(StoreClient client, PeerBroadcast peers)
     {
-        await _leaseGate.WaitAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            if (_lease is null || _lease.IsLost)
-            {
-                NodeLease lease = new(client);
-                await lease.StartAsync(cancellationToken).ConfigureAwait(false);
-                (_lease, _heldCount) = (lease, 0);
-            }
-
-            _heldCount++;
-            return _lease;
-        }
-        finally
-        {
-            _leaseGate.Release();
-        }
+        (_client, _peers) = (client, peers);
+        peers.Register(PeerService.AdvisoryGrants, this);
     }
 
-    /// <summary>A lock that was counted is no more, or never was.</summary>
-    public async ValueTask ForgetAsync(NodeLease lease)
+    private bool AreGrantsAnnounced => _client.Context.Features.AreKnown(FeatureLevels.Locks);
+
+    /// <summary>Lists every holder and then every waiter of each lock, the waiters in the order of the queue. The list is that of one
+    /// moment during the call, on whichever node it is made.</summary>
+    public async Task<List<AdvisoryLockEntry>> ListAsync(CancellationToken cancellationToken)
     {
-        await _leaseGate.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        try
+        List<AdvisoryLockEntry> entries = [];
+        Dictionary<Guid, bool> isAlive = [];
+        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await AdvisoryRows.ReadAllAsync(_client, cancellationToken).ConfigureAwait(false))
         {
-            if (lease == _lease && --_heldCount == 0)
-            {
-                lease.End();
-                _lease = null;
-            }
+            await RemoveEndedAsync(queue, isAlive, cancellationToken).ConfigureAwait(false);
+            entries.AddRange(queue.Holders.Select(each => new AdvisoryLockEntry(key, each.Session, each.IsShared, IsGranted: true)));
+            entries.AddRange(queue.Waiters.Select(each => new AdvisoryLockEntry(key, each.Session, each.IsShared, IsGranted: false)));
         }
-        finally
-        {
-            _leaseGate.Release();
-        }
+
+        return entries;
     }
 
-    /// <returns>False: others have it, and <paramref name="waits"/> is false.</returns>
-    /// <exception cref="SqlException">40P01: the holders wait for this session.</exception>
-    public async ValueTask<bool> TakeAsync(AdvisoryKey key, LockHolder holder, bool waits, CancellationToken cancellationToken)
+    /// <summary>Takes the lock or a place in its queue. After an exception the caller has to <see cref="ReleaseAsync"/>.</summary>
+    /// <exception cref="OperationCanceledException">Also if the lease turns out to have ended, which is noted in it.</exception>
+    public async Task<AdvisoryOutcome> RequestAsync(
+        AdvisoryKey key, AdvisoryRequest request, NodeLease lease, bool waits, CancellationToken cancellationToken)
     {
-        TimeSpan pause = s_firstPause;
-        long begun = TimeProvider.System.GetTimestamp();
-        TimeSpan nextCheck = s_deadlockCheck;
-        LeaseWatch watch = new(client);
-        bool isWaitKnown = false;
+        AdvisoryOutcome outcome = default;
+        await ChangeAsync([key], (_, queue) => outcome = queue.Request(request, waits), alwaysWrites: false, cancellationToken)
+            .ConfigureAwait(false);
+        await RequireAliveAsync(lease, cancellationToken).ConfigureAwait(false);
+        return outcome;
+    }
+
+    /// <summary>Waits until a queued request is granted. After an exception the caller has to <see cref="ReleaseAsync"/>.</summary>
+    public async Task<AdvisoryOutcome> WaitAsync(
+        AdvisoryKey key, AdvisoryRequest request, NodeLease lease, CancellationToken cancellationToken)
+    {
         try
         {
             while (true)
             {
-                Task released;
-                lock (_gate)
-                    released = _released.Task;
-                if (await TryTakeAsync(key, holder, cancellationToken).ConfigureAwait(false) is not { } other)
-                    return true;
-                if (!waits)
-                    return false;
-                await watch.NoteAsync(other.Lease, cancellationToken).ConfigureAwait(false);
-                if (TimeProvider.System.GetElapsedTime(begun) > nextCheck)
-                {
-                    isWaitKnown = true;
-                    await CheckDeadlockAsync(key, holder, cancellationToken).ConfigureAwait(false);
-                    nextCheck += s_deadlockCheck;
-                }
-
-                await Task.WhenAny(released, Task.Delay(pause, TimeProvider.System, cancellationToken)).ConfigureAwait(false);
+                Task granted = (_waiting[request] = new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+                if (await LookAsync(key, request, lease, cancellationToken).ConfigureAwait(false) is var outcome and not AdvisoryOutcome.Queued)
+                    return outcome;
+                await granted.WaitAsync(AreGrantsAnnounced ? s_poll : s_pollBesideOlderBuilds, cancellationToken)
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 cancellationToken.ThrowIfCancellationRequested();
-                pause = pause * 2 < s_longestPause ? pause * 2 : s_longestPause;
             }
         }
         finally
         {
-            if (isWaitKnown)
-                client.Context.Background.Track(ForgetWaitAsync(holder));
+            _waiting.TryRemove(request, out _);
         }
     }
 
-    /// <returns>Somebody who stands in the way; null: the lock is taken.</returns>
-    private Task<LockHolder?> TryTakeAsync(AdvisoryKey key, LockHolder holder, CancellationToken cancellationToken) =>
-        client.RunInTransactionAsync<LockHolder?>(
-            async (transaction, cancellation) =>
-            {
-                byte[] row = AdvisoryRows.KeyOf(key);
-                List<LockHolder> holders = AdvisoryRows.ReadHolders(
-                    key, (await transaction.GetForUpdateAsync([row], cancellation).ConfigureAwait(false))[0]);
-                foreach (LockHolder other in holders.Where(other => !other.Tolerates(holder)).ToArray())
-                {
-                    if (await transaction.GetAsync(AdvisoryRows.KeyOfLease(other.Lease), cancellation).ConfigureAwait(false) is not null)
-                        return other;
-                    holders.Remove(other);
-                }
-
-                // The own lease is read too, so that a lock is never taken under one that somebody has ended.
-                if (await transaction.GetAsync(AdvisoryRows.KeyOfLease(holder.Lease), cancellation).ConfigureAwait(false) is null)
-                    throw SessionLocks.Lost();
-                if (!holders.Contains(holder))
-                    holders.Add(holder);
-                transaction.Put(row, AdvisoryRows.Write(key, holders));
-                return null;
-            },
-            s_strict, cancellationToken);
-
-    public async Task GiveBackAsync(AdvisoryKey key, LockHolder holder, CancellationToken cancellationToken)
+    /// <summary>Releases locks and withdraws requests. It is repeated until it succeeds or the lease has ended, which frees them too.
+    /// </summary>
+    public async Task ReleaseAsync(IEnumerable<(AdvisoryKey Key, AdvisoryRequest Request)> locks, NodeLease lease)
     {
-        await client.RunInTransactionAsync(
-            async (transaction, cancellation) =>
+        ILookup<AdvisoryKey, AdvisoryRequest> byKey = locks.ToLookup(static each => each.Key, static each => each.Request);
+        Queue<AdvisoryKey[]> parts = new(byKey.Select(static each => each.Key).Chunk(KeysPerTransactionMax));
+        while (!lease.Ended.IsCancellationRequested && parts.TryPeek(out AdvisoryKey[]? keys))
+        {
+            try
             {
-                byte[] row = AdvisoryRows.KeyOf(key);
-                List<LockHolder> holders = AdvisoryRows.ReadHolders(
-                    key, (await transaction.GetForUpdateAsync([row], cancellation).ConfigureAwait(false))[0]);
-                if (holders.Remove(holder))
-                    transaction.Put(row, AdvisoryRows.Write(key, holders) is { } left ? left : (ReadOnlyMemory<byte>?)null);
-                return true;
-            },
-            s_strict, cancellationToken).ConfigureAwait(false);
-        TaskCompletionSource released;
-        lock (_gate)
-            (released, _released) = (_released, NewSignal());
-        released.SetResult();
+                // The row is written even if the request is not in it: a commit that is still under way with it then conflicts.
+                await ChangeAsync(keys, (key, queue) => queue.Remove(byKey[key].Contains), alwaysWrites: true, lease.Ended)
+                    .ConfigureAwait(false);
+                parts.Dequeue();
+            }
+            catch (Exception error) when (NodeLeases.IsOutage(error))
+            {
+                await Task.Delay(s_pollBesideOlderBuilds, lease.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }
     }
 
-    // ---- circles
+    /// <inheritdoc cref="AdvisoryQueue.Promote"/>
+    public Task PromoteAsync(AdvisoryKey key, int processId, CancellationToken cancellationToken) =>
+        ChangeAsync([key], (_, queue) => queue.Promote(processId), alwaysWrites: false, cancellationToken);
 
-    /// <summary>Of two that close a circle together, the later commit sees the other one's wait, and gives up.</summary>
-    private async ValueTask CheckDeadlockAsync(AdvisoryKey key, LockHolder waiter, CancellationToken cancellationToken)
+    /// <summary>Rewrites the locks in which something stands under a lease that has ended.</summary>
+    public async Task RemoveEndedAsync(CancellationToken cancellationToken)
     {
-        bool isCircle = await client.RunInTransactionAsync(
-            async (transaction, cancellation) =>
-            {
-                transaction.Put(AdvisoryRows.KeyOfWait(waiter), AdvisoryRows.WriteWait(waiter, key));
-                HashSet<AdvisoryKey> seen = [key];
-                Queue<AdvisoryKey> open = new(seen);
-                while (open.TryDequeue(out AdvisoryKey next))
-                {
-                    byte[]? row = await transaction.GetAsync(AdvisoryRows.KeyOf(next), cancellation).ConfigureAwait(false);
-                    foreach (LockHolder holder in AdvisoryRows.ReadHolders(next, row))
-                    {
-                        if (holder.IsSameSession(waiter))
-                        {
-                            if (next != key)
-                                return true;
-                            continue;
-                        }
+        Dictionary<Guid, bool> isAlive = [];
+        List<AdvisoryKey> stale = [];
+        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await AdvisoryRows.ReadAllAsync(_client, cancellationToken).ConfigureAwait(false))
+        {
+            if (await RemoveEndedAsync(queue, isAlive, cancellationToken).ConfigureAwait(false))
+                stale.Add(key);
+        }
 
-                        byte[]? wait = await transaction.GetAsync(AdvisoryRows.KeyOfWait(holder), cancellation).ConfigureAwait(false);
-                        if (wait is not null && AdvisoryRows.ReadWait(holder, wait) is var awaited && seen.Add(awaited))
-                            open.Enqueue(awaited);
-                    }
-                }
-
-                return false;
-            },
-            s_strict, cancellationToken).ConfigureAwait(false);
-        if (isCircle)
-            throw new SqlException(
-                RuntimeState.Deadlock, "deadlock detected")
-            { Detail = "The sessions that have the lock wait for this one." };
+        foreach (AdvisoryKey[] keys in stale.Chunk(KeysPerTransactionMax))
+            await ChangeAsync(keys, static (_, _) => { }, alwaysWrites: false, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task ForgetWaitAsync(LockHolder waiter)
+    /// <summary>The message is the text of a request that was granted. It only makes the waiter read the row.</summary>
+    public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
-        await Task.Yield();
+        TryWake(AdvisoryRequest.Parse(System.Text.Encoding.ASCII.GetString(request.Payload.Span)));
+        return new(PeerReply.Empty);
+    }
+
+    private bool TryWake(AdvisoryRequest request) => _waiting.GetValueOrDefault(request)?.TrySetResult() is not null;
+
+    private async Task<AdvisoryOutcome> LookAsync(
+        AdvisoryKey key, AdvisoryRequest request, NodeLease lease, CancellationToken cancellationToken)
+    {
         try
         {
-            await client.RunInTransactionAsync(
-                (transaction, _) =>
-                {
-                    transaction.Put(AdvisoryRows.KeyOfWait(waiter), null);
-                    return Task.FromResult(true);
-                },
-                options: null, client.Context.Stopping).ConfigureAwait(false);
+            (byte[]? value, _) =
+                await _client.Context.Reads.AskAsync(AdvisoryRows.KeyOf(key), readAt: null, cancellationToken).ConfigureAwait(false);
+            AdvisoryQueue queue = AdvisoryRows.Read(key, value);
+            if (queue.Holders.Contains(request))
+                return AdvisoryOutcome.Granted;
+            return queue.Waiters.Contains(request) && !await RemoveEndedAsync(queue, [], cancellationToken).ConfigureAwait(false)
+                ? AdvisoryOutcome.Queued : await RequestAsync(key, request, lease, waits: true, cancellationToken).ConfigureAwait(false);
         }
-        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        catch (ShardForgeException error) when (error.IsTransient || error is OutcomeUnknownException)
         {
-            // The next wait of the session takes its place.
+            // The wait outlasts an election. A longer outage ends the lease, and the wait with it.
+            return AdvisoryOutcome.Queued;
         }
     }
-}
 
-/// <summary>Ends the leases of nodes that show no life, as one waiter sees them.</summary>
-internal sealed class LeaseWatch(StoreClient client)
-{
-    private Guid _lease;
-    private long _count;
-    private long _since;
-
-    public async ValueTask NoteAsync(Guid lease, CancellationToken cancellationToken)
+    private async Task RequireAliveAsync(NodeLease lease, CancellationToken cancellationToken)
     {
-        byte[] key = AdvisoryRows.KeyOfLease(lease);
-        long now = TimeProvider.System.GetTimestamp();
-        await client.RunInTransactionAsync(
+        if (!await LeaseRows.ExistsAsync(_client, lease.Id, cancellationToken).ConfigureAwait(false))
+            lease.End();
+        lease.Ended.ThrowIfCancellationRequested();
+    }
+
+    private async Task ChangeAsync(
+        AdvisoryKey[] keys, Action<AdvisoryKey, AdvisoryQueue> change, bool alwaysWrites, CancellationToken cancellationToken)
+    {
+        ReadOnlyMemory<byte>[] rows = Array.ConvertAll(keys, static key => (ReadOnlyMemory<byte>)AdvisoryRows.KeyOf(key));
+        List<AdvisoryRequest> granted = await _client.RunInTransactionAsync(
             async (transaction, cancellation) =>
             {
-                if ((await transaction.GetAsync(key, cancellation).ConfigureAwait(false)) is not { } row)
-                    return false;
-                long count = AdvisoryRows.ReadLease(lease, row);
-                if (lease != _lease || count != _count)
-                    (_lease, _count, _since) = (lease, count, now);
-                else if (TimeProvider.System.GetElapsedTime(_since) > NodeLease.Patience)
-                    transaction.Put(key, null);
-                return true;
+                byte[]?[] values = await transaction.GetForUpdateAsync(rows, cancellation).ConfigureAwait(false);
+                Dictionary<Guid, bool> isAlive = [];
+                List<AdvisoryRequest> next = [];
+                for (int i = 0; i < keys.Length; i++)
+                {
+                    AdvisoryQueue queue = AdvisoryRows.Read(keys[i], values[i]);
+                    AdvisoryRequest[] waiters = [.. queue.Waiters];
+                    await RemoveEndedAsync(queue, isAlive, cancellation).ConfigureAwait(false);
+                    change(keys[i], queue);
+                    next.AddRange(waiters.Intersect(queue.Holders));
+                    if (AdvisoryRows.Write(queue) is var value && (alwaysWrites || !value.AsSpan().SequenceEqual(values[i])))
+                        transaction.PutOwned(rows[i].ToArray(), value);
+                }
+
+                return next;
             },
-            new TransactionOptions { Isolation = IsolationLevel.Serializable }, cancellationToken).ConfigureAwait(false);
+            s_options, cancellationToken).ConfigureAwait(false);
+        foreach (AdvisoryRequest request in granted)
+        {
+            if (!TryWake(request) && AreGrantsAnnounced)
+                _peers.Tell(PeerService.AdvisoryGrants, System.Text.Encoding.ASCII.GetBytes(request.ToString()));
+        }
+    }
+
+    /// <returns>Whether anything stood in the queue under a lease that has ended.</returns>
+    private async ValueTask<bool> RemoveEndedAsync(AdvisoryQueue queue, Dictionary<Guid, bool> isAlive, CancellationToken cancellationToken)
+    {
+        bool hasEnded = false;
+        foreach (AdvisoryRequest request in queue.All)
+        {
+            if (!isAlive.TryGetValue(request.Lease, out bool lives))
+                isAlive[request.Lease] = lives = await LeaseRows.ExistsAsync(_client, request.Lease, cancellationToken).ConfigureAwait(false);
+            hasEnded |= !lives;
+        }
+
+        if (hasEnded)
+            queue.Remove(request => !isAlive[request.Lease]);
+        return hasEnded;
     }
 }

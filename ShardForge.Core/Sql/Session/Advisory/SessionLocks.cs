@@ -1,16 +1,26 @@
+using ShardForge.Common;
+using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Session.Leases;
 
 namespace ShardForge.Sql.Session.Advisory;
 
 /// <summary>The advisory locks of one session: those that last as long as it does, and those of its transaction.</summary>
-/// <remarks>A session may take a lock several times, and must give it back as often; other nodes see it once.</remarks>
+/// <remarks>A session may take a lock several times, and must release it as often; other sessions see it once. A release runs in the
+/// background, and <see cref="Released"/> is awaited before the client hears of the statement that caused it.</remarks>
 internal sealed class SessionLocks(SqlSession session)
 {
     private readonly Dictionary<(AdvisoryKey Key, bool IsShared), HeldLock> _held = [];
-    private Task _givingBack = Task.CompletedTask;
 
-    private sealed class HeldLock(NodeLease lease)
+    // The locks of the transaction, in the order in which it first took them.
+    private readonly List<HeldLock> _ofTransaction = [];
+
+    private sealed class HeldLock(AdvisoryKey key, AdvisoryRequest request, NodeLease lease)
     {
+        public AdvisoryKey Key { get; } = key;
+
+        public AdvisoryRequest Request { get; } = request;
+
         public NodeLease Lease { get; } = lease;
 
         public int SessionCount { get; set; }
@@ -18,125 +28,156 @@ internal sealed class SessionLocks(SqlSession session)
         public bool IsOfTransaction { get; set; }
     }
 
-    private AdvisoryLocks Shared => session.Engine.AdvisoryLocks;
-
     public bool HoldsAny => _held.Count > 0;
 
-    public static SqlException Lost() =>
-        new("57P01", "the session has lost its advisory locks: its node was cut off from the cluster");
+    /// <summary>Completes when every lock that the session has released so far is free for others. It never fails.</summary>
+    public Task Released { get; private set; } = Task.CompletedTask;
 
-    /// <exception cref="SqlException">57P01: somebody else may have the locks. It is said once, and then the session has none.</exception>
-    public void ThrowIfLost()
-    {
-        if (_held.Count == 0 || !_held.Values.Any(static held => held.Lease.IsLost))
-            return;
-        GiveBack([.. _held.Keys]);
-        throw Lost();
-    }
+    private AdvisoryLocks Cluster => session.Engine.AdvisoryLocks;
 
-    /// <returns>False: others have it, and <paramref name="waits"/> is false.</returns>
+    /// <returns>False if the request would have to wait, and <paramref name="waits"/> is false.</returns>
+    /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, 40P01 for a deadlock, 57P01 if the lease has ended.</exception>
     public async ValueTask<bool> TakeAsync(
         AdvisoryKey key, bool isShared, bool isOfTransaction, bool waits, CancellationToken cancellationToken)
     {
-        await _givingBack.ConfigureAwait(false);
         if (!_held.TryGetValue((key, isShared), out HeldLock? held))
         {
-            NodeLease lease = await Shared.UseLeaseAsync(cancellationToken).ConfigureAwait(false);
-            LockHolder holder = new(lease.Id, session.ProcessId, isShared);
-            bool isTaken = false;
-            try
+            await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
+            NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
+            held = new HeldLock(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);
+            AdvisoryOutcome outcome = await RunOrWithdrawAsync(
+                held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, cancellation), cancellationToken)
+                .ConfigureAwait(false);
+            if (outcome == AdvisoryOutcome.Queued)
+                outcome = await WaitInTimeAsync(held, cancellationToken).ConfigureAwait(false);
+            if (outcome != AdvisoryOutcome.Granted)
             {
-                isTaken = await Shared.TakeAsync(key, holder, waits, cancellationToken).ConfigureAwait(false);
-            }
-            catch
-            {
-                // It may have been taken all the same, with the answer on its way.
-                session.Engine.Client.Context.Background.Track(GiveBackAsync([(key, isShared, lease)]));
-                throw;
-            }
-
-            if (!isTaken)
-            {
-                await Shared.ForgetAsync(lease).ConfigureAwait(false);
-                return false;
+                session.Lease.Release(Task.CompletedTask);
+                return outcome == AdvisoryOutcome.Refused ? false : throw new SqlException(RuntimeState.Deadlock, "deadlock detected")
+                {
+                    Detail = $"Process {session.ProcessId} and another one hold a shared advisory lock, and both wait for the exclusive one.",
+                };
             }
 
-            _held.Add((key, isShared), held = new HeldLock(lease));
+            _held.Add((key, isShared), held);
         }
 
-        if (isOfTransaction)
-            held.IsOfTransaction = true;
-        else
+        if (!isOfTransaction)
             held.SessionCount++;
+        else if (!held.IsOfTransaction)
+            _ofTransaction.Add(held);
+        held.IsOfTransaction |= isOfTransaction;
         return true;
     }
 
-    /// <returns>False: the session has no such lock, or only for its transaction.</returns>
+    /// <returns>False if the session does not hold the lock, or only for its transaction.</returns>
     public async ValueTask<bool> ReleaseAsync(AdvisoryKey key, bool isShared)
     {
         if (!_held.TryGetValue((key, isShared), out HeldLock? held) || held.SessionCount == 0)
-            return false;
-        if (--held.SessionCount == 0 && !held.IsOfTransaction)
         {
-            GiveBack([(key, isShared)]);
-            await _givingBack.ConfigureAwait(false);
+            session.Notices.Add("WARNING", "01000", $"you don't own a lock of type {(isShared ? "ShareLock" : "ExclusiveLock")}");
+            return false;
         }
 
+        held.SessionCount--;
+        ReleaseUnused([held]);
+        await Released.ConfigureAwait(false);
         return true;
     }
 
-    /// <summary>Those of the session; its transaction keeps its own.</summary>
-    public async ValueTask ReleaseAllAsync()
+    /// <summary>Releases the locks of the session. Its transaction keeps its own.</summary>
+    public ValueTask ReleaseAllAsync()
     {
         foreach (HeldLock held in _held.Values)
             held.SessionCount = 0;
-        GiveBack([.. _held.Where(static pair => !pair.Value.IsOfTransaction).Select(static pair => pair.Key)]);
-        await _givingBack.ConfigureAwait(false);
+        ReleaseUnused(_held.Values);
+        return new(Released);
     }
 
-    public void EndTransaction()
+    /// <summary>Returns what a savepoint has to remember for <see cref="ReleaseSinceAsync"/>.</summary>
+    public int Mark() => _ofTransaction.Count;
+
+    /// <summary>Releases the transaction-level locks that were first taken after the mark.</summary>
+    public ValueTask ReleaseSinceAsync(int mark)
     {
-        if (_held.Count == 0)
+        ReleaseSince(mark);
+        return new(Released);
+    }
+
+    /// <summary>The same for a caller that cannot wait. <see cref="Released"/> tells when it is done.</summary>
+    public void ReleaseSince(int mark)
+    {
+        if (mark >= _ofTransaction.Count)
             return;
+        List<HeldLock> later = _ofTransaction[mark..];
+        _ofTransaction.RemoveRange(mark, later.Count);
+        later.ForEach(static held => held.IsOfTransaction = false);
+        ReleaseUnused(later);
+    }
+
+    public void EndTransaction() => ReleaseSince(mark: 0);
+
+    public void EndSession()
+    {
         foreach (HeldLock held in _held.Values)
-            held.IsOfTransaction = false;
-        GiveBack([.. _held.Where(static pair => pair.Value.SessionCount == 0).Select(static pair => pair.Key)]);
+            (held.SessionCount, held.IsOfTransaction) = (0, false);
+        _ofTransaction.Clear();
+        ReleaseUnused(_held.Values);
     }
 
-    public void EndSession() => GiveBack([.. _held.Keys]);
-
-    /// <summary>In the background; whoever takes the next lock waits for it.</summary>
-    private void GiveBack(IReadOnlyList<(AdvisoryKey Key, bool IsShared)> keys)
+    private async ValueTask<AdvisoryOutcome> WaitInTimeAsync(HeldLock wanted, CancellationToken cancellationToken)
     {
-        if (keys.Count == 0)
-            return;
-        List<(AdvisoryKey Key, bool IsShared, NodeLease Lease)> gone = [];
-        foreach ((AdvisoryKey key, bool isShared) in keys)
+        if (session.Settings.View.LockTimeout is not { Ticks: > 0 } limit)
+            return await WaitAsync(wanted, cancellationToken).ConfigureAwait(false);
+        using Deadline deadline = new(limit, session.Engine.Client.Context.TimeProvider, cancellationToken);
+        try
         {
-            _held.Remove((key, isShared), out HeldLock? held);
-            gone.Add((key, isShared, held!.Lease));
+            return await WaitAsync(wanted, deadline.Token).ConfigureAwait(false);
         }
-
-        _givingBack = Task.WhenAll(_givingBack, GiveBackAsync(gone));
-        session.Engine.Client.Context.Background.Track(_givingBack);
+        catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
+        {
+            throw new SqlException(RuntimeState.LockNotAvailable, "canceling statement due to lock timeout", innerException: error);
+        }
     }
 
-    private async Task GiveBackAsync(IReadOnlyList<(AdvisoryKey Key, bool IsShared, NodeLease Lease)> locks)
-    {
-        foreach ((AdvisoryKey key, bool isShared, NodeLease lease) in locks)
-        {
-            try
-            {
-                LockHolder holder = new(lease.Id, session.ProcessId, isShared);
-                await Shared.GiveBackAsync(key, holder, CancellationToken.None).ConfigureAwait(false);
-            }
-            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
-            {
-                // It ends with the lease of the node at the latest: a lock that could not be given back must not be kept alive by it.
-                lease.End();
-            }
+    /// <summary>All waiting for other sessions happens here. If it is cancelled, the request has left the queue when it throws.</summary>
+    private Task<AdvisoryOutcome> WaitAsync(HeldLock wanted, CancellationToken cancellationToken) => RunOrWithdrawAsync(
+        wanted, cancellation => Cluster.WaitAsync(wanted.Key, wanted.Request, wanted.Lease, cancellation), cancellationToken);
 
-            await Shared.ForgetAsync(lease).ConfigureAwait(false);
+    private async Task<AdvisoryOutcome> RunOrWithdrawAsync(
+        HeldLock wanted, Func<CancellationToken, Task<AdvisoryOutcome>> step, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(wanted.Lease.Ended, cancellationToken);
+        try
+        {
+            return await step(either.Token).ConfigureAwait(false);
         }
+        catch
+        {
+            // The request may stand in the queue, or may even have been granted.
+            Release([wanted]);
+            await Released.ConfigureAwait(false);
+            if (wanted.Lease.Ended.IsCancellationRequested)
+                throw session.Lease.Terminate();
+            throw;
+        }
+    }
+
+    private void ReleaseUnused(IEnumerable<HeldLock> candidates)
+    {
+        HeldLock[] unused = [.. candidates.Where(static held => held is { SessionCount: 0, IsOfTransaction: false })];
+        foreach (HeldLock held in unused)
+            _held.Remove((held.Key, held.Request.IsShared));
+        if (unused.Length > 0)
+            Release(unused);
+    }
+
+    private void Release(HeldLock[] locks)
+    {
+        Task releasing = Cluster.ReleaseAsync(locks.Select(static held => (held.Key, held.Request)), locks[0].Lease);
+        session.Engine.Client.Context.Background.Track(releasing);
+        Released = Released.IsCompleted ? releasing : Task.WhenAll(Released, releasing);
+        for (int i = 0; i < locks.Length; i++)
+            session.Lease.Release(i == 0 ? releasing : Task.CompletedTask);
     }
 }

@@ -6,6 +6,8 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Session.Leases;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Temporary;
 
@@ -15,6 +17,14 @@ internal sealed class TemporaryObjects(SqlSession session)
 {
     // A rolled back table leaves its entry behind, and the next table with that id replaces it.
     private readonly Dictionary<long, OnCommitAction> _actions = [];
+
+    // The lease under which the schema was created, and the key of the row that says so. Both are null while there is no schema.
+    private NodeLease? _lease;
+    private byte[]? _rowKey;
+
+    // Whether the schema is committed, and a commit that changes that if it succeeds.
+    private bool _isCommitted;
+    private (ClientTransaction Transaction, bool Creates)? _committing;
 
     private string? Schema => session.Settings.TemporarySchema;
 
@@ -55,8 +65,10 @@ internal sealed class TemporaryObjects(SqlSession session)
         if (Schema is null || !context.Catalog.HasSchema(Schema))
         {
             Close();
-            (session.Settings.TemporarySchema, Guid lease) = await schemas.OpenAsync(context.Cancellation).ConfigureAwait(false);
-            StoredEntry row = TemporarySchemas.RowOf(Schema!, lease);
+            string schema = await schemas.TakeNameAsync(session.ProcessId, context.Cancellation).ConfigureAwait(false);
+            _lease = await session.Lease.UseAsync(context.Cancellation).ConfigureAwait(false);
+            StoredEntry row = TemporarySchemas.RowOf(schema, _lease.Id);
+            (session.Settings.TemporarySchema, _rowKey) = (schema, row.Key);
             context.Store.Put(row.Key, row.Value);
             context.Change.PutSchema(Schema!, Role.Administrator);
             context.Change.Finish();
@@ -85,9 +97,26 @@ internal sealed class TemporaryObjects(SqlSession session)
         _ => statement,
     };
 
+    /// <summary>Checks the catalog of a statement. If somebody else has dropped the schema, <c>delete from t</c> would find a permanent
+    /// table t in the place of the temporary one, so the session is terminated instead (R72).</summary>
+    /// <exception cref="SqlException">57P01.</exception>
+    public void RequireSchema(CatalogImage catalog, TransactionStore store)
+    {
+        if (_committing is { Transaction.IsOpen: false } ended)
+            (_isCommitted, _committing) = (ended.Transaction.Committed is null ? _isCommitted : ended.Creates, null);
+        if (_rowKey is null || session.Transaction.ReadsPast || store.Transaction.Writes.Contains(_rowKey))
+            return;
+        if (catalog.HasSchema(Schema!))
+            _isCommitted = true;
+        else if (_isCommitted)
+            throw session.Lease.Terminate();
+    }
+
     /// <summary>ON COMMIT, as the last work of the transaction.</summary>
     public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
     {
+        if (_rowKey is not null && store.Transaction.Writes.TryGet(_rowKey, out byte[]? row))
+            _committing = (store.Transaction, Creates: row is not null);
         if (_actions.Count == 0 || store.Transaction.Writes.Count == 0)
             return;
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
@@ -141,9 +170,14 @@ internal sealed class TemporaryObjects(SqlSession session)
     /// <summary>Gives the schema up. The node drops it in the background.</summary>
     public void Close()
     {
-        if (Schema is { } schema)
-            session.Engine.TemporarySchemas.Release(schema);
-        session.Settings.TemporarySchema = null;
+        if (_lease is not null)
+        {
+            Task dropping = session.Engine.TemporarySchemas.DropClosedAsync(Schema!, _lease);
+            session.Engine.Client.Context.Background.Track(dropping);
+            session.Lease.Release(dropping);
+        }
+
+        (session.Settings.TemporarySchema, _lease, _rowKey, _isCommitted, _committing) = (null, null, null, false, null);
         _actions.Clear();
     }
 }

@@ -1,0 +1,147 @@
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Leases;
+
+/// <summary>Gives the sessions of a node its current lease, and ends the node's earlier ones. Safe for concurrent use.</summary>
+/// <remarks>The first session that needs a lease starts it. It is retired when nobody has used it for a while, so an idle node writes
+/// nothing.</remarks>
+internal sealed class NodeLeases(StoreClient client, string nodeId)
+{
+    private const int IdleRenewalsMax = 3;
+
+    private readonly Lock _gate = new();
+    private readonly BackgroundWork _renewing = new();
+    private Use? _current;
+
+    // The process before this one may have left a lease, so the count starts at one.
+    private int _abandonedCount = 1, _sweptCount;
+
+    private sealed class Use(NodeLease lease)
+    {
+        public NodeLease Lease { get; } = lease;
+
+        public TaskCompletionSource Started { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public int Count { get; set; }
+
+        public int IdleRenewals { get; set; }
+    }
+
+    /// <summary>The unit of all times of leases. Tests shorten it.</summary>
+    public TimeSpan Round { get; set; } = TimeSpan.FromSeconds(1);
+
+    public Guid? CurrentId => Volatile.Read(ref _current)?.Lease.Id;
+
+    /// <summary>Whether the error says that the store does not answer, or that the node stops.</summary>
+    public static bool IsOutage(Exception error) => error is ShardForgeException or OperationCanceledException or ObjectDisposedException;
+
+    /// <summary>Returns a lease that is stored, and that is renewed at least until <see cref="Release"/>.</summary>
+    public async ValueTask<NodeLease> UseAsync(CancellationToken cancellationToken)
+    {
+        Use use;
+        bool isNew;
+        lock (_gate)
+        {
+            isNew = _current is null || _current.Lease.Ended.IsCancellationRequested;
+            use = isNew ? new Use(new NodeLease(client, NewId(), Round)) : _current!;
+            (_current, use.Count, use.IdleRenewals) = (use, use.Count + 1, 0);
+        }
+
+        if (isNew)
+            _renewing.Track(KeepAsync(use));
+        try
+        {
+            await use.Started.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
+            return use.Lease;
+        }
+        catch
+        {
+            Release(use.Lease);
+            throw;
+        }
+    }
+
+    public void Release(NodeLease lease)
+    {
+        lock (_gate)
+        {
+            if (_current?.Lease == lease)
+                _current.Count--;
+        }
+    }
+
+    /// <summary>Ends the stored leases of this node that it no longer renews, also those from before a restart.</summary>
+    public async Task EndAbandonedAsync(CancellationToken cancellationToken)
+    {
+        int abandoned = Volatile.Read(ref _abandonedCount);
+        if (abandoned == Volatile.Read(ref _sweptCount))
+            return;
+        foreach (LeaseRow row in await LeaseRows.ReadAllAsync(client, cancellationToken).ConfigureAwait(false))
+        {
+            if (row.Node == nodeId && row.Id != CurrentId)
+                await LeaseRows.EndAsync(client, row.Id, count: null, cancellationToken).ConfigureAwait(false);
+        }
+
+        Volatile.Write(ref _sweptCount, abandoned);
+    }
+
+    /// <summary>Ends the lease when the node stops gracefully, so that nobody has to wait for the cluster to do it.</summary>
+    public async Task GiveUpAsync(CancellationToken cancellationToken)
+    {
+        if (Volatile.Read(ref _current)?.Lease is not { } lease)
+            return;
+        lease.End();
+        try
+        {
+            await LeaseRows.EndAsync(client, lease.Id, count: null, cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception error) when (IsOutage(error))
+        {
+            // The lease is silent from now on, so the cluster ends it.
+        }
+    }
+
+    /// <summary>Completes when the renewals have ended with the node.</summary>
+    public Task DrainAsync() => _renewing.DrainAsync(CancellationToken.None);
+
+    private async Task KeepAsync(Use use)
+    {
+        Exception? failure = null;
+        try
+        {
+            // Otherwise the first session after a restart would find the locks of its predecessors taken.
+            await EndAbandonedAsync(client.Context.Stopping).ConfigureAwait(false);
+            await LeaseRows.CreateAsync(client, use.Lease.Id, nodeId, client.Context.Stopping).ConfigureAwait(false);
+            use.Started.SetResult();
+            await use.Lease.KeepAsync(() => TryRetire(use)).ConfigureAwait(false);
+        }
+        catch (Exception error)
+        {
+            failure = error;
+        }
+
+        lock (_gate)
+            _current = _current == use ? null : _current;
+        use.Lease.End();
+        Interlocked.Increment(ref _abandonedCount);
+        if (failure is not null)
+            use.Started.TrySetException(failure);
+    }
+
+    private bool TryRetire(Use use)
+    {
+        lock (_gate)
+        {
+            if (use.Count > 0 || ++use.IdleRenewals <= IdleRenewalsMax)
+                return false;
+            _current = _current == use ? null : _current;
+            return true;
+        }
+    }
+
+    private Guid NewId()
+    {
+        OperationId id = client.Context.NextId();
+        return new Guid([.. BitConverter.GetBytes(id.High), .. BitConverter.GetBytes(id.Low)]);
+    }
+}
