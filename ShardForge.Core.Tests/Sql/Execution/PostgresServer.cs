@@ -45,13 +45,14 @@ internal sealed class PostgresServer : IDisposable
 
     private static bool IsRoot => Environment.UserName == "root";
 
+    /// <summary>Starts the newest one that is installed, or that in the folder which <c>SHARDFORGE_POSTGRES</c> names.</summary>
     /// <returns>Null: there is none on this machine.</returns>
     /// <param name="tellsDetails">Errors come with what they are about: see <c>DefinitionAnswers</c>.</param>
     public static PostgresServer? TryStart(bool tellsDetails = false)
     {
         const string Installed = "/usr/lib/postgresql";
-        string? newest = Directory.Exists(Installed)
-            ? Directory.GetDirectories(Installed).OrderDescending(StringComparer.Ordinal).FirstOrDefault() : null;
+        string? newest = Environment.GetEnvironmentVariable("SHARDFORGE_POSTGRES") ?? (Directory.Exists(Installed)
+            ? Directory.GetDirectories(Installed).OrderDescending(StringComparer.Ordinal).FirstOrDefault() : null);
         return newest is not null && File.Exists(Path.Combine(newest, "bin/initdb"))
             ? new PostgresServer(Path.Combine(newest, "bin"), tellsDetails) : null;
     }

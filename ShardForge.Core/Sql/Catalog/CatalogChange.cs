@@ -234,6 +234,8 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// <summary>Gives a new object its owner and the owner's default privileges.</summary>
     private void Adopt(NamedObject item, uint owner)
     {
+        if (owner == Owner?.Oid && catalog.Security.Find(owner) is null)
+            throw new SqlException(SqlState.UndefinedObject, $"role {owner} was concurrently dropped");
         if (owner != Role.Administrator.Oid)
             SetOwner(item.Oid, owner);
         if (catalog.Security.Defaults.Count == 0)

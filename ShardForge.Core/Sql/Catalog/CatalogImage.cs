@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Execution.Changes.References;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.SystemCatalog;
 
@@ -23,6 +24,7 @@ internal sealed class CatalogImage
     private readonly Dictionary<(string Schema, string Name), Table> _indexOwners = [];
     private readonly Dictionary<string, long> _schemas = new(StringComparer.Ordinal) { [PublicSchema] = 0 };
     private CatalogObjects? _objects;
+    private Tuple<Guid, CatalogImage>? _withLaterPrivileges;
     private readonly ConcurrentDictionary<long, TableReferences> _links = new();
 
     /// <summary><paramref name="schemas"/>: names and oids.</summary>
@@ -67,6 +69,30 @@ internal sealed class CatalogImage
     public SecurityImage Security { get; init; } = SecurityImage.Empty;
 
     public ObjectImage Defined { get; init; } = ObjectImage.Empty;
+
+    /// <summary>The catalog that <see cref="WithPrivilegesOf"/> made this one from, or null if it is a stored one.</summary>
+    public CatalogImage? Snapshot { get; private init; }
+
+    /// <summary>The same definitions with the roles, owners and privileges of a later catalog.</summary>
+    /// <remarks>An object that was dropped since can still be read at the snapshot, and keeps the privileges that it had.</remarks>
+    public CatalogImage WithPrivilegesOf(CatalogImage later)
+    {
+        if (_withLaterPrivileges is { } known && known.Item1 == later.Version)
+            return known.Item2;
+        HashSet<uint> dropped = [.. OidsOf(this).Except(OidsOf(later))];
+        Dictionary<string, long> schemas = new(_schemas);
+        schemas.TryAdd(PublicSchema, DroppedOid);
+        CatalogImage merged = new(Version, NextId, schemas, Tables, Sequences, Views)
+        {
+            Security = later.Security.WithObjectsOf(Security, dropped),
+            Defined = Defined,
+            Snapshot = this,
+        };
+        _withLaterPrivileges = new(later.Version, merged);
+        return merged;
+
+        static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
+    }
 
     public CatalogTypes Types => field ??= new CatalogTypes(this);
 

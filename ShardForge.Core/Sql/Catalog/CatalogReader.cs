@@ -39,6 +39,38 @@ internal sealed class CatalogReader
     public async ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
     {
         store = store.ForCatalog();
+        CatalogImage catalog = await ReadSnapshotAsync(store, cancellationToken).ConfigureAwait(false);
+        return await store.WithCurrentPrivilegesAsync(this, catalog, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>The catalog that is committed now, read in a transaction of its own.</summary>
+    public async ValueTask<CatalogImage> ReadLatestAsync(StoreClient client, CancellationToken cancellationToken)
+    {
+        ClientTransaction transaction = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            return await ReadSnapshotAsync(new Session.SnapshotStore(transaction, default), cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            transaction.Rollback();
+        }
+    }
+
+    /// <summary>A REVOKE counts from the next statement of every session, also in a transaction whose snapshot is older.</summary>
+    public async ValueTask<CatalogImage> WithCurrentPrivilegesAsync(
+        CatalogImage catalog, StoreClient client, CancellationToken cancellationToken)
+    {
+        byte[]? row = await _version.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (row is null || IsVersionOf(row, catalog))
+            return catalog;
+        Guid version = SystemTables.Version.Storage.Read(VersionKey, row)[1].Uuid;
+        return version == catalog.Version ? catalog
+            : catalog.WithPrivilegesOf(Find(version) ?? await ReadLatestAsync(client, cancellationToken).ConfigureAwait(false));
+    }
+
+    private async ValueTask<CatalogImage> ReadSnapshotAsync(IRowStore store, CancellationToken cancellationToken)
+    {
         byte[]? row = await store.GetSharedAsync(_version, cancellationToken).ConfigureAwait(false);
         if (row is null)
             return CatalogImage.Empty;

@@ -2,6 +2,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -12,6 +13,7 @@ namespace ShardForge.Sql.Catalog;
 internal sealed class RowExpression
 {
     private readonly int _width;
+    private readonly StatementRun _run = StatementRun.ForConstants;
 
     /// <exception cref="SqlException">The text makes no sense for the table, or its value depends on more than the row.</exception>
     public RowExpression(Table table, string text, bool isCondition)
@@ -28,6 +30,13 @@ internal sealed class RowExpression
         Value = isCondition ? plan.Expressions.BindCondition(SqlParser.ParseExpression(text), scope, "WHERE")
             : plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
         _width = plan.Layout.Count;
+        Routines = plan.CalledRoutines;
+        if (Routines.Count > 0)
+        {
+            string owner = plan.Catalog.Security.GetOwner(CatalogObjects.OidOf(table.Id)).Name;
+            _run = StatementRun.For(plan.Evaluation with { UserName = owner });
+        }
+
         if (scope.Subqueries.Count > 0 || plan.Types.HasReadClock || !IsImmutable(Value))
         {
             throw new SqlException(RuntimeState.InvalidObjectDefinition,
@@ -37,11 +46,14 @@ internal sealed class RowExpression
 
     public BoundExpression Value { get; }
 
+    /// <summary>The user-defined functions that it calls. To them, <c>current_user</c> is the owner of the table.</summary>
+    public IReadOnlyList<Routine> Routines { get; }
+
     public SqlValue Evaluate(SqlValue[] row)
     {
         if (row.Length < _width)
             Array.Resize(ref row, _width);
-        return Value.Evaluate(row, StatementRun.ForConstants);
+        return Value.Evaluate(row, _run);
     }
 
     public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch

@@ -1,4 +1,5 @@
 using ShardForge.Replication.Reads;
+using ShardForge.Sql.Catalog;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution;
@@ -11,6 +12,10 @@ internal interface IRowStore
 
     /// <summary>The same snapshot, for reading definitions.</summary>
     IRowStore ForCatalog() => this;
+
+    /// <summary>The catalog of the snapshot, with the roles and privileges of now if the snapshot is older than the statement.</summary>
+    ValueTask<CatalogImage> WithCurrentPrivilegesAsync(CatalogReader catalogs, CatalogImage catalog, CancellationToken cancellationToken) =>
+        new(catalog);
 
     /// <summary>The same snapshot, for a reader that goes through a range to its end, and reads nothing else from it.</summary>
     IRowStore ForAllOf(PlacedRange range) => this;

@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.Temporary;
@@ -30,7 +31,8 @@ internal sealed class MaterializedViews(DefinitionContext context)
         View view = new ViewBuilder(context).Build(create.Name, create.Columns, create.SourceText);
         if (TemporarySchemas.IsOne(view.Schema))
             throw new SqlException(SqlState.FeatureNotSupported, "materialized views must not use temporary tables or views");
-        TableFromQuery.Create(context, create with { WithData = false }, context.CreatePlan());
+        TableFromQuery.Create(
+            context, create with { WithData = false }, context.CreatePlan().CreateInner(context.Evaluation with { OnlyDescribes = true }));
         if (context.Catalog.IsTaken(view.Schema, view.Name))
             return Tag;
         DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
@@ -57,7 +59,7 @@ internal sealed class MaterializedViews(DefinitionContext context)
 
     private static ObjectName NameOf(View view) => new(0, view.Schema, view.Name);
 
-    /// <summary>The query runs as the owner, whoever asks for the refresh.</summary>
+    /// <summary>The query runs as the owner, whoever asks for the refresh, and the settings that it changes are restored.</summary>
     private async ValueTask<long> FillAsync(View view, bool withData)
     {
         DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
@@ -65,7 +67,23 @@ internal sealed class MaterializedViews(DefinitionContext context)
         next.Change.Finish();
         if (!withData)
             return 0;
-        EvaluationContext evaluation = next.Evaluation.As(next.Catalog.Security.GetOwner(CatalogObjects.OidOf(view.Id)));
+        SessionSettings settings = next.Evaluation.Server!.Session.Settings;
+        (SessionSettings.State before, int deferredCount) = (settings.Current, next.Store.Deferred.Count);
+        try
+        {
+            long count = await InsertRowsAsync(view, next).ConfigureAwait(false);
+            return next.Store.Deferred.Count <= deferredCount ? count
+                : throw SecurityRunner.Denied("cannot fire deferred trigger within security-restricted operation");
+        }
+        finally
+        {
+            settings.Current = before;
+        }
+    }
+
+    private static async ValueTask<long> InsertRowsAsync(View view, DefinitionContext next)
+    {
+        EvaluationContext evaluation = next.Evaluation.AsOwner(next.Catalog.Security.GetOwner(CatalogObjects.OidOf(view.Id)));
         PlanContext planning = new(next.Catalog, evaluation, new ParameterTable([], names: null)) { RefreshedView = view.Id };
         StatementPlan plan = planning.BindInside(view,
             () => StatementPlan.Create(new Insert(0, new NamedTable(0, NameOf(view)), [], view.Query), planning));

@@ -165,8 +165,8 @@ internal sealed class ChangePlanner(PlanContext plan)
             };
 
     /// <summary>Also that of a column with a sequence, as a step of the plan.</summary>
-    public BoundExpression BindAnyDefault(Column column, Scope scope) => BindDefault(column, scope)
-        ?? BindStored(column, NextValueNode.Bind(plan, plan.Catalog.GetSequence(column.SequenceId!.Value), scope), position: 0);
+    public BoundExpression BindAnyDefault(Column column, Scope scope) => column.SequenceId is null ? BindDefault(column, scope)!
+        : BindStored(column, NextValueNode.Bind(plan, column, scope), position: 0);
 
     /// <summary><paramref name="steps"/> gets the calls that must run before the value is computed; null: it is only checked.</summary>
     /// <returns>Null: a sequence gives it.</returns>

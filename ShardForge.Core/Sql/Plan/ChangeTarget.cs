@@ -107,6 +107,9 @@ internal sealed class ChangeTarget
                 $"cannot change column \"{column.Name}\", which is not stored")
             { Detail = NotStored };
         Authorization.CheckColumn(_plan, _view?.Id ?? Item.Table.Id, _view is null ? Item.Table.Columns[place].Id : place + 1, wanted);
+        if (_view is null && wanted == Privileges.Update && Authorization.FindIndexDenial(
+            _plan.Evaluation, Item.Table, Item.Table.Indexes.Where(index => index.DependsOn(Item.Table.Columns[place]))) is { } denial)
+            throw denial;
         return _view is null ? place : Inside(() => _inner!.Find(column.Original!, wanted));
     }
 

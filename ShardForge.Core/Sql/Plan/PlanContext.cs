@@ -107,6 +107,9 @@ internal sealed class PlanContext
     /// <summary>Functions that are computed in place, each bound once; null: it runs as a step of the plan.</summary>
     public Dictionary<string, BoundExpression?> FunctionBodies { get => field ??= []; private init; }
 
+    /// <summary>The user-defined routines that are called, also from the bodies of functions that are computed in place.</summary>
+    public List<Routine> CalledRoutines { get => field ??= []; private init; }
+
     /// <summary>The query of the cursor that is declared; null: none is.</summary>
     public Query? CursorQuery { get; init; }
 
@@ -125,7 +128,11 @@ internal sealed class PlanContext
 
     /// <summary>For an expression with a row of its own, such as the check of a domain.</summary>
     public PlanContext CreateInner(EvaluationContext? evaluation = null, ParameterTable? parameters = null) =>
-        new(Catalog, evaluation ?? Evaluation, parameters ?? new ParameterTable([], names: null)) { FunctionBodies = FunctionBodies };
+        new(Catalog, evaluation ?? Evaluation, parameters ?? new ParameterTable([], names: null))
+        {
+            FunctionBodies = FunctionBodies,
+            CalledRoutines = CalledRoutines,
+        };
 
     /// <summary>Binds a text of the catalog. What it names is not named by the statement.</summary>
     public T BindStoredText<T>(Func<T> bind)

@@ -32,6 +32,8 @@ internal sealed class RelationBinder(PlanContext plan)
         if ((needed & (Privileges.Update | Privileges.Delete)) != Privileges.None)
             plan.ChangedTables.Add(table.Id);
         ScopeColumn[] columns = BindColumns(source, table.Id, table.Schema, table.Columns, needed);
+        if (needed.HasFlag(Privileges.Insert) && Authorization.FindIndexDenial(plan.Evaluation, table, table.Indexes) is { } denial)
+            throw denial;
         if (!Array.Exists(columns, static column => column.Name == "xmin"))
         {
             ScopeColumn xmin = ScopeColumn.OfSystem(plan.Layout, "xmin", SqlTypes.Xid);

@@ -47,6 +47,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         }
 
         Authorization.Check(plan, routine, call.IsStored);
+        plan.CalledRoutines.Add(routine);
         plan.Objects.Add(new UsedObject(routine.Oid, routine.Schema, routine.Name, call.Name.Position));
         if (columns is not null)
         {

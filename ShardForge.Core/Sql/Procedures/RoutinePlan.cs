@@ -22,13 +22,13 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
     public static EvaluationContext Enter(Routine routine, EvaluationContext context)
     {
         if (routine.IsSecurityDefiner && context.Server?.Catalog.Security is { } security)
-            context = context.As(security.GetOwner(routine.Oid));
-        return routine.SearchPath is { } path ? context with { SearchPath = path } : context;
+            context = context.AsOwner(security.GetOwner(routine.Oid));
+        return routine.SearchPath is { } path ? context.WithPath(path) : context;
     }
 
     /// <summary>Equal for calls that can share a plan.</summary>
     public static string KeyOf(RoutineInstance instance, EvaluationContext context) => string.Join('\0',
-        [instance.Routine.Id, context.UserName, context.TimeZone.Name, context.DateOrder,
+        [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder,
             .. instance.Inputs.Append(instance.Result).Select(ShapeOf), .. context.SearchPath]);
 
     private static string ShapeOf(SqlType type) => (type.Element ?? type) is { IsUserDefined: false, Fields: { } fields }

@@ -26,7 +26,7 @@ internal sealed class DefinitionRights(DefinitionContext context)
                 break;
             case CreateSchema create:
                 Authorization.CheckDatabase(_evaluation, Privileges.Create);
-                Authorization.CheckMember(_evaluation.Server, _evaluation.Server.GetRole(create.Owner ?? "current_user"));
+                Authorization.CheckCanSetRole(_evaluation.Server, _evaluation.Server.GetRole(create.Owner ?? "current_user"));
                 break;
             case CreateSequence create:
                 CheckOwnedBy(create.Options);
@@ -119,6 +119,10 @@ internal sealed class DefinitionRights(DefinitionContext context)
             case TypeReference reference when context.CreatePlan().Types.Find(reference) is { } type
                 && (type.Element ?? type).Definition is { } definition:
                 Authorization.Check(_evaluation, NamedObject.Of(definition), Privileges.Usage);
+                break;
+            case DefaultConstraint or CheckConstraint or GeneratedConstraint or SetColumnDefault { Value: not null }:
+                Authorization.CheckSchemasIn(_evaluation, Catalog.ExpressionText.Write((part as DefaultConstraint)?.Value
+                    ?? (part as CheckConstraint)?.Condition ?? (part as GeneratedConstraint)?.Value ?? ((SetColumnDefault)part).Value!));
                 break;
             case LikeTable like when FindTable(like.Name) is { } source:
                 Authorization.Check(_evaluation, source, Privileges.Select);

@@ -119,7 +119,7 @@ internal sealed class GrantRunner(DefinitionContext context)
             [.. alter.Schemas.Select(name => context.Finder.Get(ObjectKind.Schema, new ObjectName(0, null, name)).Oid).DefaultIfEmpty()];
         foreach (Role owner in alter.Owners.Select(_server.GetRole).DefaultIfEmpty(_server.User))
         {
-            Authorization.CheckMember(_server, owner);
+            Authorization.CheckPrivilegesOf(_server, owner, "change default privileges");
             foreach (uint schema in schemas)
             {
                 // A list for one schema is added to the general one, which replaces the built-in default.

@@ -23,7 +23,7 @@ internal sealed class Ownership(DefinitionContext context)
             return;
         if (target.Relation?.Sequence?.OwnerTable > 0)
             throw new SqlException(SqlState.FeatureNotSupported, $"cannot change owner of sequence \"{target.Name}\"");
-        Authorization.CheckMember(_server, owner);
+        Authorization.CheckCanSetRole(_server, owner);
         if (!_server.User.IsSuperuser && target.Schema is { } schema)
             Authorization.CheckSchema(context.Evaluation.As(owner), schema, Privileges.Create);
         Give(target.Oid, owner.Oid);
@@ -44,16 +44,19 @@ internal sealed class Ownership(DefinitionContext context)
 
     public void Reassign(ReassignOwned reassign)
     {
-        uint[] roles = GetRoles(reassign.Roles);
+        uint[] roles = GetRoles(reassign.Roles, "reassign objects");
         Role owner = _server.GetRole(reassign.NewOwner);
-        Authorization.CheckMember(_server, owner);
+        Authorization.CheckPrivilegesOf(_server, owner, "reassign objects");
         foreach (NamedObject owned in OwnedBy(roles))
             Give(owned.Oid, owner.Oid);
     }
 
     public async ValueTask DropAsync(DropOwned drop)
     {
-        uint[] roles = GetRoles(drop.Roles);
+        uint[] roles = GetRoles(drop.Roles, "drop objects");
+        RoleGrants memberships = new(context);
+        memberships.RemoveAll(each => roles.Contains(each.Grantor));
+        memberships.Save();
         foreach (((uint oid, int column), IReadOnlyList<PrivilegeGrant> grants) in _security.Grants)
         {
             List<PrivilegeGrant> kept = Revoke(oid, grants, column == 0 ? [] : Revoke(oid, _security.GrantsOn(oid) ?? [], []));
@@ -77,9 +80,9 @@ internal sealed class Ownership(DefinitionContext context)
     private IEnumerable<NamedObject> OwnedBy(uint[] roles) => NamedObject.AllOf(context.Catalog)
         .Where(each => roles.Contains(_security.OwnerOf(each.Oid)) && !context.Catalog.Defined.TemporarySchemas.ContainsKey(each.Name));
 
-    private uint[] GetRoles(IReadOnlyList<string> names) => [.. names.Select(_server.GetRole).Select(role =>
+    private uint[] GetRoles(IReadOnlyList<string> names, string action) => [.. names.Select(_server.GetRole).Select(role =>
     {
-        Authorization.CheckMember(_server, role);
+        Authorization.CheckPrivilegesOf(_server, role, action);
         return role.Oid >= CatalogObjects.FirstUserOid ? role.Oid
             : throw new SqlException(RuntimeState.StillNeeded, $"the objects of role {role.Name} are required by the database system");
     })];

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.SystemCatalog;
@@ -8,12 +9,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
-internal sealed record Membership(uint Role, uint Member, bool HasAdminOption);
-
 /// <summary>Roles and rights as of one version of the catalog, and what follows from them. Immutable.</summary>
 internal sealed class SecurityImage
 {
     private readonly Dictionary<string, Role> _roles;
+    private readonly Dictionary<uint, Role> _rolesByOid;
     private readonly ConcurrentDictionary<uint, HashSet<uint>> _identities = new();
     private readonly Dictionary<uint, uint> _owners;
 
@@ -23,6 +23,7 @@ internal sealed class SecurityImage
         _roles = Role.BuiltIn.ToDictionary(static role => role.Name, StringComparer.Ordinal);
         foreach (Role role in roles)
             _roles[role.Name] = role;
+        _rolesByOid = _roles.Values.ToDictionary(static role => role.Oid);
         Members = [.. members];
         _owners = owners;
     }
@@ -41,7 +42,23 @@ internal sealed class SecurityImage
 
     public Role? Find(string name) => _roles.GetValueOrDefault(name);
 
-    public Role? Find(uint oid) => _roles.Values.FirstOrDefault(role => role.Oid == oid);
+    public Role? Find(uint oid) => _rolesByOid.GetValueOrDefault(oid);
+
+    /// <exception cref="SqlException">42704: the role was dropped.</exception>
+    public Role Get(uint oid) => Find(oid) ?? throw new SqlException(SqlState.UndefinedObject, $"invalid role OID: {oid}");
+
+    /// <summary>What has become of a role. One that was dropped has no name, and only the privileges of PUBLIC.</summary>
+    public Role Current(Role role) => Find(role.Oid) ?? new Role(role.Oid, "") { Attributes = RoleAttributes.None };
+
+    /// <summary>The same, with the owners and privileges that some objects have in another image.</summary>
+    public SecurityImage WithObjectsOf(SecurityImage other, HashSet<uint> objects) => objects.Count == 0 ? this
+        : new(Roles, Members, _owners.Concat(other._owners.Where(each => objects.Contains(each.Key))).DistinctBy(static each => each.Key)
+            .ToDictionary())
+        {
+            Grants = Grants.Concat(other.Grants.Where(each => objects.Contains(each.Key.Oid))).DistinctBy(static each => each.Key)
+                .ToDictionary(),
+            Defaults = Defaults,
+        };
 
     /// <returns>Null: nothing was granted or revoked.</returns>
     public IReadOnlyList<PrivilegeGrant>? GrantsOn(uint oid, int column = 0) => Grants.GetValueOrDefault((oid, column));
@@ -58,7 +75,7 @@ internal sealed class SecurityImage
     public static async ValueTask<SecurityImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
     {
         List<Role> roles = [];
-        List<Membership> members = [];
+        List<SqlValue[]> members = [];
         Dictionary<(uint, int), IReadOnlyList<PrivilegeGrant>> grants = [];
         Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> defaults = [];
         Dictionary<uint, uint> owners = [];
@@ -70,7 +87,7 @@ internal sealed class SecurityImage
             if (table == SecurityTables.Roles)
                 roles.Add(ToRole(row));
             else if (table == SecurityTables.Members)
-                members.Add(new Membership((uint)row[0].Integer, (uint)row[1].Integer, row[2].Boolean));
+                members.Add(row);
             else if (table == SecurityTables.Grants)
                 grants.Add(((uint)row[0].Integer, (int)row[1].Integer), SecurityTables.Unpack(row[2]));
             else if (table == SecurityTables.Defaults)
@@ -79,7 +96,12 @@ internal sealed class SecurityImage
                 owners.Add((uint)row[0].Integer, (uint)row[1].Integer);
         }
 
-        return new SecurityImage(roles, members, owners) { Grants = grants, Defaults = defaults };
+        HashSet<uint> notInheriting = [.. roles.Where(static role => !role.Has(RoleAttributes.Inherit)).Select(static role => role.Oid)];
+        return new SecurityImage(roles, members.SelectMany(row => Membership.FromRow(row, oid => !notInheriting.Contains(oid))), owners)
+        {
+            Grants = grants,
+            Defaults = defaults,
+        };
     }
 
     private static DefaultAccessKey ToKey(SqlValue[] row) =>
@@ -101,12 +123,23 @@ internal sealed class SecurityImage
 
     // ---- what follows from them
 
-    /// <summary>A role may act as one that it is a member of, over any number of steps.</summary>
-    public bool IsMember(Role role, Role group) =>
-        role.IsSuperuser || role.Oid == group.Oid || GroupsOf(role, static _ => true).Contains(group.Oid);
+    /// <summary>Whether any chain of grants leads from the role to the group, whatever their options.</summary>
+    public bool IsMember(Role role, Role group) => role.IsSuperuser || GroupsOf(role.Oid, MembershipOptions.None).Contains(group.Oid);
+
+    public bool CanSetRole(Role role, Role group) => role.IsSuperuser || GroupsOf(role.Oid, MembershipOptions.Set).Contains(group.Oid);
+
+    public bool HasPrivilegesOf(Role role, uint group) => role.IsSuperuser || IdentitiesOf(role).Contains(group);
+
+    /// <summary>No role has the admin option on itself.</summary>
+    public bool IsAdminOf(Role role, Role group) =>
+        role.IsSuperuser || (role.Oid != group.Oid && FindAdmin(role, group, MembershipOptions.None) is not null);
+
+    /// <summary>The nearest role with the admin option on the group, among the role and those that it reaches by such grants.</summary>
+    public uint? FindAdmin(Role role, Role group, MembershipOptions through) => GroupsOf(role.Oid, through).Cast<uint?>().FirstOrDefault(
+        oid => Members.Any(each => each.Role == group.Oid && each.Member == oid && each.Has(MembershipOptions.Admin)));
 
     /// <summary>A superuser owns everything.</summary>
-    public bool Owns(Role role, uint oid) => role.IsSuperuser || IdentitiesOf(role).Contains(OwnerOf(oid));
+    public bool Owns(Role role, uint oid) => HasPrivilegesOf(role, OwnerOf(oid));
 
     /// <summary>Whether the role has any of the privileges on the whole object, or on the column with the id.</summary>
     public bool May(Role role, NamedObject item, Privileges anyOf, int column = 0) =>
@@ -139,25 +172,28 @@ internal sealed class SecurityImage
     {
         if (_identities.TryGetValue(role.Oid, out HashSet<uint>? known))
             return known;
-        HashSet<uint> found = [role.Oid, Role.Public, .. GroupsOf(role, static member => member.Has(RoleAttributes.Inherit))];
+        HashSet<uint> found = [Role.Public, .. GroupsOf(role.Oid, MembershipOptions.Inherit)];
         return Find(role.Oid) is null ? found : _identities[role.Oid] = found;
     }
 
-    private HashSet<uint> GroupsOf(Role role, Func<Role, bool> passes)
+    /// <summary>The role and those that it reaches by grants that all have the options, nearest first.</summary>
+    public List<uint> GroupsOf(uint role, MembershipOptions through)
     {
-        HashSet<uint> found = [];
-        Queue<Role> open = new([role]);
-        while (open.TryDequeue(out Role? next))
+        List<uint> found = [role];
+        HashSet<uint> seen = [role];
+        for (int i = 0; i < found.Count; i++)
         {
-            if (!passes(next))
-                continue;
-            foreach (Membership membership in Members.Where(membership => membership.Member == next.Oid))
+            foreach (Membership membership in Members)
             {
-                if (found.Add(membership.Role) && Find(membership.Role) is { } group)
-                    open.Enqueue(group);
+                if (membership.Member == found[i] && membership.Has(through) && seen.Add(membership.Role))
+                    found.Add(membership.Role);
             }
         }
 
         return found;
     }
+
+    /// <summary>The same with other grants of roles, for a statement that makes several.</summary>
+    public SecurityImage WithMembers(IEnumerable<Membership> members) =>
+        new(Roles, members, _owners) { Grants = Grants, Defaults = Defaults };
 }

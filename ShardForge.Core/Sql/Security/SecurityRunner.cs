@@ -1,7 +1,9 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
@@ -9,50 +11,110 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Security;
 
 /// <summary>Runs CREATE, ALTER and DROP ROLE, GRANT and REVOKE, within the transaction of the statement.</summary>
+/// <remarks>CREATEROLE is that of PostgreSQL 16: it reaches only roles on which the user has the admin option, which it gets on each role
+/// that it creates, and it passes on no attribute that the user lacks.</remarks>
 internal sealed class SecurityRunner(DefinitionContext context)
 {
-    private readonly SecurityImage _security = context.Catalog.Security;
+    private const RoleAttributes OnlyFromHolders =
+        RoleAttributes.Superuser | RoleAttributes.CreateDatabase | RoleAttributes.Replication | RoleAttributes.BypassRowSecurity;
 
-    private Role User => context.Evaluation.Server!.User;
+    private static readonly string[] s_guardedAttributes = ["superuser", "createrole", "createdb", "replication", "bypassrls"];
+
+    private readonly SecurityImage _security = context.Catalog.Security;
+    private readonly ServerView _server = context.Evaluation.Server!;
+    private readonly RoleGrants _grants = new(context);
+
+    private Role User => _server.User;
 
     public static bool CanRun(Statement statement) => statement is DefineRole or Grant or Drop { Kind: ObjectKind.Role };
 
     /// <returns>The tag for the client.</returns>
-    public string Run(Statement statement)
+    public async ValueTask<string> RunAsync(Statement statement)
     {
+        // A node of an older version would take such a grant for a full membership.
+        if (statement is Grant { Kind: null } limited && limited.RoleOptions.Any(static option => option.Name is "inherit" or "set"))
+        {
+            await _server.Session.Engine.Client.Context.Features
+                .RequireAsync(FeatureLevels.Locks, context.Cancellation, "The INHERIT and SET options").ConfigureAwait(false);
+        }
+
         string tag = statement switch
         {
-            DefineRole role => Define(role),
+            DefineRole { IsNew: true } role => Create(role),
+            DefineRole role => Alter(role),
             Drop drop => DropRoles(drop),
-            Grant { Kind: null } grant => GrantRoles(grant),
-            _ => GrantPrivileges((Grant)statement),
+            _ => RunGrant((Grant)statement),
         };
         context.Change.Finish();
         return tag;
     }
 
-    // ---- roles
-
-    private string Define(DefineRole define)
+    private string RunGrant(Grant grant)
     {
-        Role? old = define.IsNew ? null : context.Evaluation.Server!.GetRole(define.Name);
-        if (old is null)
-            RequireFree(define.Name);
-        else if (old.Name.StartsWith("pg_", StringComparison.Ordinal))
+        if (grant.Kind is not null)
+        {
+            new GrantRunner(context).Run(grant);
+            return grant.IsRevoke ? "REVOKE" : "GRANT";
+        }
+
+        _grants.Run(grant);
+        _grants.Save();
+        return grant.IsRevoke ? "REVOKE ROLE" : "GRANT ROLE";
+    }
+
+    private string Create(DefineRole define)
+    {
+        Role role = Apply(new Role(CatalogObjects.OidOf(context.Change.TakeId()), define.Name), define.Options);
+        Require("create", RoleAttributes.CreateRole | (role.Attributes & OnlyFromHolders));
+        RequireFree(role.Name);
+        Put(role);
+        foreach (Role group in Named("in"))
+            _grants.Add(group, role, _grants.ChooseGrantor(group, named: null, "grant"));
+        if (!User.IsSuperuser)
+            GrantToCreator(role);
+        Role grantor = User.IsSuperuser ? Role.Administrator : User;
+        foreach (Role member in Named("role"))
+            _grants.Add(role, member, grantor);
+        foreach (Role member in Named("admin"))
+            _grants.Add(role, member, grantor, MembershipOptions.Admin, MembershipOptions.Admin);
+        _grants.Save();
+        return "CREATE ROLE";
+
+        IEnumerable<Role> Named(string clause) => define.Options.Where(option => option.Name == clause)
+            .SelectMany(static option => option.Values).Select(name => name == role.Name ? role : _server.GetRole(name));
+    }
+
+    /// <summary>The creator administers the role, but has its privileges only if <c>createrole_self_grant</c> says so.</summary>
+    private void GrantToCreator(Role role)
+    {
+        const MembershipOptions All = MembershipOptions.Admin | MembershipOptions.Inherit | MembershipOptions.Set;
+        _grants.Add(role, User, Role.Administrator, All, MembershipOptions.Admin);
+        MembershipOptions own = SettingValues.SplitNames(_server.Session.Settings.Get("createrole_self_grant")).Aggregate(
+            MembershipOptions.None, static (sum, word) => sum | Enum.Parse<MembershipOptions>(word, ignoreCase: true));
+        if (own != MembershipOptions.None)
+            _grants.Add(role, User, User, All, own);
+    }
+
+    private string Alter(DefineRole define)
+    {
+        Role old = _server.GetRole(define.Name);
+        if (old.Name.StartsWith("pg_", StringComparison.Ordinal))
             throw Reserved(old.Name);
-        bool isOwnPassword = old == User && define.Options.All(static option => option.Name == "password");
-        if (!isOwnPassword)
-            RequireRoleAdministrator(define.IsNew ? "create role" : "alter role");
-        Role role = old ?? new Role(CatalogObjects.OidOf(context.Change.TakeId()), define.Name);
-        foreach (OptionItem option in define.Options)
-            role = Apply(role, option);
-        if (!User.IsSuperuser && (role.IsSuperuser || old?.IsSuperuser == true))
-            throw Denied(define.IsNew ? "must be superuser to create superusers" : "must be superuser to alter superusers");
-        Put(SecurityTables.Row(
-            SecurityTables.Roles, Cell.Text(role.Name), Cell.Number(role.Oid), Cell.Number((long)role.Attributes),
-                Cell.Number(role.ConnectionLimit),
-            Cell.Text(role.Password), role.ValidUntil is { } until ? Cell.Number(until) : SqlValue.Null));
-        return define.IsNew ? "CREATE ROLE" : "ALTER ROLE";
+        Role role = Apply(old, define.Options);
+        if (old.Oid != User.Oid || define.Options.Any(static option => option.Name != "password"))
+        {
+            RoleAttributes named = define.Options.Aggregate(RoleAttributes.None, static (sum, option) => sum | AttributeOf(option.Name));
+            RequireAdmin(role.Name == old.Name ? "alter" : "rename", old, named & OnlyFromHolders);
+        }
+
+        if (old.Oid == Role.Administrator.Oid && !role.IsSuperuser)
+            throw new SqlException(SqlState.FeatureNotSupported, "the administrator must remain a superuser");
+        if (role.Name != old.Name)
+            Delete(old);
+        Put(role);
+        if (role.Has(RoleAttributes.Inherit) != old.Has(RoleAttributes.Inherit))
+            _grants.Save(altered: role);
+        return "ALTER ROLE";
     }
 
     private void RequireFree(string name)
@@ -66,59 +128,78 @@ internal sealed class SecurityRunner(DefinitionContext context)
 
     private static SqlException Reserved(string name) => new(RuntimeState.ReservedName, $"role name \"{name}\" is reserved");
 
-    /// <summary>Else whoever may create roles could make itself a superuser.</summary>
-    private Role GetGroup(string name) => context.Evaluation.Server!.GetRole(name) is var group && User.IsSuperuser
-        || (group != Role.DatabaseOwner && !_security.Roles.Any(each => each.IsSuperuser && _security.IsMember(group, each)))
-        ? group
-        : throw Denied("must be superuser to alter superusers");
+    private Role Apply(Role role, IReadOnlyList<OptionItem> options)
+    {
+        HashSet<string> seen = [];
+        foreach (OptionItem option in options)
+        {
+            if (!seen.Add(option.Name.StartsWith("no", StringComparison.Ordinal) ? option.Name[2..] : option.Name))
+                throw new SqlException(SqlState.SyntaxError, "conflicting or redundant options", option.Position);
+            role = Apply(role, option);
+        }
+
+        return role;
+    }
 
     private Role Apply(Role role, OptionItem option)
     {
         switch (option.Name)
         {
-            case "in" or "role" or "admin":
-                foreach (string name in option.Values)
-                {
-                    Put(RowOf(option.Name == "in" ? new Membership(GetGroup(name).Oid, role.Oid, HasAdminOption: false)
-                        : new Membership(role.Oid, context.Evaluation.Server!.GetRole(name).Oid, option.Name == "admin")));
-                }
-
-                return role;
             case "rename":
-                if (role.Oid == Role.Administrator.Oid || role.Oid == User.Oid || role.Name == context.Evaluation.SessionUserName)
+                if (role.Oid == Role.Administrator.Oid || IsOfSession(role))
                     throw new SqlException(SqlState.FeatureNotSupported, "the current user and the administrator cannot be renamed");
                 RequireFree(option.Value!);
-                Delete(SecurityTables.Row(SecurityTables.Roles, Cell.Text(role.Name), default, default, default, default, default));
                 return role with { Name = option.Value! };
-            case "nosuperuser" when role.Oid == Role.Administrator.Oid:
-                throw new SqlException(SqlState.FeatureNotSupported, "the administrator must remain a superuser");
             case "password":
-                string? verifier = string.IsNullOrEmpty(option.Value) ? null
-                    : (PasswordVerifier.TryParse(option.Value) ?? PasswordVerifier.Create(option.Value)).ToString();
-                return role with { Password = verifier };
+                return role with { Password = ToVerifier(option.Value) };
             case "connection_limit":
-                return role with { ConnectionLimit = (int)SqlTypes.Int4.Format.Parse(option.Value!, context.Evaluation).Integer };
+                int limit = (int)SqlTypes.Int4.Format.Parse(option.Value!, context.Evaluation).Integer;
+                return limit >= -1 ? role with { ConnectionLimit = limit }
+                    : throw new SqlException(SqlState.InvalidParameterValue, $"invalid connection limit: {limit}");
             case "valid_until":
                 return role with { ValidUntil = SqlTypes.TimestampTz.Format.Parse(option.Value!, context.Evaluation).Integer };
             default:
+                RoleAttributes attribute = AttributeOf(option.Name);
                 bool isOff = option.Name.StartsWith("no", StringComparison.Ordinal);
-                RoleAttributes attribute = (isOff ? option.Name[2..] : option.Name) switch
-                {
-                    "superuser" => RoleAttributes.Superuser,
-                    "createdb" => RoleAttributes.CreateDatabase,
-                    "createrole" => RoleAttributes.CreateRole,
-                    "inherit" => RoleAttributes.Inherit,
-                    "login" => RoleAttributes.Login,
-                    "replication" => RoleAttributes.Replication,
-                    _ => RoleAttributes.BypassRowSecurity,
-                };
                 return role with { Attributes = isOff ? role.Attributes & ~attribute : role.Attributes | attribute };
         }
     }
 
+    private static RoleAttributes AttributeOf(string option) => option switch
+    {
+        "superuser" or "nosuperuser" => RoleAttributes.Superuser,
+        "createdb" or "nocreatedb" => RoleAttributes.CreateDatabase,
+        "createrole" or "nocreaterole" => RoleAttributes.CreateRole,
+        "inherit" or "noinherit" => RoleAttributes.Inherit,
+        "login" or "nologin" => RoleAttributes.Login,
+        "replication" or "noreplication" => RoleAttributes.Replication,
+        "bypassrls" or "nobypassrls" => RoleAttributes.BypassRowSecurity,
+        _ => RoleAttributes.None,
+    };
+
+    private string? ToVerifier(string? password)
+    {
+        if (password is "")
+            context.Notice("empty string is not a valid password, clearing password");
+        if (string.IsNullOrEmpty(password))
+            return null;
+
+        // PostgreSQL takes this form for a hash. As a password it would lock its user out, and let in whoever has seen the hash.
+        if (password is ['m', 'd', '5', .. { Length: 32 } hash] && hash.All(char.IsAsciiHexDigitLower))
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "MD5-encrypted passwords are not supported")
+            {
+                Hint = "Give the password itself, or its SCRAM-SHA-256 verifier.",
+            };
+        }
+
+        return (PasswordVerifier.TryParse(password) ?? PasswordVerifier.Create(password)).ToString();
+    }
+
     private string DropRoles(Drop drop)
     {
-        RequireRoleAdministrator("drop role");
+        Require("drop", RoleAttributes.CreateRole);
+        List<Role> dropped = [];
         foreach (ObjectName name in drop.Names)
         {
             if (_security.Find(name.Name) is not { } role)
@@ -127,73 +208,60 @@ internal sealed class SecurityRunner(DefinitionContext context)
                 continue;
             }
 
-            if (role == User || role.Name == context.Evaluation.SessionUserName)
+            if (IsOfSession(role))
                 throw new SqlException(RuntimeState.ObjectInUse, "current user cannot be dropped");
-            if (role.IsSuperuser && !User.IsSuperuser)
-                throw Denied("must be superuser to drop superusers");
-            context.Change.Forget(role.Oid);
-            if (role.Oid < CatalogObjects.FirstUserOid || _security.IsNeeded(role.Oid))
-                throw new SqlException(
-                    RuntimeState.StillNeeded, $"role \"{role.Name}\" cannot be dropped because some objects depend on it");
-            Delete(SecurityTables.Row(SecurityTables.Roles, Cell.Text(role.Name), default, default, default, default, default));
-            foreach (Membership membership in _security.Members.Where(each => each.Role == role.Oid || each.Member == role.Oid))
-                Delete(RowOf(membership));
+            RequireAdmin("drop", role, RoleAttributes.None);
+            _grants.RemoveAll(each => each.Role == role.Oid || each.Member == role.Oid);
+            dropped.Add(role);
         }
 
+        foreach (Role role in dropped)
+        {
+            if (role.Oid < CatalogObjects.FirstUserOid || _security.IsNeeded(role.Oid) || _grants.IsGrantor(role))
+                throw new SqlException(
+                    RuntimeState.StillNeeded, $"role \"{role.Name}\" cannot be dropped because some objects depend on it");
+            context.Change.Forget(role.Oid);
+            Delete(role);
+        }
+
+        _grants.Save();
         return "DROP ROLE";
     }
 
-    private string GrantRoles(Grant grant)
-    {
-        foreach (string groupName in grant.Privileges)
-        {
-            Role group = GetGroup(groupName);
-            bool mayGrant = User.Has(RoleAttributes.Superuser | RoleAttributes.CreateRole)
-                || _security.Members.Any(each => each.Role == group.Oid && each.Member == User.Oid && each.HasAdminOption);
-            if (!mayGrant)
-                throw Denied($"must have admin option on role \"{groupName}\"");
-            foreach (string memberName in grant.Roles)
-            {
-                Role member = context.Evaluation.Server!.GetRole(memberName);
-                if (!grant.IsRevoke && _security.IsMember(group with { Attributes = group.Attributes & ~RoleAttributes.Superuser }, member))
-                    throw new SqlException(RuntimeState.InvalidGrant, $"role \"{groupName}\" is a member of role \"{memberName}\"");
-                Membership? old = _security.Members.FirstOrDefault(each => each.Role == group.Oid && each.Member == member.Oid);
-                StoredEntry row = RowOf(
-                    new Membership(group.Oid, member.Oid, !grant.IsRevoke && (grant.WithGrantOption || old?.HasAdminOption == true)));
-                if (grant.IsRevoke && (old is null || !grant.WithGrantOption))
-                    Delete(row);
-                else
-                    Put(row);
-            }
-        }
-
-        return grant.IsRevoke ? "REVOKE ROLE" : "GRANT ROLE";
-    }
-
-    private static StoredEntry RowOf(Membership membership) => SecurityTables.Row(SecurityTables.Members,
-        Cell.Number(membership.Role), Cell.Number(membership.Member), Cell.Flag(membership.HasAdminOption));
-
-    // ---- privileges
-
-    private string GrantPrivileges(Grant grant)
-    {
-        new GrantRunner(context).Run(grant);
-        return grant.IsRevoke ? "REVOKE" : "GRANT";
-    }
+    private bool IsOfSession(Role role) => role.Oid == User.Oid || role.Oid == _server.SessionUser.Oid;
 
     // ---- rows and errors
 
-    private void Put(StoredEntry row) => context.Store.Put(row.Key, row.Value);
+    private static StoredEntry RowOf(Role role) => SecurityTables.Row(
+        SecurityTables.Roles, Cell.Text(role.Name), Cell.Number(role.Oid), Cell.Number((long)role.Attributes),
+        Cell.Number(role.ConnectionLimit), Cell.Text(role.Password), role.ValidUntil is { } until ? Cell.Number(until) : SqlValue.Null);
 
-    private void Delete(StoredEntry row) => context.Store.Put(row.Key, null);
-
-    private void RequireRoleAdministrator(string what)
+    private void Put(Role role)
     {
-        if (!User.Has(RoleAttributes.Superuser | RoleAttributes.CreateRole))
-            throw Denied($"permission denied to {what}");
+        StoredEntry row = RowOf(role);
+        context.Store.Put(row.Key, row.Value);
     }
 
-    public static SqlException Denied(string message) => new(RuntimeState.InsufficientPrivilege, message);
+    private void Delete(Role role) => context.Store.Put(RowOf(role).Key, null);
+
+    private void Require(string verb, RoleAttributes attributes)
+    {
+        if (!User.IsSuperuser && (attributes & ~User.Attributes) is not RoleAttributes.None and var missing)
+            throw Denied($"permission denied to {verb} role", $"The current user lacks these attributes: {NamesOf(missing)}.");
+    }
+
+    private static string NamesOf(RoleAttributes attributes) =>
+        string.Join(", ", s_guardedAttributes.Where(name => attributes.HasFlag(AttributeOf(name)))).ToUpperInvariant();
+
+    private void RequireAdmin(string verb, Role role, RoleAttributes attributes)
+    {
+        Require(verb, attributes | RoleAttributes.CreateRole | (role.Attributes & RoleAttributes.Superuser));
+        if (!_security.IsAdminOf(User, role))
+            throw Denied($"permission denied to {verb} role", $"The current user lacks the ADMIN option on role \"{role.Name}\".");
+    }
+
+    public static SqlException Denied(string message, string? detail = null) =>
+        new(RuntimeState.InsufficientPrivilege, message) { Detail = detail };
 
     public static SqlException MissingRole(string name) => new(SqlState.UndefinedObject, $"role \"{name}\" does not exist");
 }

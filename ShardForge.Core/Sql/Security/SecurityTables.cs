@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Security;
 /// another version of the catalog.</summary>
 /// <remarks><code>
 /// 30 roles      (name)               oid, attributes, connection limit, password, end of the password
-/// 31 members    (role, member)       may let others in
+/// 31 members    (role, member)       has the admin option; list of grantor, options (null in rows of older versions)
 /// 32 grants     (object, column)     list of grantee, grantor, privileges, those that may be passed on; none: the default
 /// 33 owners     (object)             role; none: the administrator
 /// 34 defaults   (role, schema, kind) the same list, for objects to come
@@ -27,7 +27,8 @@ internal static class SecurityTables
         ("password", SqlTypes.Text), ("valid_until", SqlTypes.Int8));
 
     public static readonly Table Members = SystemTables.Define(
-        31, "members", 2, ("role", SqlTypes.Int8), ("member", SqlTypes.Int8), ("has_admin_option", SqlTypes.Boolean));
+        31, "members", 2, ("role", SqlTypes.Int8), ("member", SqlTypes.Int8), ("has_admin_option", SqlTypes.Boolean),
+        ("grants", StoredLists.ListOf(SqlTypes.Oid, SqlTypes.Int4)));
 
     public static readonly Table Grants = SystemTables.Define(
         32, "grants", 2, ("object", SqlTypes.Int8), ("column", SqlTypes.Int4), ("grants", s_grants));

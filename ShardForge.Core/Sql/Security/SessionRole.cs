@@ -6,24 +6,36 @@ namespace ShardForge.Sql.Security;
 /// <summary>SET ROLE and SET SESSION AUTHORIZATION: a session acts as somebody else.</summary>
 internal static class SessionRole
 {
-    public static bool IsMeant(string setting, IReadOnlyList<string> values) =>
-        setting is "role" or "session_authorization" && values.Count > 0;
+    public static bool IsMeant(string setting) => setting is "role" or "session_authorization";
 
-    public static async ValueTask<SecurityImage> ReadRolesAsync(SqlSession session, CancellationToken cancellationToken) =>
-        session.Transaction is { IsUsed: true, Store: { } store }
-            ? (await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false)).Security
-            : await new LoginRoles(session.Engine).ReadAsync(cancellationToken).ConfigureAwait(false);
-
-    /// <exception cref="SqlException">22023: there is no such role; 42501: the one who has logged in may not act as that role.</exception>
-    public static void Check(SqlSession session, string setting, string name, SecurityImage security)
+    public static async ValueTask<SecurityImage> ReadRolesAsync(SqlSession session, CancellationToken cancellationToken)
     {
-        if (setting == "role" && name == SessionSettings.NoRole)
+        // The transaction sees the roles that it has created itself.
+        bool hasOwnRoles = session.Transaction.Store?.Transaction.Writes.Contains(session.Engine.Catalogs.VersionKey) == true;
+        return hasOwnRoles
+            ? (await session.Engine.Catalogs.ReadAsync(session.Transaction.Store!, cancellationToken).ConfigureAwait(false)).Security
+            : await session.Engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>A null <paramref name="name"/> resets the setting, for which <paramref name="security"/> is not needed.</summary>
+    /// <exception cref="SqlException">22023: there is no such role; 42501: the session may not act as that role.</exception>
+    public static void Set(SessionSettings settings, string setting, string? name, bool isLocal, SecurityImage? security)
+    {
+        if (setting == "role")
+        {
+            Role? role = name is null ? settings.DefaultIdentity.SetRole : name == SessionSettings.NoRole ? null : Find(name);
+            if (name is not null && role is not null && !security!.CanSetRole(security.Current(settings.Identity.SessionUser), role))
+                throw SecurityRunner.Denied($"permission denied to set role \"{name}\"");
+            settings.SetIdentity(identity => identity with { SetRole = role }, isLocal);
             return;
-        Role wanted = security.Find(name) ?? throw new SqlException(SqlState.InvalidParameterValue, $"role \"{name}\" does not exist");
-        Role login = security.Find(setting == "role" ? session.Settings.Get("session_authorization") : session.Settings.Login)
-            ?? throw SecurityRunner.MissingRole(session.Settings.Login);
-        bool isAllowed = setting == "role" ? security.IsMember(login, wanted) : login.IsSuperuser || login == wanted;
-        if (!isAllowed)
-            throw SecurityRunner.Denied($"permission denied to set {setting.Replace('_', ' ')} \"{name}\"");
+        }
+
+        Role user = name is null ? settings.Login : Find(name);
+        if (user.Oid != settings.Login.Oid && !security!.Current(settings.Login).IsSuperuser)
+            throw SecurityRunner.Denied($"permission denied to set session authorization \"{name}\"");
+        settings.SetIdentity(_ => new SessionIdentity(user), isLocal);
+
+        Role Find(string wanted) =>
+            security!.Find(wanted) ?? throw new SqlException(SqlState.InvalidParameterValue, $"role \"{wanted}\" does not exist");
     }
 }

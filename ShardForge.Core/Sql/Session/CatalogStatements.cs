@@ -127,7 +127,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             {
                 EvaluationContext reader = view.Has("security_invoker") ? evaluation : evaluation.As(catalog.Security.GetOwner(relation.Oid));
                 relations.AddRange([.. view.Sources.Where(source => !relations.Exists(
-                    known => known.Id == source && known.User.UserName == reader.UserName)).Select(source => (source, reader))]);
+                    known => known.Id == source && known.User.Server!.User.Oid == reader.Server!.User.Oid))
+                    .Select(source => (source, reader))]);
             }
             else
             {

@@ -178,6 +178,11 @@ internal sealed class CommittedStore(ClientTransaction transaction, OperationId 
         _seen.Add((key, value));
     }
 
+    public ValueTask<CatalogImage> WithCurrentPrivilegesAsync(
+        CatalogReader catalogs, CatalogImage catalog, CancellationToken cancellationToken) =>
+        use == SnapshotUse.Transaction && !Transaction.Writes.Contains(catalogs.VersionKey)
+            ? catalogs.WithCurrentPrivilegesAsync(catalog, client, cancellationToken) : new(catalog);
+
     public Task UnlockAsync(byte[] key) => Transaction.UnlockAsync(key);
 
     public async ValueTask<bool> TryRenewSnapshotAsync(CancellationToken cancellationToken)

@@ -4,6 +4,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -33,8 +34,8 @@ internal sealed class PreparedStatements
     public void Add(Prepare prepare, string source, CatalogImage catalog, EvaluationContext evaluation)
     {
         TypeBinder types = new PlanContext(catalog, evaluation, new ParameterTable([], names: null)).Types;
-        ParameterTable parameters = new([.. prepare.ParameterTypes.Select(types.Resolve)], names: null);
-        StatementPlan plan = StatementPlan.Create(prepare.Statement.Statement, catalog, evaluation, parameters);
+        StatementPlan plan = Authorization.PlanToDescribe(evaluation, context => StatementPlan.Create(
+            prepare.Statement.Statement, catalog, context, new([.. prepare.ParameterTypes.Select(types.Resolve)], names: null)));
         PreparedText text = new([prepare.Statement], parameterNames: null);
         Add(new PreparedStatement(prepare.Name, source, text, plan.ParameterTypes) { IsFromSql = true }, evaluation.Clock);
     }

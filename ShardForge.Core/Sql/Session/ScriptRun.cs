@@ -17,6 +17,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
 {
     private int _next;
     private ScriptRun? _executed;
+    private SessionSettings.State? _settingsBefore;
 
     public PreparedText Text { get; } = text;
 
@@ -107,6 +108,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         // A statement that runs alone is repeated after a conflict, and has the modes of a new session.
         if (isAlone && !session.Settings.View.HasModes && statement is not Copy)
         {
+            _settingsBefore = run._settingsBefore = session.Settings.Current;
             return ComputeParameters is null && !Cancellation.IsCancellationRequested
                 && Text.RowChange?.Lone is { } lone && lone.TryStart(session, Parameters) is { } commit
                 ? CommitAloneAsync(commit, lone.Changed) : session.RunAloneAsync(run, index);
@@ -165,11 +167,19 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     public void Fail()
     {
         _next = Text.Statements.Count;
+        RestoreSettings();
         EndReading();
         if (session.Lease.IsTerminated)
             session.Rollback();
         session.Transaction.Fail();
         session.DeliverNotices();
+    }
+
+    /// <summary>Takes back what <c>set_config</c> has done in an autocommit statement that fails or is retried.</summary>
+    public void RestoreSettings()
+    {
+        if (_settingsBefore is { } before)
+            session.Settings.Current = before;
     }
 
     private void EndReading()
@@ -178,8 +188,10 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         Reading = null;
         _executed?.EndReading();
         _executed = null;
-        if (session.Transaction.Status == TransactionStatus.Idle)
-            session.Locks.EndTransaction();
+        if (session.Transaction.Status != TransactionStatus.Idle)
+            return;
+        session.Locks.EndTransaction();
+        session.Settings.EndTransaction();
     }
 
     public void Dispose() => EndReading();

@@ -2,7 +2,6 @@ using System.Collections.Immutable;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
@@ -21,6 +20,7 @@ internal sealed class SessionSettings
         ["check_function_bodies"] = "on",
         ["client_encoding"] = "UTF8",
         ["client_min_messages"] = "notice",
+        ["createrole_self_grant"] = "",
         ["datestyle"] = "ISO, MDY",
         ["default_table_access_method"] = "heap",
         ["default_tablespace"] = "",
@@ -89,14 +89,27 @@ internal sealed class SessionSettings
     private ImmutableSortedDictionary<string, string> _defaults = s_defaults;
     private SettingsView? _view;
 
+    // What the session is again when its transaction ends. It differs from the identity only after SET LOCAL.
+    private SessionIdentity _lastingIdentity = SessionIdentity.Administrator;
+
     /// <summary>Everything that a rollback puts back.</summary>
-    public readonly record struct State(ImmutableSortedDictionary<string, string> Values, ImmutableDictionary<string, string?> Hidden);
+    public readonly record struct State(ImmutableSortedDictionary<string, string> Values, ImmutableDictionary<string, string?> Hidden,
+        SessionIdentity Identity, SessionIdentity LastingIdentity);
 
     public State Current
     {
-        get => new(_values, _beforeTransaction);
-        set => (Values, _beforeTransaction) = value;
+        get => new(_values, _beforeTransaction, Identity, _lastingIdentity);
+        set => (Values, _beforeTransaction, Identity, _lastingIdentity) = value;
     }
+
+    public SessionIdentity Identity
+    {
+        get;
+        private set => (_view, field) = (ReferenceEquals(value, field) ? _view : null, value);
+    } = SessionIdentity.Administrator;
+
+    /// <summary>What RESET ROLE and DISCARD ALL go back to.</summary>
+    public SessionIdentity DefaultIdentity { get; private set; } = SessionIdentity.Administrator;
 
     /// <summary>As of now. Who keeps it can go back to it.</summary>
     public ImmutableSortedDictionary<string, string> Values
@@ -134,11 +147,13 @@ internal sealed class SessionSettings
     /// <summary>Settings of the transaction alone have again what they had before.</summary>
     public void EndTransaction()
     {
+        if (!ReferenceEquals(Identity, _lastingIdentity))
+            Become(_lastingIdentity);
         if (_beforeTransaction.IsEmpty)
             return;
         ImmutableSortedDictionary<string, string> values = _values;
         foreach ((string key, string? before) in _beforeTransaction)
-            values = before is null ? values.Remove(key) : values.SetItem(key, before);
+            values = values.SetItem(key, before ?? "");
         Values = values;
         _beforeTransaction = _beforeTransaction.Clear();
     }
@@ -152,8 +167,7 @@ internal sealed class SessionSettings
             throw new SqlException(SqlState.LimitExceeded, $"a session can have {SettingsMax} settings at most");
         if (s_fixed.Contains(key))
             throw new SqlException("55P02", $"parameter \"{name}\" cannot be changed");
-        string value = values.Count == 0 ? key == "session_authorization" ? Login : _defaults.GetValueOrDefault(key, "")
-            : string.Join(", ", values);
+        string value = values.Count == 0 ? _defaults.GetValueOrDefault(key, "") : string.Join(", ", values);
         ImmutableSortedDictionary<string, string> before = Values;
         Values = before.SetItem(key, key == "datestyle" ? DateStyles.Normalize(value, before[key]) : SettingValues.Normalize(key, value));
         try
@@ -170,23 +184,46 @@ internal sealed class SessionSettings
     public static string DefaultOf(string name) => s_defaults.GetValueOrDefault(name, "");
 
     /// <summary>Who has logged in. Unless somebody does, the session is the administrator's.</summary>
-    public string Login { get; private set; } = Role.Administrator.Name;
+    public Role Login { get; private set; } = Role.Administrator;
 
-    public void LogIn(string role, bool isSuperuser, int connectionsMax)
+    public void LogIn(Role role, int connectionsMax)
     {
         Login = role;
-        Values = _values.SetItem("session_authorization", role).SetItem("is_superuser", SettingValues.NameOf(isSuperuser))
-            .SetItem("max_connections", FormattableString.Invariant($"{connectionsMax}"));
+        Values = _values.SetItem("max_connections", FormattableString.Invariant($"{connectionsMax}"));
+        Become(_lastingIdentity = DefaultIdentity = new SessionIdentity(role));
+    }
+
+    /// <summary>The caller has checked that the session may act as the role.</summary>
+    public void SetIdentity(Func<SessionIdentity, SessionIdentity> change, bool isLocal)
+    {
+        bool isLasting = ReferenceEquals(Identity, _lastingIdentity);
+        Become(change(Identity));
+        if (!isLocal)
+            _lastingIdentity = isLasting ? Identity : change(_lastingIdentity);
+    }
+
+    private void Become(SessionIdentity identity)
+    {
+        Identity = identity;
+        Values = _values.SetItem("session_authorization", identity.SessionUser.Name).SetItem("role", identity.SetRole?.Name ?? NoRole)
+            .SetItem("is_superuser", SettingValues.NameOf(identity.CurrentUser.IsSuperuser));
     }
 
     /// <summary>All but the identity of the session.</summary>
-    public void ResetAll() =>
-        Values = _defaults.SetItem("session_authorization", _values["session_authorization"]).SetItem("role", _values["role"]);
+    public void ResetAll()
+    {
+        (Values, _beforeTransaction) = (_defaults, _beforeTransaction.Clear());
+        Become(Identity);
+    }
 
-    public void Discard() => Values = _defaults.SetItem("session_authorization", Login);
+    public void Discard()
+    {
+        Identity = _lastingIdentity = DefaultIdentity with { SessionUser = Login };
+        ResetAll();
+    }
 
     /// <summary>What a client has asked for at its login is what RESET goes back to.</summary>
-    public void UseAsDefaults() => _defaults = _values;
+    public void UseAsDefaults() => (_defaults, DefaultIdentity) = (_values, Identity);
 
     public static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
 
@@ -196,7 +233,12 @@ internal sealed class SessionSettings
     /// <summary>It leads the search path, so a session that has one shares no plan with others.</summary>
     public string? TemporarySchema { get; set => (field, _view) = (value, null); }
 
-    private SettingsView ForSession(SettingsView view) => view with { Key = view.Key + TemporarySchema, TemporarySchema = TemporarySchema };
+    private SettingsView ForSession(SettingsView view) => view with
+    {
+        Key = FormattableString.Invariant($"{view.Key}|{Identity.CurrentUser.Oid}|{Identity.SessionUser.Oid}|{TemporarySchema}"),
+        TemporarySchema = TemporarySchema,
+        Identity = Identity,
+    };
 }
 
 /// <remarks><paramref name="Key"/>: equal for settings under which the same plan is good.</remarks>
@@ -204,11 +246,7 @@ internal sealed record SettingsView(
     string Key, SqlTimeZone TimeZone, DateOrder DateOrder, IntervalStyle IntervalStyle, IReadOnlyList<string> SearchPath,
         TimeSpan StatementTimeout)
 {
-    /// <summary>As whom the session acts.</summary>
-    public required string UserName { get; init; }
-
-    /// <summary>Who has logged in.</summary>
-    public required string SessionUserName { get; init; }
+    public SessionIdentity Identity { get; init; } = SessionIdentity.Administrator;
 
     /// <summary>How long a statement waits for a locked row; zero: as long as it takes.</summary>
     public TimeSpan LockTimeout { get; private init; }
@@ -230,16 +268,8 @@ internal sealed record SettingsView(
 
     public DateStyle DateStyle { get; private init; }
 
-    /// <summary>A schema that does not exist, or that the user may not use, is left out.</summary>
-    private string[] FindPath(Catalog.CatalogImage catalog)
-    {
-        Role user = catalog.Security.Find(UserName) ?? new Role(uint.MaxValue, UserName);
-        return [.. (SearchPath.Contains("pg_temp") ? SearchPath : SearchPath.Prepend("pg_temp"))
-            .Select(name => name == "$user" ? UserName : name == "pg_temp" ? TemporarySchema ?? name : name)
-            .Where(name => name is "pg_catalog" or "information_schema"
-                || (catalog.HasSchema(name) && (user.IsSuperuser || name == TemporarySchema
-                || catalog.Security.May(user, NamedObject.Of(catalog.Objects.FindSchema(name)!), Privileges.Usage))))];
-    }
+    private string[] FindPath(Catalog.CatalogImage catalog) =>
+        SearchPaths.Resolve(SearchPath, catalog.Security.Current(Identity.CurrentUser), TemporarySchema, catalog);
 
     /// <summary>How long a client may be silent before its connection is closed; zero: as long as it likes.</summary>
     public TimeSpan IdleTimeout { get; private init; }
@@ -268,15 +298,12 @@ internal sealed record SettingsView(
                 $"invalid value for parameter \"IntervalStyle\": \"{values["intervalstyle"]}\""),
         };
         string[] path = SettingValues.SplitNames(values["search_path"]);
-        string user = values["role"] == SessionSettings.NoRole ? values["session_authorization"] : values["role"];
         return new SettingsView(
-            $"{values["timezone"]}|{order}|{style}|{values["search_path"]}|{user}|{values["session_authorization"]}",
+            $"{values["timezone"]}|{order}|{style}|{values["search_path"]}",
                 SqlTimeZone.Find(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {
-            UserName = user,
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
-            SessionUserName = values["session_authorization"],
             DefaultLevel = SettingValues.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),

@@ -25,7 +25,7 @@ internal static class SettingAccess
     public static async ValueTask SetAsync(
         SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, CancellationToken cancellationToken)
     {
-        SecurityImage? security = SessionRole.IsMeant(name.ToLowerInvariant(), values)
+        SecurityImage? security = values.Count > 0 && SessionRole.IsMeant(name.ToLowerInvariant())
             ? await SessionRole.ReadRolesAsync(session, cancellationToken).ConfigureAwait(false) : null;
         Set(session, name, values, isLocal, security);
     }
@@ -34,13 +34,15 @@ internal static class SettingAccess
     public static void Set(SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, SecurityImage? security = null)
     {
         string key = name.ToLowerInvariant();
-        if (SessionRole.IsMeant(key, values))
-            SessionRole.Check(session, key, string.Join(", ", values), security!);
+        if (SessionRole.IsMeant(key))
+        {
+            SessionRole.Set(session.Settings, key, values.Count == 0 ? null : string.Join(", ", values), isLocal, security);
+            return;
+        }
+
         if (key is not ("transaction_isolation" or "transaction_read_only"))
         {
             session.Settings.Set(name, values, isLocal);
-            if (key == "session_authorization")
-                session.Settings.Set("role", [SessionSettings.NoRole], isLocal);
             return;
         }
 

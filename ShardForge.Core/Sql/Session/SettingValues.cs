@@ -41,6 +41,8 @@ internal static partial class SettingValues
         "client_min_messages" =>
             OneOf(key, value, "debug", "debug5", "debug4", "debug3", "debug2", "debug1", "log", "info", "notice", "warning", "error"),
         "default_transaction_isolation" or "transaction_isolation" => OneOf(key, value, s_levels),
+        "createrole_self_grant" => SplitNames(value).All(static word => word is "set" or "inherit") ? value
+            : throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"{key}\": \"{value}\""),
         "xmloption" => OneOf(key, value, "content", "document"),
 
         // Every commit is as durable as the strongest of these asks.

@@ -5,6 +5,7 @@ using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;
@@ -179,7 +180,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
-        StatementPlan plan = text.GetPlan(0, catalog, parameters, CreateContext(catalog), Settings.View.Key);
+        StatementPlan plan = Authorization.PlanToDescribe(CreateContext(catalog), evaluation =>
+            text.GetPlan(0, catalog, parameters, evaluation, Settings.View.Key));
         bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
         return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.DescribeAsWritten(plan) : null);
     }
@@ -218,6 +220,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         {
             store = attempt;
             TakeBackUnsent(mark: null);
+            script.RestoreSettings();
             StatementResult done = await ChooseWayAsync(script, index, store, cancellationToken).ConfigureAwait(false);
             await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
             if (HasChannelWork)
@@ -518,8 +521,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             IntervalStyle = view.IntervalStyle,
             SearchPath = view.GetPath(catalog),
             TemporarySchema = view.TemporarySchema,
-            UserName = view.UserName,
-            SessionUserName = view.SessionUserName,
             StatementStart = now,
             TransactionStart = Transaction.Status == TransactionStatus.Idle ? now : ToMicroseconds(Transaction.BegunAt),
             Clock = Engine.Client.Context.TimeProvider,

@@ -50,7 +50,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
             types[i] = parameters[i].Type;
         StatementPlan plan = StatementPlan.Create(Statements[index].Statement, catalog, evaluation,
             new ParameterTable(types, ParameterNames));
-        if (!plan.IsReusable)
+        if (!plan.IsReusable || evaluation.OnlyDescribes)
             return plan;
         lock (_plans)
             (_plans[index], _givenTypes[index], _settings[index]) = (plan, types, settings);

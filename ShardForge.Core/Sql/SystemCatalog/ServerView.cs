@@ -16,18 +16,25 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
 
     public SqlSession Session { get; } = session;
 
-    /// <summary>As whom the session acts. Of a role that is gone by now, nothing is left but its name.</summary>
+    /// <summary>As whom the statement runs.</summary>
     public Role User
     {
-        get => field ?? Catalog.Security.Find(Session.Settings.View.UserName)
-            ?? new Role(uint.MaxValue, Session.Settings.View.UserName) { Attributes = RoleAttributes.None };
+        get => field ?? Catalog.Security.Current(Session.Settings.Identity.CurrentUser);
         init;
     }
 
+    public Role SessionUser => Catalog.Security.Current(Session.Settings.Identity.SessionUser);
+
+    /// <exception cref="Language.SqlException">42704: the role was dropped.</exception>
+    public string NameOf(Role role) => Catalog.Security.Get(role.Oid).Name;
+
     /// <summary>A role that a statement names, also by <c>current_user</c> and its kin.</summary>
-    public Role GetRole(string name) => name is "current_user" or "current_role" ? User
-        : Catalog.Security.Find(name == "session_user" ? Session.Settings.View.SessionUserName : name)
-            ?? throw SecurityRunner.MissingRole(name);
+    public Role GetRole(string name) => name switch
+    {
+        "current_user" or "current_role" => Catalog.Security.Get(User.Oid),
+        "session_user" => Catalog.Security.Get(SessionUser.Oid),
+        _ => Catalog.Security.Find(name) ?? throw SecurityRunner.MissingRole(name),
+    };
 
     /// <summary>Of all nodes; null until the statement reads <c>pg_stat_activity</c>.</summary>
     public List<Session.Clients.ClientReport>? Clients { get; set; }

@@ -45,10 +45,11 @@ internal sealed record EvaluationContext
     /// <summary>For <c>random()</c>; a seeded source makes a run repeatable.</summary>
     public Random Random { get; init; } = Random.Shared;
 
-    public string UserName { get; init; } = "shardforge";
+    /// <summary>The value of <c>current_user</c>. It is set only for index expressions, which are computed without a session.</summary>
+    public string UserName { get => Server?.NameOf(Server.User) ?? field; init; } = "shardforge";
 
     /// <summary>Who has logged in, whatever SET ROLE says.</summary>
-    public string SessionUserName { get; init; } = "shardforge";
+    public string SessionUserName => Server?.NameOf(Server.SessionUser) ?? UserName;
 
     public string DatabaseName { get; init; } = "shardforge";
 
@@ -75,6 +76,15 @@ internal sealed record EvaluationContext
     /// <summary>The server works on its own behalf: no right is checked, and no notice is sent.</summary>
     public bool ChecksNothing { get; init; }
 
+    /// <summary>The statement is planned for its description and will not run, so privileges on relations and routines wait.</summary>
+    public bool OnlyDescribes { get; init; }
+
+    /// <summary>Code runs as its owner and not as the session's user, so it must not change the session's role.</summary>
+    public bool RunsAsOwner { get; private init; }
+
+    /// <summary>The <c>search_path</c> of the routine that is running, as it was written; null where the session's applies.</summary>
+    public IReadOnlyList<string>? RoutinePath { get; private init; }
+
     /// <summary>The first schema of the search path that exists, apart from the temporary one.</summary>
     public string? CurrentSchema =>
         SearchPath.FirstOrDefault(name =>
@@ -82,10 +92,21 @@ internal sealed record EvaluationContext
 
     public string ResolveSchema(string name) => name == "pg_temp" ? TemporarySchema ?? name : name;
 
-    /// <summary>The same with the rights of another role.</summary>
+    /// <summary>The same with the privileges of another role. Names go on meaning what they mean to the user.</summary>
     public EvaluationContext As(Role role) => this with
     {
-        UserName = role.Name,
         Server = Server is null ? null : new ServerView(Server.Catalog, Server.Session) { User = role },
+    };
+
+    /// <summary>For code that runs as its owner: a SECURITY DEFINER routine, a foreign key action or a refresh.</summary>
+    /// <remarks>The search path is resolved again, or the schema that is <c>$user</c> to the caller could supply the code.</remarks>
+    public EvaluationContext AsOwner(Role owner) => As(owner).WithPath(RoutinePath) with { RunsAsOwner = true };
+
+    /// <summary>The same with the <c>search_path</c> of a routine, or with that of the session for null.</summary>
+    public EvaluationContext WithPath(IReadOnlyList<string>? names) => this with
+    {
+        RoutinePath = names,
+        SearchPath = Server is null ? names ?? SearchPath
+            : SearchPaths.Resolve(names ?? Server.Session.Settings.View.SearchPath, Server.User, TemporarySchema, Server.Catalog),
     };
 }

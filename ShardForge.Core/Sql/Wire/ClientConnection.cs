@@ -107,7 +107,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         ClusterClients clients = context.Engine.Clients;
         using SqlSession session = new(context.Engine) { ProcessId = clients.TakeProcessId() };
         session.Client = new ConnectedClient(session, request.Database, socket.RemoteEndPoint as IPEndPoint, Signal);
-        session.Settings.LogIn(role.Name, role.IsSuperuser, context.Options.ConnectionsMax);
+        session.Settings.LogIn(role, context.Options.ConnectionsMax);
         foreach ((string name, string value) in request.Settings)
             await SettingAccess.SetAsync(session, name, [value], isLocal: false, Closing).ConfigureAwait(false);
         session.Settings.UseAsDefaults();
@@ -118,7 +118,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         {
             // A client is listed before it counts, so of two that come together for the last place at most one gets in.
             if (role is { IsSuperuser: false, ConnectionLimit: >= 0 }
-                && (await clients.RunAsync(new ClientRequest(User: role.Name), Closing).ConfigureAwait(false)).Count > role.ConnectionLimit)
+                && (await clients.RunAsync(new ClientRequest(User: role.Name, UserOid: role.Oid), Closing).ConfigureAwait(false)).Count
+                    > role.ConnectionLimit)
                 throw new SqlException(WireState.TooManyConnections, $"too many connections for role \"{role.Name}\"");
             await new ClientSession(this, channel, session, context).RunAsync().ConfigureAwait(false);
         }

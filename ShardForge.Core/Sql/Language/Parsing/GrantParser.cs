@@ -14,8 +14,9 @@ internal sealed class GrantParser(Grammar grammar)
         bool isRevoke = _tokens.Accept("revoke");
         if (!isRevoke)
             _tokens.Expect("grant");
-        bool withOption = isRevoke && AcceptOption();
-        if (withOption)
+        bool withOption = isRevoke && _tokens.Accept("grant", "option");
+        List<OptionItem> options = isRevoke && !withOption && _tokens.Peek(1).Is("option") ? [ParseRoleOption()] : [];
+        if (withOption || options.Count > 0)
             _tokens.Expect("for");
         List<(string Name, List<string> Columns)> privileges = _tokens.List(
             () => (_tokens.Accept("all", "privileges") ? "all" : _tokens.Label(), _tokens.OptionalNamesInBrackets()));
@@ -24,21 +25,31 @@ internal sealed class GrantParser(Grammar grammar)
         _tokens.Expect(isRevoke ? "from" : "to");
         List<string> roles = _tokens.List(ParseGrantee);
         if (!isRevoke && _tokens.Accept("with"))
-            withOption = AcceptOption() ? true : throw _tokens.Unexpected();
-        if (_tokens.Is("granted"))
+        {
+            withOption = _tokens.Accept("grant", "option");
+            options = withOption ? [] : _tokens.List(ParseRoleOption);
+        }
+
+        if (kind is null ? withOption : options.Count > 0)
+            throw _tokens.Unexpected();
+        if (kind is not null && _tokens.Is("granted"))
             throw SqlException.NotSupported("GRANTED BY", _tokens.Position);
+        string? grantor = _tokens.Accept("granted", "by") ? _tokens.RoleName() : null;
         string[] ofWhole = [.. privileges.Where(each => each.Columns.Count == 0 && (kind is null || each.Name != "all"))
             .Select(static each => each.Name)];
         return new Grant(position, isRevoke, ofWhole, kind, objects, roles)
         {
             Columns = [.. privileges.SelectMany(each => each.Columns.Select(column => new ColumnPrivilege(position, each.Name, column)))],
             WithGrantOption = withOption,
+            RoleOptions = options,
+            Grantor = grantor,
             IsAllInSchema = isAllInSchema,
             IsCascade = grammar.Options.AcceptCascade(),
         };
     }
 
-    private bool AcceptOption() => _tokens.Accept("grant", "option") || _tokens.Accept("admin", "option");
+    private OptionItem ParseRoleOption() =>
+        new(_tokens.Position, _tokens.Label(), _tokens.IsAny("option", "true", "false") ? _tokens.Take().Text : throw _tokens.Unexpected());
 
     private string ParseGrantee()
     {

@@ -138,6 +138,12 @@ internal sealed record Grant(int Position, bool IsRevoke, IReadOnlyList<string> 
     /// <summary>Privileges on single columns. If there are some, empty <see cref="Privileges"/> mean none.</summary>
     public IReadOnlyList<ColumnPrivilege> Columns { get; init; } = [];
 
+    /// <summary>ADMIN, INHERIT and SET in a grant of roles, each with the value <c>option</c>, <c>true</c> or <c>false</c>.</summary>
+    public IReadOnlyList<OptionItem> RoleOptions { get; init; } = [];
+
+    /// <summary>GRANTED BY, in a grant of roles.</summary>
+    public string? Grantor { get; init; }
+
     /// <summary>ON ALL TABLES IN SCHEMA and its kin: <see cref="Objects"/> are schemas.</summary>
     public bool IsAllInSchema { get; init; }
 }

@@ -9,6 +9,9 @@ internal sealed record ClientReport(int ProcessId, string User, string Database,
     [JsonIgnore]
     public string? Node { get; init; }
 
+    /// <summary>The role that logged in. A node of an older version reports only its name.</summary>
+    public uint? UserOid { get; init; }
+
     public string? Address { get; init; }
 
     public int? Port { get; init; }
@@ -35,7 +38,9 @@ internal enum ClientSignal
 }
 
 /// <summary>Selects the clients of a node that match every part that is not null, to report or signal them.</summary>
-internal sealed record ClientRequest(int? ProcessId = null, int? CancelKey = null, string? User = null, ClientSignal Signal = default);
+/// <remarks>A node of an older version does not know <paramref name="UserOid"/>, and goes by <paramref name="User"/>.</remarks>
+internal sealed record ClientRequest(
+    int? ProcessId = null, int? CancelKey = null, string? User = null, ClientSignal Signal = default, uint? UserOid = null);
 
 [JsonSerializable(typeof(ClientRequest))]
 [JsonSerializable(typeof(List<ClientReport>))]

@@ -8,9 +8,17 @@ internal static class ClientRights
 {
     /// <summary>What clients of other roles do, and where they are, is hidden.</summary>
     public static ClientReport Restrict(ServerView server, ClientReport client) =>
-        IsIn(server, client.User) || IsIn(server, "pg_read_all_stats") || IsIn(server, "pg_monitor")
+        IsIn(server, RoleOf(server, client)) || IsIn(server, "pg_read_all_stats") || IsIn(server, "pg_monitor")
             ? client
-            : new ClientReport(client.ProcessId, client.User, client.Database, client.Application) { Query = "<insufficient privilege>" };
+            : new ClientReport(client.ProcessId, client.User, client.Database, client.Application)
+            {
+                UserOid = client.UserOid,
+                Query = "<insufficient privilege>",
+            };
+
+    /// <returns>Null: the role was dropped.</returns>
+    public static Role? RoleOf(ServerView server, ClientReport client) =>
+        client.UserOid is { } oid ? server.Catalog.Security.Find(oid) : server.Catalog.Security.Find(client.User);
 
     public static async Task<bool> SignalAsync(ServerView server, int processId, ClientSignal signal, CancellationToken cancellationToken)
     {
@@ -21,8 +29,8 @@ internal static class ClientRights
             return false;
         }
 
-        bool isAllowed = server.Catalog.Security.Find(client.User) is { IsSuperuser: true }
-            ? server.User.IsSuperuser : IsIn(server, client.User) || IsIn(server, "pg_signal_backend");
+        bool isAllowed = RoleOf(server, client) is { IsSuperuser: true }
+            ? server.User.IsSuperuser : IsIn(server, RoleOf(server, client)) || IsIn(server, "pg_signal_backend");
         if (!isAllowed)
             throw SecurityRunner.Denied($"permission denied to {(signal == ClientSignal.Cancel ? "cancel query" : "terminate process")}");
         bool isSent = await clients.SignalAsync(client, signal, cancellationToken).ConfigureAwait(false);
@@ -32,7 +40,8 @@ internal static class ClientRights
         return isSent;
     }
 
-    private static bool IsIn(ServerView server, string role) =>
-        server.User.IsSuperuser
-        || (server.Catalog.Security.Find(role) is { } group && server.Catalog.Security.IsMember(server.User, group));
+    private static bool IsIn(ServerView server, string role) => IsIn(server, server.Catalog.Security.Find(role));
+
+    private static bool IsIn(ServerView server, Role? role) =>
+        server.User.IsSuperuser || (role is not null && server.Catalog.Security.HasPrivilegesOf(server.User, role.Oid));
 }

@@ -59,7 +59,7 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
     /// <returns>False: the client has left, or its node did not answer.</returns>
     public async Task<bool> SignalAsync(ClientReport client, ClientSignal signal, CancellationToken cancellationToken)
     {
-        ClientRequest request = new(client.ProcessId, User: client.User, Signal: signal);
+        ClientRequest request = new(client.ProcessId, User: client.User, Signal: signal, UserOid: client.UserOid);
         return (client.Node is null ? RunHere(request) : await RunAsync(client.Node, request, cancellationToken).ConfigureAwait(false))
             .Count > 0;
     }

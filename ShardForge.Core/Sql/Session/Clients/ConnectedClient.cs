@@ -1,5 +1,6 @@
 using System.Net;
 using System.Security.Cryptography;
+using ShardForge.Sql.Security;
 
 namespace ShardForge.Sql.Session.Clients;
 
@@ -36,13 +37,17 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
     public void BecomeIdle() => (_isActive, _stateAt) = (false, Now(session));
 
     public bool Matches(ClientRequest request) => (request.ProcessId ?? ProcessId) == ProcessId
-        && (request.CancelKey ?? CancelKey) == CancelKey && (request.User is null || request.User == session.Settings.Login);
+        && (request.CancelKey ?? CancelKey) == CancelKey
+        && (request.UserOid is { } oid ? oid == Login.Oid : request.User is null || request.User == Login.Name);
+
+    private Role Login => session.Settings.Login;
 
     public ClientReport Report()
     {
         TransactionStatus status = _transaction.Status;
-        return new ClientReport(ProcessId, session.Settings.Login, Database, session.Settings.Get("application_name"))
+        return new ClientReport(ProcessId, Login.Name, Database, session.Settings.Get("application_name"))
         {
+            UserOid = Login.Oid,
             Address = address?.Address.ToString(),
             Port = address?.Port ?? -1,
             ConnectedAt = _connectedAt,

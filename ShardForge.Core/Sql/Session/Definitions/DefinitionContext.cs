@@ -39,8 +39,12 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
     /// <param name="expression">As it was written.</param>
     /// <param name="columns">What it may name.</param>
     /// <param name="type">Of its value, where it is assigned.</param>
-    public string Write(Expression expression, IEnumerable<Column> columns, SqlType? type = null) =>
-        Change.FixLiterals(Change.Qualify(ExpressionText.Write(expression)), columns, type);
+    public string Write(Expression expression, IEnumerable<Column> columns, SqlType? type = null)
+    {
+        string text = ExpressionText.Write(expression);
+        Authorization.CheckSchemasIn(Evaluation, text);
+        return Change.FixLiterals(Change.Qualify(text), columns, type);
+    }
 
     /// <summary>The context for another change, which sees those that were finished so far.</summary>
     public async ValueTask<DefinitionContext> ReloadAsync(bool checksNothing = false)

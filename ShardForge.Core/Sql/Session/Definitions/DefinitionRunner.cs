@@ -53,7 +53,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         statement = new MaterializedViews(context).Translate(statement);
         new DefinitionRights(context).Check(statement);
         if (SecurityRunner.CanRun(statement))
-            return new SecurityRunner(context).Run(statement);
+            return await new SecurityRunner(context).RunAsync(statement).ConfigureAwait(false);
         switch (statement)
         {
             case CreateTable create:

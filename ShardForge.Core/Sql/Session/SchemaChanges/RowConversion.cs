@@ -6,7 +6,9 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
@@ -28,6 +30,7 @@ internal sealed class RowConversion : IScanProgram
     private readonly StatementRun _run;
     private readonly RowDecoder _all;
     private readonly RowDecoder _indexed;
+    private readonly SqlException? _denial;
 
     /// <summary><paramref name="rewrite"/>: null: rows stay as they are stored.</summary>
     public RowConversion(DefinitionContext context, Table old, Table table, RowRewrite? rewrite)
@@ -44,6 +47,8 @@ internal sealed class RowConversion : IScanProgram
                 [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
         }
 
+        _denial = Authorization.FindIndexDenial(
+            context.Evaluation.As(context.Catalog.Security.GetOwner(CatalogObjects.OidOf(table.Id))), table, Indexes);
         _run = context.CreateRun(plan);
         _all = _old.Storage.CreateDecoder([.. Enumerable.Range(0, _old.Columns.Count)]);
         _indexed = table.Storage.CreateDecoder([.. table.Columns.Select(
@@ -72,7 +77,7 @@ internal sealed class RowConversion : IScanProgram
     /// <exception cref="SqlException">The row does not fit the new definition.</exception>
     public async ValueTask<SqlValue[]> ConvertAsync(KeyValuePair<byte[], byte[]> stored)
     {
-        SqlValue[] row = new SqlValue[_old.Columns.Count];
+        SqlValue[] row = _denial is null ? new SqlValue[_old.Columns.Count] : throw _denial;
         _all.Read(stored.Key, stored.Value, row);
         if (_rules is null)
             return row;
@@ -151,7 +156,7 @@ internal sealed class RowConversion : IScanProgram
         [MethodImpl(MethodImplOptions.AggressiveOptimization)]
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
         {
-            if (Error is not null)
+            if ((Error ??= conversion._denial) is not null)
                 return;
             RowCount++;
             try

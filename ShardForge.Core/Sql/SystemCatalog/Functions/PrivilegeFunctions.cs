@@ -42,10 +42,15 @@ internal static class PrivilegeFunctions
         AddConstant(catalog, "row_security_active(text) bool", Flag(false));
     }
 
-    private static bool HasRole(Role role, Role group, string mode, SecurityImage security) =>
-        mode.Equals("usage", StringComparison.OrdinalIgnoreCase)
-        ? role.IsSuperuser || security.IdentitiesOf(role).Contains(group.Oid)
-        : security.IsMember(role, group);
+    private static bool HasRole(Role role, Role group, string modes, SecurityImage security) =>
+        System.Array.ConvertAll(modes.Split(','), mode => mode.Trim().ToLowerInvariant().Split(' ') switch
+        {
+            ["usage"] => security.HasPrivilegesOf(role, group.Oid),
+            ["member"] => security.IsMember(role, group),
+            ["set"] => security.CanSetRole(role, group),
+            ["usage" or "member" or "set", "with", "admin" or "grant", "option"] => security.IsAdminOf(role, group),
+            _ => throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized privilege type: \"{mode.Trim()}\""),
+        }).Contains(true);
 
     private static void AddCheck(FunctionCatalog catalog, string kind, string role, string thing, string column) =>
         Add(catalog, $"has_{kind}_privilege({role}{thing}, {column}text) bool", (arguments, server, context) =>

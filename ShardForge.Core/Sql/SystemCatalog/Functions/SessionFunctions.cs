@@ -1,4 +1,5 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
@@ -37,8 +38,9 @@ internal static class SessionFunctions
     {
         foreach (string parameters in (string[])["text", "text, bool"])
         {
-            Add(catalog, $"current_setting({parameters}) text", static (arguments, server, _) =>
-                Text(SettingAccess.Find(server.Session, arguments[0].Text)
+            Add(catalog, $"current_setting({parameters}) text", static (arguments, server, context) =>
+                Text(IsOfRoutine(arguments[0].Text, context) ? string.Join(", ", context.RoutinePath!.Select(Identifiers.Quote))
+                    : SettingAccess.Find(server.Session, arguments[0].Text)
                     ?? (FlagOf(arguments, 1) ? null : throw SessionSettings.Unknown(arguments[0].Text))));
         }
 
@@ -46,11 +48,18 @@ internal static class SessionFunctions
         {
             ServerView server = ServerOf(context);
             string name = arguments[0].Text ?? throw new SqlException(SqlState.NullNotAllowed, "SET requires parameter name");
+            if (context.RunsAsOwner && SessionRole.IsMeant(name.ToLowerInvariant()))
+                throw SecurityRunner.Denied($"cannot set parameter \"{name}\" within security-definer function");
+            if (arguments[2].Boolean && IsOfRoutine(name, context))
+                throw SqlException.NotSupported("A local change of search_path in a routine that has a SET clause for it");
             SettingAccess.Set(
                 server.Session, name, arguments[1].IsNull ? [] : [arguments[1].Text], arguments[2].Boolean, server.Catalog.Security);
             return Text(SettingAccess.Find(server.Session, name));
         }, Volatility.Volatile);
     }
+
+    private static bool IsOfRoutine(string setting, EvaluationContext context) =>
+        context.RoutinePath is not null && setting.Equals("search_path", StringComparison.OrdinalIgnoreCase);
 
     private static void AddNotifications(FunctionCatalog catalog)
     {

@@ -15,23 +15,24 @@ internal sealed class SystemScanNode(
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        ServerView server = run.Context.Server!;
+        StatementRun source = AtSnapshot(run);
+        ServerView server = source.Context.Server!;
         if (relation.Rows.Load is { } load)
-            await load(server, run).ConfigureAwait(false);
+            await load(server, source).ConfigureAwait(false);
         if (relation.Columns.Where((column, i) => column.Name is "reltuples" or "relpages" && names.Columns[i].UsedSlot >= 0).Any())
-            await StatisticsRelations.LoadAsync(server, run).ConfigureAwait(false);
+            await StatisticsRelations.LoadAsync(server, source).ConfigureAwait(false);
         SystemTable table = server.Objects.GetTable(relation, server);
         (int Column, int Slot)[] used = [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(
             static each => each.UsedSlot >= 0)];
         List<SqlValue[]> rows = [];
-        foreach (object entry in key is null ? table.Rows : table.Find(keyColumn, key.Evaluate(seed, run), run.Context))
+        foreach (object entry in key is null ? table.Rows : table.Find(keyColumn, key.Evaluate(seed, run), source.Context))
         {
             if (relation.Schema == SystemRelation.InformationSchema
                 && !RightsRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))
                 continue;
             SqlValue[] row = Copy(seed);
             foreach ((int column, int slot) in used)
-                row[slot] = column < relation.Columns.Count ? table.Get(entry, column, run.Context) : Cell.Number(relation.Oid);
+                row[slot] = column < relation.Columns.Count ? table.Get(entry, column, source.Context) : Cell.Number(relation.Oid);
             if (!FilterNode.Holds(filter, row, run))
                 continue;
             rows.Add(row);
@@ -45,4 +46,9 @@ internal sealed class SystemScanNode(
         if (rows.Count > 0)
             yield return rows;
     }
+
+    /// <summary>Privileges are checked as of now, but <c>pg_roles</c> and its kin are read at the snapshot, like any table.</summary>
+    private StatementRun AtSnapshot(StatementRun run) =>
+        run.Context.Server is { Catalog.Snapshot: { } snapshot } server && relation.Rows.IsKept
+            ? run.With(run.Context with { Server = new ServerView(snapshot, server.Session) { User = server.User } }) : run;
 }

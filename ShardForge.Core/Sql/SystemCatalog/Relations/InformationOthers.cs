@@ -44,7 +44,7 @@ internal static class InformationOthers
             ["character_set_name"] = static _ => Text("UTF8"),
         }.InDatabase("collation_catalog"),
         ["information_schema.enabled_roles"] = new SystemRows<Role>(
-            static server => server.Catalog.Security.Roles.Where(role => server.Catalog.Security.IsMember(server.User, role)))
+            static server => server.Catalog.Security.Roles.Where(role => server.Catalog.Security.HasPrivilegesOf(server.User, role.Oid)))
         {
             ["role_name"] = static role => Text(role.Name),
         },

@@ -58,13 +58,13 @@ internal static class ServerRelations
         ["pg_auth_members"] = new SystemRows<Membership>(static server => server.Catalog.Security.Members)
         {
             IsKept = true,
-            ["oid"] = static membership => Number((membership.Role * 31) ^ membership.Member),
+            ["oid"] = static membership => Number((membership.Role * 961) ^ (membership.Member * 31) ^ membership.Grantor),
             ["roleid"] = static membership => Number(membership.Role),
             ["member"] = static membership => Number(membership.Member),
-            ["grantor"] = static _ => Number(Role.Administrator.Oid),
-            ["admin_option"] = static membership => Flag(membership.HasAdminOption),
-            ["inherit_option"] = static _ => Flag(true),
-            ["set_option"] = static _ => Flag(true),
+            ["grantor"] = static membership => Number(membership.Grantor),
+            ["admin_option"] = static membership => Flag(membership.Has(MembershipOptions.Admin)),
+            ["inherit_option"] = static membership => Flag(membership.Has(MembershipOptions.Inherit)),
+            ["set_option"] = static membership => Flag(membership.Has(MembershipOptions.Set)),
         },
         ["pg_roles"] = Roles(static _ => "********"),
         ["pg_user"] = Users(),

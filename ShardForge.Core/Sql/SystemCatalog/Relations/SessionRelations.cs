@@ -34,7 +34,6 @@ internal static class SessionRelations
             Load = LoadClientsAsync,
             ["datid"] = static _ => Number(ObjectFinder.DatabaseOid),
             ["pid"] = static client => Number(client.ProcessId),
-            ["usename"] = static client => Text(client.User),
             ["application_name"] = static client => Text(client.Application),
             ["client_addr"] = static client => Text(client.Address),
             ["client_port"] = static client => Optional(client.Port),
@@ -46,7 +45,8 @@ internal static class SessionRelations
             ["query"] = static client => Text(client.Query),
             ["backend_type"] = static client => Text(client.State is null ? null : "client backend"),
             ["datname"] = static client => Text(client.Database),
-        }.With("usesysid", static (client, context) => Optional(context.Server!.Catalog.Security.Find(client.User)?.Oid)),
+        }.With("usesysid", static (client, context) => Optional(client.UserOid ?? ClientRights.RoleOf(context.Server!, client)?.Oid))
+            .With("usename", static (client, context) => Text(ClientRights.RoleOf(context.Server!, client)?.Name)),
         ["pg_cursors"] = new SystemRows<Cursor>(static server => [.. server.Session.Cursors.All])
         {
             ["name"] = static cursor => Text(cursor.Name),
@@ -75,8 +75,9 @@ internal static class SessionRelations
         server.Clients = await own.Engine.Clients.RunAsync(new ClientRequest(), run.Cancellation).ConfigureAwait(false);
         if (own.Client is not null)
             return;
-        server.Clients.Add(new ClientReport(own.ProcessId, own.Settings.Login, own.DatabaseName, own.Settings.Get("application_name"))
+        server.Clients.Add(new ClientReport(own.ProcessId, own.Settings.Login.Name, own.DatabaseName, own.Settings.Get("application_name"))
         {
+            UserOid = own.Settings.Login.Oid,
             State = "active",
             TransactionAt = run.Context.TransactionStart,
             QueryAt = run.Context.StatementStart,

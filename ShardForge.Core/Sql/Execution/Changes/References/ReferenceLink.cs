@@ -4,8 +4,11 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -14,11 +17,15 @@ namespace ShardForge.Sql.Execution.Changes.References;
 /// <summary>One foreign key between two tables of one catalog: how the keys of one side follow from rows of the other.</summary>
 internal sealed class ReferenceLink
 {
+    private const int PlansMax = 256;
+
     private readonly TableIndex _target;
     private readonly int[] _ordinals;
     private readonly int[] _targetOrdinals;
     private readonly SqlCast?[] _casts;
-    private readonly ConcurrentDictionary<string, StatementPlan> _plans = new();
+    private readonly ConcurrentDictionary<(string Text, string Settings), StatementPlan> _plans = new();
+    private readonly Lazy<NamedObject?> _denial;
+    private readonly Lazy<NamedObject?> _targetDenial;
 
     /// <param name="catalog">For the statements that do what the foreign key says.</param>
     /// <param name="reference">Which one.</param>
@@ -33,6 +40,8 @@ internal sealed class ReferenceLink
         _ordinals = [.. Key.Columns.Select(Table.IndexOfColumn)];
         _targetOrdinals = [.. Key.ReferencedColumns.Select(Target.IndexOfColumn)];
         _casts = [.. _ordinals.Select((ordinal, i) => FindCast(Table.Columns[ordinal].Type, Target.Columns[_targetOrdinals[i]].Type))];
+        _denial = new(() => Authorization.FindKeyDenial(catalog, Table, Key.Columns));
+        _targetDenial = new(() => Authorization.FindKeyDenial(catalog, Target, Key.ReferencedColumns));
         bool haveSameKeys = Array.TrueForAll(_casts, static cast => cast is null);
         Finder = haveSameKeys ? FindIndex(Table, Key.Columns) : null;
     }
@@ -68,6 +77,17 @@ internal sealed class ReferenceLink
         HashSet<int> wanted = [.. columns];
         return table.Indexes.FirstOrDefault(index => index.Condition is null && index.Columns.Count >= wanted.Count
             && wanted.SetEquals(index.Columns.Take(wanted.Count).Select(static column => column.ColumnId)));
+    }
+
+    /// <summary>An action runs as the owner of the table that it changes, never as the user who set it off.</summary>
+    public EvaluationContext AsOwner(EvaluationContext context) =>
+        context.AsOwner(Catalog.Security.GetOwner(CatalogObjects.OidOf(Table.Id)));
+
+    /// <exception cref="SqlException">42501: the owner of the referenced table may not look for its rows.</exception>
+    public void CheckTargetOwner()
+    {
+        if (_targetDenial.Value is { } denied)
+            throw Authorization.Denied(denied);
     }
 
     // ---- from a row to the one that it refers to
@@ -158,9 +178,9 @@ internal sealed class ReferenceLink
     public StatementPlan PlanAction(ReferentialAction action, bool isDelete, EvaluationContext evaluation)
     {
         SqlType[] types = Array.ConvertAll(_targetOrdinals, ordinal => Target.Columns[ordinal].Type);
-
-        // A default may be a literal that the settings of the session have a say in.
-        return Plan(TextOf(action, isDelete), [.. types, .. types], evaluation, isKept: action != ReferentialAction.SetDefault);
+        if (action is ReferentialAction.NoAction or ReferentialAction.Restrict && _denial.Value is { } denied)
+            throw Authorization.Denied(denied);
+        return Plan(TextOf(action, isDelete), [.. types, .. types], evaluation, checksNothing: false);
     }
 
     /// <summary>The query for a row that has the same referring values as this one, NULLs too.</summary>
@@ -172,17 +192,22 @@ internal sealed class ReferenceLink
             return null;
         IEnumerable<string> tests = ColumnNames.Select((column, i) => values[i].IsNull ? $"{column} IS NULL" : $"{column} = ${i + 1}");
         string text = $"SELECT FROM ONLY {TableName} WHERE {string.Join(" AND ", tests)} LIMIT 1";
-        return (Plan(text, Array.ConvertAll(_ordinals, ordinal => Table.Columns[ordinal].Type), evaluation, isKept: true), values);
+        return (Plan(text, Array.ConvertAll(_ordinals, ordinal => Table.Columns[ordinal].Type), evaluation, checksNothing: true), values);
     }
 
-    private StatementPlan Plan(string text, SqlType[] parameters, EvaluationContext evaluation, bool isKept)
+    private StatementPlan Plan(string text, SqlType[] parameters, EvaluationContext evaluation, bool checksNothing)
     {
-        if (_plans.TryGetValue(text, out StatementPlan? known))
+        // Defaults, and the functions that checks call, are bound with the settings of the session.
+        string settings = evaluation.Server!.Session.Settings.View.Key;
+        (string, string) key = (text, evaluation.RoutinePath is { } path ? string.Join('\0', [settings, .. path]) : settings);
+        if (_plans.TryGetValue(key, out StatementPlan? known))
             return known;
-        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(text)[0].Statement, Catalog, evaluation with { ChecksNothing = true },
-            new ParameterTable(parameters, names: null));
-        if (plan.IsReusable && isKept)
-            _plans.TryAdd(text, plan);
+        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(text)[0].Statement, Catalog,
+            AsOwner(evaluation) with { ChecksNothing = checksNothing }, new ParameterTable(parameters, names: null));
+        if (_plans.Count >= PlansMax)
+            _plans.Clear();
+        if (plan.IsReusable)
+            _plans.TryAdd(key, plan);
         return plan;
     }
 

@@ -132,6 +132,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
         if (asked.Count == 0)
             return;
+        link.CheckTargetOwner();
         await GuardLocks.TakeAsync(guards, isShared: true, run).ConfigureAwait(false);
         guards.ForEach(run.Store.KeepUnchanged);
         byte[]?[] found = await run.Store.GetManyAsync(asked, run.Cancellation).ConfigureAwait(false);
@@ -151,6 +152,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         if (run.Store.LocksRows)
             await GuardLocks.TakeAsync([.. events.Select(each => link.GuardKeyOf(each.Row))], isShared: false, run).ConfigureAwait(false);
         List<ReferenceEvent> later = [];
+        StatementRun? asOwner = null;
         foreach (ReferenceEvent each in events)
         {
             bool isDelete = each.Replacement is null;
@@ -163,7 +165,8 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
             {
                 run.Store.KeepUnchanged(link.RangeOf(values));
                 SqlValue[] after = isDelete ? [] : link.AllValuesOf(each.Replacement!);
-                await RunAsync(link.PlanAction(action, isDelete, run.Context), [.. values, .. after], run).ConfigureAwait(false);
+                asOwner ??= run.With(link.AsOwner(run.Context));
+                await RunAsync(link.PlanAction(action, isDelete, run.Context), [.. values, .. after], asOwner).ConfigureAwait(false);
 
                 // The default may be the very value that is gone.
                 if (action == ReferentialAction.SetDefault)

@@ -1,0 +1,153 @@
+using Npgsql;
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.Definitions;
+using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.Wire;
+
+namespace ShardForge.Tests.Sql.Security;
+
+/// <summary>A session is a role and not a name, and its privileges are those of now.</summary>
+/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks PostgreSQL for the answers in the files again. It must be version 16 or later.</remarks>
+public sealed class PrivilegeTests
+{
+    [Test]
+    public async Task Roles_and_owners_behave_as_in_PostgreSQL([Values("RoleGrants", "Owners")] string name)
+    {
+        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
+        {
+            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
+            if (postgres is null || postgres.Answer("show createrole_self_grant").StartsWith("ERROR", StringComparison.Ordinal))
+                Assert.Ignore("There is no PostgreSQL 16 on this machine.");
+            GoldenCases.Check(name + ".txt", statement => WithoutDetail(postgres!.Answer(statement)));
+            return;
+        }
+
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        GoldenCases.Check(name + ".txt",
+            statement => WithoutDetail(DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult()));
+
+        static string WithoutDetail(string answer) => answer.StartsWith("ERROR", StringComparison.Ordinal) ? answer.Split('\n')[0] : answer;
+    }
+
+    [TestCase("Username=kim")]
+    [TestCase("Options=-c role=kim")]
+    public async Task Session_follows_its_role_through_a_rename_and_gets_nothing_from_a_namesake(string login)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create role kim login; create table hers (a int); create table theirs (a int); grant select on hers to kim;"
+            + "grant create on schema public to public");
+        await using NpgsqlConnection kim = await node.Cluster.ConnectAsync(login);
+
+        await node.ExecuteAsync("alter role kim rename to lee; create role kim superuser");
+        Assert.That(await kim.AskAsync("select current_user::text"), Is.EqualTo("lee"));
+        Assert.That(await kim.AskAsync("select * from hers").StateAsync(), Is.Null);
+        Assert.That(await kim.AskAsync("select * from theirs").StateAsync(), Is.EqualTo("42501"));
+        Assert.That(await kim.AskAsync("discard all").StateAsync(), Is.Null);
+        Assert.That(await kim.AskAsync("select * from theirs").StateAsync(), Is.EqualTo("42501"));
+
+        await node.ExecuteAsync("drop owned by lee; drop role lee; create role lee superuser");
+        Assert.That(await kim.AskAsync("select * from hers").StateAsync(), Is.EqualTo("42501"));
+        Assert.That(await kim.AskAsync("select current_user").StateAsync(), Is.EqualTo("42704"));
+        Assert.That(await kim.AskAsync("create table orphan (a int)").StateAsync(), Is.EqualTo("42704"));
+        Assert.That(await kim.AskAsync("select 1"), Is.EqualTo(1));
+    }
+
+    [Test]
+    public async Task Connections_are_counted_shown_and_signalled_by_role_and_not_by_name()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create role kim login connection limit 1");
+        await using NpgsqlConnection first = await node.Cluster.ConnectAsync("Username=kim");
+        await node.ExecuteAsync("alter role kim rename to lee; create role kim login connection limit 1");
+
+        Assert.That(await node.Cluster.ConnectAsync("Username=lee").StateAsync(), Is.EqualTo("53300"));
+        await using NpgsqlConnection namesake = await node.Cluster.ConnectAsync("Username=kim");
+        Assert.That(await namesake.AskAsync($"select usename || ' ' || query from pg_stat_activity where pid = {first.ProcessID}"),
+            Is.EqualTo("lee <insufficient privilege>"));
+        Assert.That(await namesake.AskAsync($"select pg_terminate_backend({first.ProcessID})").StateAsync(), Is.EqualTo("42501"));
+        Assert.That(await first.AskAsync("set role kim").StateAsync(), Is.EqualTo("42501"));
+    }
+
+    [Test]
+    public async Task Privileges_that_change_reach_open_transactions_on_other_nodes()
+    {
+        (string Give, string Statement, string Take)[] cases =
+        [
+            ("grant select on t to kim", "select a from t where a = 1", "revoke select on t from kim"),
+            ("grant insert on t to kim", "insert into t select nextval('open')", "revoke insert on t from kim"),
+            ("grant readers to kim", "select * from t", "revoke readers from kim"),
+            ("grant readers to kim with inherit true", "select * from t", "revoke inherit option for readers from kim"),
+            ("grant readers to kim with inherit false", "set local role readers; set local role kim", "revoke readers from kim"),
+            ("alter role kim superuser", "select * from t", "alter role kim nosuperuser"),
+            ("alter table t owner to kim", "select * from t", "alter table t owner to shardforge"),
+            ("grant select on t to viewer", "select * from v", "revoke select on t from viewer"),
+            ("grant usage on sequence s to kim", "select nextval('s')", "revoke usage on sequence s from kim"),
+            ("grant execute on function f to kim", "select f()", "revoke execute on function f from kim"),
+            ("grant usage on schema closed to kim", "select * from closed.u", "revoke usage on schema closed from kim"),
+        ];
+        await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
+        await using NpgsqlConnection admin = await cluster[0].ConnectAsync();
+        await admin.AskAsync("""
+            create role kim login; create role readers; create role viewer;
+            create table t (a int primary key); grant select on t to readers;
+            create view v as select * from t; alter view v owner to viewer; grant select on v to kim;
+            create sequence s; create sequence open; grant usage on sequence open to kim;
+            create function f() returns int language sql as 'select 1'; revoke execute on function f from public;
+            create schema closed; create table closed.u (a int); grant select on closed.u to kim
+            """);
+        foreach ((int number, (string give, string statement, string take)) in cases.Index())
+        {
+            await using NpgsqlConnection kim = await cluster[number % 3].ConnectAsync("Username=kim;Max Auto Prepare=9");
+            foreach (string level in (string[])["repeatable read", "serializable"])
+            {
+                await kim.AskAsync($"begin isolation level {level}; select count(*) from pg_class");
+                await admin.AskAsync(give);
+                Assert.That(await kim.AskAsync(statement).StateAsync(), Is.Null, $"{give} at {level}");
+                await admin.AskAsync(take);
+                Assert.That(await kim.AskAsync(statement).StateAsync(), Is.EqualTo("42501"), $"{take} at {level}");
+                await kim.AskAsync("rollback");
+            }
+        }
+    }
+
+    [Test]
+    public async Task Open_transaction_reads_the_roles_of_its_snapshot_and_is_checked_by_those_of_now()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create table t (a int)");
+        await using NpgsqlConnection reader = await node.Cluster.ConnectAsync();
+        object? before = await reader.AskAsync("begin isolation level repeatable read; select count(*) from pg_roles");
+
+        await node.ExecuteAsync("create role late; grant select on t to late");
+
+        Assert.That(await reader.AskAsync("select count(*) from pg_roles"), Is.EqualTo(before));
+        Assert.That(await reader.AskAsync("set role late; select has_table_privilege('t', 'select') and current_user = 'late'"), Is.True);
+    }
+
+    [Test]
+    public async Task Md5_hash_is_refused_as_a_password()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        string hash = "md5" + new string('a', 32);
+
+        Assert.That(await node.ExecuteAsync($"create role kim password '{hash}'").StateAsync(), Is.EqualTo("0A000"));
+        Assert.That(await node.ExecuteAsync("create role kim password 'md5 is how it begins'").StateAsync(), Is.Null);
+        Assert.That(await node.ExecuteAsync($"alter role kim encrypted password '{hash}'").StateAsync(), Is.EqualTo("0A000"));
+    }
+
+    [Test]
+    public async Task Local_setting_ends_with_its_autocommit_statement_before_the_client_is_told()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create table t (a int)");
+        await using NpgsqlConnection connection = await node.Cluster.ConnectAsync();
+
+        await connection.AskAsync("select set_config('TimeZone', 'Asia/Tokyo', true), set_config('search_path', 'pg_catalog', true)");
+
+        Assert.That(connection.Timezone, Is.EqualTo("UTC"));
+        await using NpgsqlCommand next = new("select * from t", connection);
+        Assert.That(await next.PrepareAsync().StateAsync(), Is.Null);
+    }
+}

@@ -1,0 +1,18 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Objects;
+
+namespace ShardForge.Sql.Security;
+
+/// <summary>Which schemas a value of <c>search_path</c> means. That depends on the role.</summary>
+internal static class SearchPaths
+{
+    /// <summary>A schema that does not exist, or that the user may not use, is left out.</summary>
+    public static string[] Resolve(IReadOnlyList<string> names, Role user, string? temporarySchema, CatalogImage catalog) =>
+    [
+        .. (names.Contains("pg_temp") ? names : names.Prepend("pg_temp"))
+            .Select(name => name == "$user" ? user.Name : name == "pg_temp" ? temporarySchema ?? name : name)
+            .Where(name => name is "pg_catalog" or "information_schema"
+                || (catalog.HasSchema(name) && (user.IsSuperuser || name == temporarySchema
+                || catalog.Security.May(user, NamedObject.Of(catalog.Objects.FindSchema(name)!), Privileges.Usage)))),
+    ];
+}
