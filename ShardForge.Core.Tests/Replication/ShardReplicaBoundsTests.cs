@@ -3,7 +3,6 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
-using ShardForge.Replication.Reads;
 using ShardForge.Storage;
 using ShardForge.Testing;
 using ShardForge.Tests.Consensus.Scripted;
@@ -479,27 +478,6 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R08_A_listener_counts_as_told_of_every_write_only_under_the_lease_of_the_term_in_which_it_began()
-    {
-        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
-        await Write(shard, Put("a", "1"));
-        CountingListener listener = new();
-        Assert.That(shard[2].TryListen(default, listener), Is.Null, "it does not lead");
-        using ShardListening listening = shard[1].TryListen(default, listener)!;
-        await Write(shard, Put("a", "2"));
-        Assert.That((listening.IsUnbroken, listener.Count), Is.EqualTo((true, 1)));
-
-        shard.Group[shard[1].Replica].LeaseIsValid = false;
-        Assert.That(listening.IsUnbroken, Is.False, "another may lead by now");
-
-        shard.Group[shard[1].Replica].LeaseIsValid = true;
-        shard.Group.Elect(shard[2].Replica);
-        shard.Group.Elect(shard[1].Replica);
-        await Write(shard, Put("a", "3"));
-        Assert.That(listening.IsUnbroken, Is.False, "another has led in between");
-    }
-
-    [Test]
     public async Task R08_A_get_at_once_is_given_only_where_nothing_has_to_be_waited_for()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
@@ -560,12 +538,5 @@ internal sealed class ShardReplicaBoundsTests
         Assert.That(
             shard.Group[shard.Group.Leader!.Value].TryPropose(shard.Group.Term, entry.AsMemory(0, at + batch.Encoded.Length), out _),
             Is.True);
-    }
-
-    private sealed class CountingListener : IWriteListener
-    {
-        public int Count { get; private set; }
-
-        public void Hear(ReadOnlySpan<KeyWrite> writes) => Count += writes.Length;
     }
 }

@@ -22,10 +22,4 @@ internal static unsafe class Prefetch
         for (int at = 0; Sse.IsSupported && at < bytes; at += LineBytes)
             Sse.Prefetch0((byte*)first + at);
     }
-
-    public static void Lines(ReadOnlySpan<byte> bytes)
-    {
-        fixed (byte* first = bytes)
-            Lines(first, bytes.Length);
-    }
 }

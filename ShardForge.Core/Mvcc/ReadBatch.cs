@@ -22,9 +22,6 @@ internal sealed class ReadBatch : IDisposable
 
     public int Count => _keys.Count;
 
-    /// <summary>Each key is known, and none is absent.</summary>
-    public bool HasAllValues => Array.FindIndex(_found, 0, Count, static found => found.Item < 0) < 0;
-
     /// <summary>Takes this thread's batch, empty; another call before that is disposed makes a new one.</summary>
     public static ReadBatch Rent()
     {

@@ -275,7 +275,6 @@ internal sealed class NodeRuntime
             new OwnLabels(_core).RunAsync(),
             _core.Tasks.Watch("upkeep of leases", Sql.SweepLeasesAsync()),
             _core.Tasks.Watch("upkeep of tables", Sql.SchemaChanges.RunAsync(_core.Loggers.CreateLogger("ShardForge.Sql"))),
-            _core.Tasks.Watch("upkeep of cached ranges", Sql.Ranges.RunAsync()),
             _core.Tasks.Watch(ShardSizes.TaskName, new ShardSizes(_core, _replicas).RunAsync()),
             _core.Tasks.Watch("age of snapshots", _snapshotWatch.RunAsync(_core.Stopping)));
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync);

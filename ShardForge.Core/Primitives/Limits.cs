@@ -50,8 +50,8 @@ public sealed record Limits
     /// <summary>The same as <see cref="StatementBytesMax"/> for all sessions of a node together. Default 2 GiB.</summary>
     public long AllStatementsBytesMax { get; init; } = 2048L * 1024 * 1024;
 
-    /// <summary>Ranges of indexes that SQL queries read again and again, kept in memory by a node that leads every shard, in bytes. Over
-    /// it they are read from the engine; 0: none are kept. Default 128 MiB.</summary>
+    /// <summary>Has no effect: a node keeps no range cache. It is accepted so that programs and settings files that set it keep working.
+    /// It must not be negative. Default 128 MiB.</summary>
     public long RangeCacheBytesMax { get; init; } = 128L * 1024 * 1024;
 
     /// <exception cref="LimitExceededException">The key is longer than <see cref="KeyBytesMax"/>.</exception>

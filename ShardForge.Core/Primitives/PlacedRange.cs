@@ -8,9 +8,6 @@ namespace ShardForge;
 /// </param>
 internal readonly record struct PlacedRange(KeyRange Keys, SlotRange? Slots = null)
 {
-    /// <summary>Set where all its keys have the prefix of its start, so that a shard which has no such key need not look.</summary>
-    public KeyPrefixes? Prefixes { get; init; }
-
     public static implicit operator PlacedRange(KeyRange keys) => new(keys);
 
     public bool Contains(ReadOnlySpan<byte> key) => Keys.ContainsOfNamespace(key) && IsWanted(key);

@@ -46,7 +46,6 @@ internal sealed class ApplyLoop(
                 expired.Mark(_batch);
                 await WriteGroupAsync(state, cancellationToken).ConfigureAwait(false);
                 surveyor.EndGroup(_batch.Encoded);
-                Core.Leader?.Prefixes.NoteWritten(_batch.Encoded);
                 _batch.Clear(2 * ApplyBytesTarget);        // one large value would be held for good
                 CompleteGroup(entries.Span[..count], state);
                 entries = entries[count..];

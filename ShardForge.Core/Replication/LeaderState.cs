@@ -42,11 +42,6 @@ internal sealed class LeaderState(
 
     public RecentVersions Recent { get; } = new();
 
-    public Reads.PrefixFilters Prefixes { get; } = new();
-
-    /// <summary>Who is told of each write that registers. Replaced under the gate, never changed.</summary>
-    public Reads.IWriteListener[] Listeners { get; set; } = [];
-
     /// <summary>The pessimistic locks (R20). They have a gate of their own.</summary>
     public PessimisticLockTable PessimisticLocks { get; } = pessimisticLocks;
 
@@ -206,14 +201,6 @@ internal sealed class LeaderState(
             if (--waiter.Remaining == 0)
                 released.AddRead(waiter, reached: true);
         }
-    }
-
-    public List<RegisteredWrite> ListRegisteredLocked()
-    {
-        List<RegisteredWrite> all = [];
-        for (RegisteredWrite? write = _first; write is not null; write = write.Next)
-            all.Add(write);
-        return all;
     }
 
     public Timestamp HighestFixedLocked(ulong keyHash) => _latches.HighestFixed(keyHash);

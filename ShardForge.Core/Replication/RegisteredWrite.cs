@@ -213,13 +213,6 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedFate awaited)
 
     public void CompleteLatches(bool granted) => _latches!.TrySetResult(granted);
 
-    /// <summary>A step that ends locks brings no values: its prewrite has brought them.</summary>
-    public void Tell(Reads.IWriteListener listener)
-    {
-        if (Request.Step is WriteStep.Commit or WriteStep.Prewrite)
-            listener.Hear(Request.Writes);
-    }
-
     public bool Writes(ReadOnlySpan<byte> key)
     {
         foreach (KeyWrite write in Request.Writes)

@@ -236,14 +236,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _pessimisticLocks.TryLockUnchanged(key, readAt, id, age, epoch);
 
     /// <summary>A scan, where nothing has to be waited for: see <see cref="ScanReads.TryOpen"/>.</summary>
-    public bool TryOpenRange(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
-        _scanReads.TryOpen(range, prefixHash, epoch, readAt, reverse, out reader);
-
-    /// <summary>Makes the <see cref="TryOpenRange"/> that follows a little quicker.</summary>
-    public void PrefetchRange(KeyPrefixes prefixes, ulong prefixHash) => _core.Leader?.Prefixes.Prefetch(prefixes, prefixHash);
-
-    /// <summary>See <see cref="ShardListening.TryBegin"/>.</summary>
-    public ShardListening? TryListen(Epoch epoch, IWriteListener listener) => ShardListening.TryBegin(_core, epoch, listener);
+    public bool TryOpenRange(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
+        _scanReads.TryOpen(range, epoch, readAt, reverse, out reader);
 
     /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
     public void HurryDecision(byte[] primary)

@@ -77,17 +77,10 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         List<RangeReader> readers = [];
         try
         {
-            SlotRange slots = range.SlotsBy(map.PartitionRule);
-            ulong prefixHash = range.Prefixes is { } prefixes ? KeyComparer.Hash(prefixes.PrefixOf(range.Keys.Start.Span)) : 0;
-            ReadOnlySpan<ShardRoute> routes = map.FindAll(slots);
-
-            // Each shard's filter costs a miss of the processor's cache: they come side by side.
-            for (int i = 0; i < routes.Length && range.Prefixes is not null; i++)
-                findReplica(routes[i].Shard)?.PrefetchRange(range.Prefixes, prefixHash);
-            foreach (ShardRoute route in routes)
+            foreach (ShardRoute route in map.FindAll(range.SlotsBy(map.PartitionRule)))
             {
                 if (findReplica(route.Shard) is not { } replica
-                    || !replica.TryOpenRange(range, prefixHash, route.Epoch, readAt, reverse, out RangeReader? reader))
+                    || !replica.TryOpenRange(range, route.Epoch, readAt, reverse, out RangeReader? reader))
                 {
                     return false;
                 }
@@ -108,25 +101,6 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             foreach (RangeReader reader in readers)
                 reader.Dispose();
         }
-    }
-
-    /// <summary>Has a listener told of the writes to all slots. The caller disposes of each part.</summary>
-    /// <returns>Null: this node does not lead every shard.</returns>
-    public ShardListening[]? TryListen(IWriteListener listener)
-    {
-        if (maps.Current is not { } map)
-            return null;
-        List<ShardListening> parts = [];
-        while (parts.Count < map.Shards.Count && map.Shards[parts.Count] is var route
-            && findReplica(route.Shard)?.TryListen(route.Epoch, listener) is { } part)
-        {
-            parts.Add(part);
-        }
-
-        if (parts.Count == map.Shards.Count)
-            return [.. parts];
-        parts.ForEach(static part => part.Dispose());
-        return null;
     }
 
     // No branch depends on a key's shard, which nobody could foresee.

@@ -1,9 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Sql;
 using ShardForge.Sql.Session.SchemaChanges;
-using ShardForge.Storage;
 using ShardForge.Testing;
-using ShardForge.Tests.Replication;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
@@ -86,35 +84,18 @@ public sealed class IndexUseTests
     }
 
     [Test]
-    public async Task Searches_go_on_whatever_becomes_of_the_filter_that_is_filled_behind_them([Values] bool fails)
+    public async Task A_search_finds_a_value_that_is_inserted_after_many_searches_missed_it()
     {
-        int searchCount = 0, fillCount = 0;
-        HookedEngineFactory engines = new(StorageEngines.InMemory());
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, StorageEngine = engines });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection session =
             await node.OpenAsync("create table t (id int primary key, a int); create index on t (a); insert into t values (1, 300)");
-
-        // A search begins at its value, and the filling at the beginning of the index.
-        engines.OnScan = range =>
-        {
-            if (range.Start.Span is [.., 0x82, 0x03, 0x09, 0, 1])
-                Interlocked.Increment(ref searchCount);
-            else if (range.Start.Span is [0x80, 1, 0x40, ..] and not [.., 0, 1] && Interlocked.Increment(ref fillCount) > 0 && fails)
-                throw new NotSupportedException("An engine may throw anything.");
-        };
-        await SqlCalls.UntilAsync(
-            async () =>
-            {
-                for (int i = 0; i < 40; i++, searchCount = 0)
-                    await session.RunAsync("select id from t where a = 777");
-                await session.RunAsync("select id from t where a = 777");
-                return Volatile.Read(ref fillCount) == 2 && searchCount == (fails ? 2 : 0);
-            },
-            "the filters");
+        for (int i = 0; i < 100; i++)
+            Assert.That(await session.RunAsync("select id from t where a = 77"), Is.Empty);
         Assert.That(await session.RunAsync("select id from t where a = 300"), Is.EqualTo("1"));
 
-        // The filter knows nothing of NULLs.
         await session.RunAsync("insert into t select i, nullif(i, 2) from generate_series(2, 100) i");
+
+        Assert.That(await session.RunAsync("select id from t where a = 77"), Is.EqualTo("77"));
         Assert.That(await session.RunAsync("select id from t where a is null"), Is.EqualTo("2"));
     }
 

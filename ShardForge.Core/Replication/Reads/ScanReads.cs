@@ -56,21 +56,17 @@ internal sealed class ScanReads(
 
     /// <summary>Opens a range for a caller on this node, where no write and no lock is in the way.</summary>
     /// <param name="range">Which keys.</param>
-    /// <param name="prefixHash">Of their prefix, where the range names <see cref="PlacedRange.Prefixes"/>.</param>
     /// <param name="epoch">Of the shard, as the caller knows it.</param>
     /// <param name="readAt">As of when.</param>
     /// <param name="reverse">From the last key to the first.</param>
     /// <param name="reader">Stands on the first entry; null: there is none.</param>
     /// <returns>False: not now; ask with a request, which waits or says what is wrong.</returns>
-    public bool TryOpen(in PlacedRange range, ulong prefixHash, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader)
+    public bool TryOpen(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader)
     {
         reader = null;
         ShardShape shape = Core.Shape;
         if (epoch != shape.Epoch || Core.Leader is not { } leader || !IsSettled(leader, range.Keys, readAt))
             return false;
-        PrefixFilter? filter = range.Prefixes is { } prefixes ? leader.Prefixes.Find(prefixes) : null;
-        if (filter?.Excludes(prefixHash) == true)
-            return Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
         if (!TryEnterEngine(out EngineHandle? engine))
             return false;
         RangeReader? opened = null;
@@ -83,8 +79,6 @@ internal sealed class ScanReads(
                 return false;
             if (opened.MoveNext())
                 reader = opened;
-            else if (filter?.NoteMiss() == true)
-                new PrefixFilling(Core, leader, filter).Queue();
             return true;
         }
         finally

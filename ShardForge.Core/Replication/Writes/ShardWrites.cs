@@ -1,5 +1,3 @@
-using ShardForge.Replication.Reads;
-
 namespace ShardForge.Replication.Writes;
 
 /// <summary>The way of a write on the leader, from its arrival to its answer.</summary>
@@ -141,7 +139,6 @@ internal sealed class ShardWrites(
         hasLatches = false;
         if (RefuseForRoom(write) is { } full)
             return full;
-        IWriteListener[] listeners;
         lock (Core.Gate)
         {
             if (write.Leader.IsLost)
@@ -149,11 +146,8 @@ internal sealed class ShardWrites(
             if (!proposals.TryChargeLocked(write.ChargedBytes, out long charged))
                 return Responses.Overloaded("the queue of proposals", Options.Limits.ProposalBytesMax, charged, OverloadReason.ShardWrites);
             hasLatches = write.Leader.RegisterLocked(write);
-            listeners = write.Leader.Listeners;
         }
 
-        foreach (IWriteListener listener in listeners)
-            write.Tell(listener);
         return null;
     }
 

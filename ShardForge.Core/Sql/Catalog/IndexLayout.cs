@@ -31,7 +31,6 @@ internal sealed class IndexLayout
     private readonly int[] _storedOrdinals;
     private readonly int[] _storedIds;
     private readonly SqlType[] _storedTypes;
-    private readonly StrongBox<IndexPrefixes?>?[] _prefixes;
 
     /// <summary><paramref name="primary"/>: null: this is the primary key.</summary>
     public IndexLayout(Table table, TableIndex index, IndexLayout? primary)
@@ -45,7 +44,6 @@ internal sealed class IndexLayout
             new KeyColumn(Expressions[i]?.Value.Type ?? table.Columns[Ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
         Prefix = PrefixOf(table, index);
         _head = NamespaceKey.Prefix(KeyNamespace.Tables, Prefix).Start.ToArray();
-        _prefixes = new StrongBox<IndexPrefixes?>?[Columns.Length + 1];
 
         _placing = index.PlacedBy.Count > 0 ? [.. index.PlacedBy]
             : index.IsUnique || index.IsDeferrable ? [.. Enumerable.Range(0, Columns.Length)]
@@ -203,11 +201,6 @@ internal sealed class IndexLayout
 
     /// <summary>Whether the first columns of a key tell its slot.</summary>
     public bool IsPlacedWithin(int columnCount) => _placing.Length > 0 && !_placing.ContainsAnyInRange(columnCount, int.MaxValue);
-
-    /// <summary>For a search by so many first columns in all shards; null: they tell the shard, or no filter can be kept of them.</summary>
-    /// <remarks>One object for all plans: each shard compares it with those of its filters.</remarks>
-    public IndexPrefixes? PrefixesOf(int columnCount) =>
-        (_prefixes[columnCount] ??= new(IsPlacedWithin(columnCount) ? null : IndexPrefixes.TryCreate(Prefix, Columns[..columnCount]))).Value;
 
     /// <summary>Where the keys are that begin with so many encoded columns.</summary>
     public SlotRange SlotsOf(ReadOnlySpan<byte> columns, int columnCount) =>

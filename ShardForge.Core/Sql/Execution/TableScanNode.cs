@@ -3,7 +3,6 @@ using System.Runtime.InteropServices;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Execution.Caching;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Costs;
@@ -152,11 +151,9 @@ internal sealed class TableScanNode : PlanNode
 
     private PlacedRange? RangeOf(ReadOnlySpan<byte> prefix, StatementRun run, SqlValue[] seed)
     {
-        int count = _range.Conditions.Count;
-        SlotRange slots = Layout.SlotsOf(prefix, count);
+        SlotRange slots = Layout.SlotsOf(prefix, _range.Conditions.Count);
         run.Work += slots == SlotRange.All ? CostModel.ScanOfAllShards : CostModel.ScanOfOneShard;
-        return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys
-            ? new PlacedRange(keys, slots) { Prefixes = _range.HasNull ? null : Layout.PrefixesOf(count) } : null;
+        return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys ? new PlacedRange(keys, slots) : null;
     }
 
     /// <summary>It reads one range, and computes nothing but <see cref="PureExpressions"/>.</summary>
@@ -176,8 +173,6 @@ internal sealed class TableScanNode : PlanNode
 
     /// <summary>It has one entry at most.</summary>
     public bool IsUniqueLookup => _range.IsExact && _range.Index.IsUnique;
-
-    public CachedIndex? FindIn(RangeCache cache) => cache.Find(_table, Layout, namesRows: Naming is not null);
 
     /// <summary>Of one that <see cref="IsPureRange"/> and is no look-up; null: nothing is within.</summary>
     public PlacedRange? SingleRangeOf(StatementRun run, SqlValue[] seed) =>

@@ -15,7 +15,7 @@ namespace ShardForge.Sql.Session;
 /// else                    both side by side, one round trip; a row that may be younger than the call needs the version once more
 /// </code>
 /// A query for a few rows of one index has a short way too, where this node leads their shards and has the oracle: it reads them at a
-/// fresh timestamp, all at once, and so has no snapshot to keep open. What is cached it takes as it takes one row: rows, then version.
+/// fresh timestamp, all at once, and so has no snapshot to keep open.
 /// <para>Where anything else comes up it gives no result, and the statement takes the ordinary way. Safe for concurrent use.</para>
 /// </remarks>
 internal sealed class KeyQuery
@@ -25,10 +25,10 @@ internal sealed class KeyQuery
 
     private readonly StatementPlan _plan;
     private readonly TableScanNode _scan;
+    private readonly ShortScan _range;
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
     private readonly bool _isOneRow, _mayReadClock;
-    private ShortScan? _range;
     private int _callsToSkip;       // about right is enough
     private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
 
@@ -36,6 +36,7 @@ internal sealed class KeyQuery
     {
         (_plan, _givenTypes, _settings) = (plan, givenTypes, settings);
         _scan = scan.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
+        _range = new ShortScan(_scan);
         Columns = ResultRows.Describe(plan);
         _isOneRow = scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
@@ -128,16 +129,9 @@ internal sealed class KeyQuery
             return null;
         TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
-        ShortScan range = _range ??= new(_scan, session.Engine.Ranges);
-        if (range.Cached is { } cached && range.TryFind(cached, run, seed) is { } found
-            && catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max) && range.TryShow(cached, found, run, seed) is { } shown)
-        {
-            return shown;
-        }
-
         if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !catalogs.IsCurrent(_plan.Catalog, context, now))
             return null;
-        if (range.TryRead(context.Reads, now, run, seed) is { } rows)
+        if (_range.TryRead(context.Reads, now, run, seed) is { } rows)
             return rows;
         _callsToSkip = CallsSkippedAfterFailure;
         return null;

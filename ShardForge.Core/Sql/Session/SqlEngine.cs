@@ -1,5 +1,4 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution.Caching;
 using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
@@ -44,8 +43,6 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
 
     public StatementCache Statements { get; } = new();
-
-    public RangeCache Ranges { get; } = new(client.Context);
 
     public StatisticsCache Statistics { get; } = new();
 

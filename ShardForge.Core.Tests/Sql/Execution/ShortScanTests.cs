@@ -1,15 +1,12 @@
 using System.Globalization;
-using Microsoft.Extensions.Time.Testing;
-using ShardForge.Replication;
-using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Ranges that are read again and again come from memory, and must be what the engines would give.</summary>
-public sealed class RangeCacheTests
+/// <summary>A repeated query for a few rows of one index takes a fast path, which must answer as the general path does.</summary>
+public sealed class ShortScanTests
 {
     private const int RowCount = 1_000;
 
@@ -39,13 +36,13 @@ public sealed class RangeCacheTests
         int.Parse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS") ?? "1", CultureInfo.InvariantCulture));
 
     [Test]
-    public async Task Cached_rows_follow_every_kind_of_write([Range(0, 8)] int number, [ValueSource(nameof(Seeds))] int seed)
+    public async Task Repeated_query_sees_every_kind_of_write([Range(0, 8)] int number, [ValueSource(nameof(Seeds))] int seed)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
         await using ShardForgeConnection reader = await node.OpenAsync(Table);
         await using ShardForgeConnection ordinary = await node.OpenAsync("set default_transaction_isolation = 'repeatable read'");
         Random random = new(seed);
-        await WarmAsync(node, reader, s_queries[number]);
+        await WarmAsync(reader, s_queries[number]);
 
         for (int step = 0; step < 150; step++)
         {
@@ -70,8 +67,6 @@ public sealed class RangeCacheTests
 
             await ordinary.RunAsync("commit");
         }
-
-        Assert.That(BytesOf(node), Is.Positive);
     }
 
     [Test]
@@ -83,9 +78,9 @@ public sealed class RangeCacheTests
             insert into t select i, 2 * i, 10, 0 from generate_series(0, 39) i; create index on t (code); set enable_seqscan = off
             """);
         string query = $"select balance, round from t where code >= $1 - 1000 order by code {(reverse ? "desc" : "")} limit 100";
-        await WarmAsync(node, first, query);
+        await WarmAsync(first, query);
         using SemaphoreSlim turns = new(0);
-        int acknowledged = 0, cachedCount = 0;
+        int acknowledged = 0;
 
         Task writer = Task.Run(async () =>
         {
@@ -109,41 +104,15 @@ public sealed class RangeCacheTests
                     .Select(static row => Array.ConvertAll(row.Split('|'), static cell => int.Parse(cell, CultureInfo.InvariantCulture)))];
                 Assert.That((rows.Length, rows.Sum(static row => row[0])), Is.EqualTo((40, 400)));
                 Assert.That(rows.Max(static row => row[1]), Is.AtLeast(before));
-                Interlocked.Add(ref cachedCount, Math.Sign(BytesOf(node)));
                 if (i % 20 == 0)
                     turns.Release();
                 await Task.Yield();
             }
         })).Append(writer));
-
-        Assert.That(cachedCount, Is.Positive);
     }
 
     [Test]
-    public async Task A_write_that_was_under_way_before_a_piece_was_read_in_is_not_lost_to_it([Values("asc", "desc")] string direction)
-    {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        await using ShardForgeConnection reader = await node.OpenAsync("""
-            create table t (id int primary key, code int not null, note text); create index on t (code);
-            insert into t select i, 2 * i, 'old' from generate_series(0, 1000) i; set enable_seqscan = off
-            """);
-        string query = $"select code, note from t where code between $1 and $1 + 60 order by code {direction}";
-        await WarmAsync(node, reader, query);
-        using HeldWrite held = new();
-        using ShardListening listening = node.Node.Transactions.Local!.TryListen(held)!.Single();
-
-        // The cache has heard of it, and it has no timestamp yet.
-        Task insert = Task.Run(() => node.RunAsync("insert into t values (5000, 1511, 'new')"));
-        await held.Reached.WaitAsync(SqlCalls.Limit);
-        Assert.That(await SqlAnswers.AnswerAsync(reader, query, 1500), Does.Contain("1510|old").And.Not.Contain("new"));
-        held.Release();
-        await insert;
-
-        Assert.That(await SqlAnswers.AnswerAsync(reader, query, 1500), Does.Contain("1511|new"));
-    }
-
-    [Test]
-    public async Task Cached_rows_follow_definitions_and_give_way_to_a_transaction_s_own_writes()
+    public async Task Repeated_query_sees_schema_changes_and_the_writes_of_its_own_transaction()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection reader = await node.OpenAsync("""
@@ -151,7 +120,7 @@ public sealed class RangeCacheTests
             insert into t select i, 'c', 'n' from generate_series(1, 500) i; create index on t (m, id); set enable_seqscan = off
             """);
         const string Query = "select * from t where m > 'a' order by m, id limit 20";
-        await WarmAsync(node, reader, Query);
+        await WarmAsync(reader, Query);
         (string Change, string FirstRow)[] steps =
         [
             ("begin", "1|c|n"),
@@ -172,14 +141,12 @@ public sealed class RangeCacheTests
 
     [TestCase("revoke select on t from clerk", "ERROR 42501")]
     [TestCase("alter table t rename code to number", "ERROR 42703")]
-    public async Task Cached_rows_are_not_shown_by_a_plan_that_another_session_has_outdated(string change, string answer)
+    public async Task Repeated_query_is_planned_again_after_a_schema_change_by_another_session(string change, string answer)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection reader =
             await node.OpenAsync($"{Table}; create role clerk; grant select on t to clerk; set role clerk");
-        await WarmAsync(node, reader, ByCode);
-        for (int i = 0; i < 20; i++)
-            await SqlAnswers.AnswerAsync(reader, ByCode, 0);
+        await WarmAsync(reader, ByCode);
 
         await node.RunAsync(change);
 
@@ -191,13 +158,12 @@ public sealed class RangeCacheTests
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection reader = await node.OpenAsync(Table);
-        await WarmAsync(node, reader, ByCode);
+        await WarmAsync(reader, ByCode);
 
         await node.SplitShardAsync(1);
         await SqlAnswers.AnswerAsync(reader, "select count(*) from t");
         await SqlAnswers.AnswerAsync(reader, ByCode, 0);
 
-        Assert.That(BytesOf(node), Is.Zero);
         await AssertEachUpdateIsSeenAsync(node, reader);
     }
 
@@ -206,7 +172,7 @@ public sealed class RangeCacheTests
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, ShardCount = 4 });
         await using ShardForgeConnection reader = await cluster[0].OpenAsync(Table);
-        await WarmAsync(cluster[0], reader, ByCode);
+        await WarmAsync(reader, ByCode);
 
         int added = await cluster.AddNodeAsync();
         await SqlCalls.UntilAsync(
@@ -216,58 +182,22 @@ public sealed class RangeCacheTests
     }
 
     [Test]
-    public async Task It_keeps_to_its_limit([Values(0, 20_000)] int bytesMax)
+    public async Task RangeCacheBytesMax_is_accepted_and_changes_no_answer([Values(0, 20_000)] int bytesMax)
     {
         await using ShardForgeCluster node =
             await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { RangeCacheBytesMax = bytesMax } });
         await using ShardForgeConnection reader = await node.OpenAsync(Table);
-        long most = 0;
 
-        for (int i = 0; i < 400; i++)
-        {
-            Assert.That((await SqlAnswers.AnswerAsync(reader, ByCode, i * 97 % 800)).Split('\n'), Has.Length.EqualTo(101));
-            most = Math.Max(most, BytesOf(node));
-        }
-
-        Assert.That(most, Is.InRange(bytesMax / 2, bytesMax));
+        await AssertEachUpdateIsSeenAsync(node, reader);
     }
 
-    [Test]
-    public async Task Memory_is_given_back_by_an_index_that_is_written_more_than_read()
+    // The fast path is taken only by a statement that has run before.
+    private static async Task WarmAsync(ShardForgeConnection reader, string query)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection reader = await node.OpenAsync(Table);
-        await WarmAsync(node, reader, ByCode);
-
-        await node.RunAsync("insert into t select i, i, i, 0, 0, '' from generate_series(1000, 12000) i");
-
-        Assert.That(BytesOf(node), Is.Zero);
-    }
-
-    [Test]
-    public async Task Memory_is_given_back_by_an_index_that_nobody_reads_any_more()
-    {
-        FakeTimeProvider time = new(new DateTimeOffset(2030, 1, 1, 0, 0, 0, TimeSpan.Zero));
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
-        await using ShardForgeConnection reader = await node.OpenAsync(Table);
-        await WarmAsync(node, reader, ByCode);
-
-        await SqlCalls.UntilAsync(() =>
+        for (int i = 0; i < 5; i++)
         {
-            time.Advance(TimeSpan.FromSeconds(30));
-            return Task.FromResult(BytesOf(node) == 0);
-        }, "an empty cache");
-    }
-
-    private static long BytesOf(ShardForgeCluster node) => node.Node.Sql.Ranges.Bytes;
-
-    private static async Task WarmAsync(ShardForgeCluster node, ShardForgeConnection reader, string query)
-    {
-        for (int i = 0, left = 100; left > 0; i++, left -= Math.Sign(BytesOf(node)))
-        {
-            object?[] parameters = query.Contains('$', StringComparison.Ordinal) ? [i * 97 % 900] : [];
-            string answer = await SqlAnswers.AnswerAsync(reader, query, parameters);
-            Assert.That(i, Is.LessThan(5_000), $"Nothing is cached of {query}: {answer}");
+            object?[] parameters = query.Contains('$', StringComparison.Ordinal) ? [i * 97] : [];
+            Assert.That(await SqlAnswers.AnswerAsync(reader, query, parameters), Does.Not.StartWith("ERROR"));
         }
     }
 
@@ -278,29 +208,6 @@ public sealed class RangeCacheTests
             await SqlAnswers.AnswerAsync(reader, ByCode, code);
             await writer.RunAsync($"update t set note = 'new' where code = {code}");
             Assert.That(await SqlAnswers.AnswerAsync(reader, ByCode, code), Does.Contain($"\n{code}|new\n"));
-        }
-    }
-
-    /// <summary>Keeps the write of a table's keys between its registration and its timestamp.</summary>
-    private sealed class HeldWrite : IWriteListener, IDisposable
-    {
-        private readonly TaskCompletionSource _reached = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        private readonly ManualResetEventSlim _released = new();
-
-        public Task Reached => _reached.Task;
-
-        public void Release() => _released.Set();
-
-        public void Hear(ReadOnlySpan<KeyWrite> writes)
-        {
-            if (writes.ToArray().Any(static write => write.Value?.Span.EndsWith("new"u8) == true) && _reached.TrySetResult())
-                _released.Wait(SqlCalls.Limit);
-        }
-
-        public void Dispose()
-        {
-            Release();
-            _released.Dispose();
         }
     }
 }
