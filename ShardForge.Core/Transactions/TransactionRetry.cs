@@ -67,7 +67,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
                     _keysRead = transaction.KeysRead;
                     NoteContended(transaction, hasMetConflict: false);
                 }
-                catch (ShardForgeException error) when (error.IsTransient && attempt < options.MaxAttempts)
+                catch (ShardForgeException error) when (error.IsTransient && attempt < options.MaxAttempts && !IsFinal(error))
                 {
                     await PauseAsync(error, transaction, attempt, cancellationToken).ConfigureAwait(false);
                 }
@@ -78,6 +78,10 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
             _admission?.End();
         }
     }
+
+    // A SQL statement has minutes and any number of attempts. A full disk does not pass by itself, so the client is told at once.
+    private bool IsFinal(ShardForgeException error) =>
+        options.IsPatient && error is OverloadedException { Reason: OverloadReason.DiskFull };
 
     private async ValueTask PauseAsync(ShardForgeException error, ClientTransaction? failed, int attempt,
         CancellationToken cancellationToken)

@@ -95,7 +95,7 @@ internal static class ClrValues
         ReadOnlyMemory<byte> bytes => Convert(bytes.ToArray()),
         ArraySegment<byte> bytes => Convert(bytes.ToArray()),
         Enum member => Convert(System.Convert.ChangeType(member, Enum.GetUnderlyingType(member.GetType()), CultureInfo.InvariantCulture)),
-        System.Collections.IEnumerable list => ConvertList(list),
+        System.Collections.IEnumerable list => ConvertList(StackGuard.Descend(list)),
         _ => throw new NotSupportedException($"A parameter of .NET type {value.GetType()} has no type in SQL."),
     };
 

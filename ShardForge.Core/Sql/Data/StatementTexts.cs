@@ -27,13 +27,24 @@ internal sealed class StatementTexts : IDisposable
     {
         SqlSession session = _session = connection.Session;
         _scripts = new ScriptRun[commands.Length];
-        for (int i = 0; i < _scripts.Length; i++)
-            _scripts[i] = Start(connection.Source.Texts, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
         _clock = connection.Clock;
         _waitMax = TimeSpan.FromSeconds(timeoutSeconds);
         _endsAt = CancellationTimer.After(session.Settings.View.StatementTimeout);
         if (cancellationToken.CanBeCanceled)
             _caller = cancellationToken.UnsafeRegister(static texts => ((StatementTexts)texts!).Cancel(), this);
+        try
+        {
+            for (int i = 0; i < _scripts.Length; i++)
+                _scripts[i] = Start(connection.Source.Texts, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
+        }
+        catch (Exception error)
+        {
+            _caller.Dispose();
+            _clock.Stop();
+            if (error is OperationCanceledException or OutOfMemoryException)
+                throw Translate(error)!;
+            throw;
+        }
     }
 
     /// <summary>Nothing runs: results have their columns and no rows.</summary>
@@ -46,6 +57,9 @@ internal sealed class StatementTexts : IDisposable
     {
         if (recent.Find(text, given) is { } prepared)
             return _session.Start(prepared, given.ToStatement(), isFirst, isLast, _cancel.Token);
+
+        // Parsing a long text counts toward the time limit.
+        StartClock();
         bool hasNames = given.All.Any(static parameter => parameter.PlainName is [not (>= '0' and <= '9'), ..]);
         string[]? names = hasNames ? [.. given.All.Select(static parameter => parameter.PlainName)] : null;
         ScriptRun script = _session.Start(ClrValues.RequireWhole(text), given.ToStatement(), names, isFirst, isLast, _cancel.Token);

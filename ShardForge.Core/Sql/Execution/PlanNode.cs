@@ -1,3 +1,5 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
@@ -17,13 +19,18 @@ internal abstract class PlanNode
     /// <summary>Ends a batch of large rows early.</summary>
     public const int BatchBytesMax = 1024 * 1024;
 
+    private const int LevelsPerStack = 48;
+
+    private bool? _beginsStack;
+
     public abstract IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed);
 
     /// <summary>The same for who uses the step: counted where somebody wants to know.</summary>
     public IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
         StackGuard.Check();
-        return run.Profile is { } profile ? profile.MeasureAsync(this, RunAsync(run, seed)) : RunAsync(run, seed);
+        IAsyncEnumerable<List<SqlValue[]>> rows = BeginsStack ? OnEmptyStackAsync(() => RunAsync(run, seed), run) : RunAsync(run, seed);
+        return run.Profile is { } profile ? profile.MeasureAsync(this, rows) : rows;
     }
 
     /// <summary>What the planner expects of one run; null: it has not said.</summary>
@@ -80,13 +87,61 @@ internal abstract class PlanNode
     public IAsyncEnumerable<List<SqlValue[]>> ReadThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
         StackGuard.Check();
-        return run.Profile is { } profile
+        return BeginsStack ? stage.ApplyAsync(ReadAsync(run, seed), run) : run.Profile is { } profile
             ? stage.ApplyAsync(profile.MeasureAsync(this, RunThroughAsync(CollectStage.Instance, run, seed)), run)
             : RunThroughAsync(stage, run, seed);
     }
 
     protected virtual IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         stage.ApplyAsync(RunAsync(run, seed), run);
+
+    private int Height => field > 0 ? field
+        : field = 1 + StackGuard.Descend(Inputs).Select(static input => input.Height).DefaultIfEmpty().Max();
+
+    /// <summary>Every path from the root to a leaf meets such a step at least once in <see cref="LevelsPerStack"/> levels.</summary>
+    private bool BeginsStack => Height >= LevelsPerStack
+        && (_beginsStack ??= Inputs.Any(input => input.Height / LevelsPerStack < Height / LevelsPerStack));
+
+    /// <summary>Nested enumerators recurse when they are asked for a batch, when a waiting one resumes those above it, and when they are
+    /// disposed. No stack check sees that, so this enumerator goes through the thread pool in both directions.</summary>
+    private static async IAsyncEnumerable<List<SqlValue[]>> OnEmptyStackAsync(
+        Func<IAsyncEnumerable<List<SqlValue[]>>> start, StatementRun run)
+    {
+        await EmptyStack();
+        IAsyncEnumerator<List<SqlValue[]>> batches = start().GetAsyncEnumerator(CancellationToken.None);
+        try
+        {
+            while (await MoveNextAsync(batches).ConfigureAwait(false))
+            {
+                await EmptyStack();
+                yield return batches.Current;
+                await EmptyStack();
+                run.Cancellation.ThrowIfCancellationRequested();
+            }
+        }
+        finally
+        {
+            await EmptyStack();
+            await batches.DisposeAsync().ConfigureAwait(false);
+            await EmptyStack();
+        }
+
+        static ConfiguredTaskAwaitable EmptyStack() => Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+    }
+
+    [SuppressMessage("Usage", "CA2200", Justification = "Each level copies the stack trace, which takes quadratic time unless it is cut.")]
+    [SuppressMessage("Usage", "MA0027", Justification = "The same.")]
+    private static async ValueTask<bool> MoveNextAsync(IAsyncEnumerator<List<SqlValue[]>> batches)
+    {
+        try
+        {
+            return await batches.MoveNextAsync().ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is SqlException or OperationCanceledException)
+        {
+            throw error;
+        }
+    }
 
     protected static IEnumerable<List<SqlValue[]>> InBatches(IEnumerable<SqlValue[]> rows, StatementRun run)
     {

@@ -42,6 +42,7 @@ internal static class RuntimeState
     public const string InvalidTableDefinition = "42P16";
     public const string InvalidRecursion = "42P19";
     public const string Overloaded = "53000";
+    public const string DiskFull = "53100";
     public const string OutOfMemory = "53200";
     public const string NotInRequiredState = "55000";
     public const string ObjectInUse = "55006";

@@ -16,19 +16,25 @@ internal sealed class StatementRun : IAsyncDisposable
         new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 0 };
 
     /// <summary>For constants that are computed while a statement is planned: a long call gives up, and is left to the run.</summary>
-    public static StatementRun ForPlanning { get; } = For(EvaluationContext.Default.EndedBy(new CancellationToken(canceled: true)));
+    public static StatementRun ForPlanning { get; } =
+        new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 0, GivesUpLongCalls = true };
 
     /// <summary>For what depends on the session, and not on rows.</summary>
-    public static StatementRun For(EvaluationContext context) => new() { Parameters = [], Context = context, Store = null!, Width = 0 };
+    public static StatementRun For(EvaluationContext context) =>
+        new() { Parameters = [], Context = context, Store = null!, Width = 0, Cancellation = context.GetCancellation() };
 
     /// <summary>In the types that the plan has found for them.</summary>
     public required SqlValue[] Parameters { get; init; }
 
-    public required EvaluationContext Context { get; init; }
+    /// <summary>It always carries the token of this run, because a cursor outlives the statement whose context it was given.</summary>
+    public required EvaluationContext Context
+    {
+        get => field.GetCancellation() == Cancellation ? field : field = field.EndedBy(Cancellation);
+        init;
+    }
 
-    /// <summary>What functions are given: the same with the statement's cancellation.</summary>
-    public EvaluationContext CallContext => field ??= GivesUpLongCalls ? Context.EndedBy(new CancellationToken(canceled: true))
-        : Cancellation.CanBeCanceled ? Context.EndedBy(Cancellation) : Context;
+    /// <summary>The context that functions are given.</summary>
+    public EvaluationContext CallContext => field ??= GivesUpLongCalls ? Context.EndedBy(new CancellationToken(canceled: true)) : Context;
 
     /// <summary>A function that takes long ends with an <see cref="OperationCanceledException"/>.</summary>
     public bool GivesUpLongCalls { get; init; }

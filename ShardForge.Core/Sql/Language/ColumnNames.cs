@@ -14,6 +14,7 @@ internal static class ColumnNames
     /// <returns>Weak names, as that of a type, give way to whatever stands around or inside.</returns>
     private static (string? Name, bool IsWeak) Find(Expression expression)
     {
+        StackGuard.Check();
         switch (expression)
         {
             case ColumnReference column:
@@ -71,7 +72,7 @@ internal static class ColumnNames
         _ => "current_schema",
     };
 
-    private static SelectItem? FirstOf(QueryBody body) => body switch
+    private static SelectItem? FirstOf(QueryBody body) => StackGuard.Descend(body) switch
     {
         SelectBody { Items: [var first, ..] } => first,
         SetOperation operation => FirstOf(operation.Left),

@@ -9,6 +9,9 @@ namespace ShardForge.Sql.Language;
 /// reports what is wrong first.</remarks>
 internal sealed class Lexer
 {
+    /// <summary>A shorter text, such as <c>ROLLBACK</c>, is read whether its statement is cancelled or not.</summary>
+    public const int TokensBetweenChecks = 1_024;
+
     private const string OperatorChars = "~!@#^&|`?+-*/%<>=";
 
     private static readonly SearchValues<char> s_unusualOperatorChars = SearchValues.Create("~!@#^&|`?%");
@@ -77,6 +80,8 @@ internal sealed class Lexer
             _at = SkipBlanks(_at);
             if (_at == _text.Length)
                 break;
+            if (_tokens.Count % TokensBetweenChecks == TokensBetweenChecks - 1)
+                Interrupts.Check();
             ReadToken(_text[_at]);
         }
 

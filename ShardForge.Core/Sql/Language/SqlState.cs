@@ -66,5 +66,6 @@ internal static class SqlState
     public const string CollationMismatch = "42P21";
     public const string StatementTooComplex = "54001";
     public const string LimitExceeded = "54000";
+    public const string TooManyColumns = "54011";
     public const string TooManyArguments = "54023";
 }

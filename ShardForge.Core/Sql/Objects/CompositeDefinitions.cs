@@ -23,6 +23,7 @@ internal sealed class CompositeDefinitions(DefinitionContext context)
 
     private UserType Add(UserType type, ColumnDefinition field)
     {
+        SizeLimits.CheckColumns(type.Parts.Count + 1);
         RequireFree(type, field.Name);
         SqlType fieldType = context.CreatePlan().Types.Resolve(field.Type);
         if (fieldType.Contains(type.Oid))

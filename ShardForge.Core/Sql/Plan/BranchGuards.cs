@@ -46,5 +46,6 @@ internal sealed class BranchGuards(Scope scope)
         return bound;
     }
 
-    private static bool Calls(PlanNode node) => node is RoutineCallNode or SequenceNode or SessionCallNode || node.Inputs.Any(Calls);
+    private static bool Calls(PlanNode node) =>
+        node.AndAllBelow().Any(static each => each is RoutineCallNode or SequenceNode or SessionCallNode);
 }

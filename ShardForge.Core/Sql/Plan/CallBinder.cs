@@ -18,6 +18,8 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
 {
     public BoundExpression Bind(FunctionCall call, Scope scope)
     {
+        if (!call.IsStored && plan is { View: null, Parameters.Variables: null })
+            SizeLimits.CheckArguments(call.Arguments.Count, call.Position);
         if (new RoutineBinder(plan).TryBind(call, scope) is { } routine)
             return routine.Instance is { Routine.ReturnsSet: true }
                 ? TableFunctionBinder.BindInSelect(routine, call, scope) : routine.Value;
@@ -96,6 +98,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
     /// <summary>The aggregate gets a place of the row, which the grouping step fills; the expression reads it.</summary>
     private SlotValue BindAggregate(FunctionCall call, Scope scope)
     {
+        StackGuard.Check();
         AggregateLevel level = new(scope);
         int firstInner = scope.Subqueries.Count;
         (AggregateCall aggregate, SqlType type) = BindAggregateCall(call, scope);
@@ -180,7 +183,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
                 && right is ConstantValue { Type.IsString: true, Value: var other }
                 && (one.IsNull || other.IsNull ? one.IsNull == other.IsNull : one.Text == other.Text));
 
-        static BoundExpression Strip(BoundExpression value) => value is CastValue { IsRelabelling: true } cast ? Strip(cast.Operand)
+        static BoundExpression Strip(BoundExpression value) => value is CastValue { IsRelabelling: true } cast ? Strip(StackGuard.Descend(cast).Operand)
             : value;
     }
 

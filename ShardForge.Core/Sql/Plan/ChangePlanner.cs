@@ -86,6 +86,7 @@ internal sealed class ChangePlanner(PlanContext plan)
         if (returning.Count == 0)
             return new QueryPlan(node, [], IsCorrelated: false);
         List<OutputColumn> columns = new SelectPlanner(plan).BindItems(returning, scope);
+        SizeLimits.CheckEntries(columns.Count, "target lists");
         plan.HideWritesFrom(scope);
         return new QueryPlan(SubqueryBinder.Apply(node, scope), columns, IsCorrelated: false);
     }

@@ -7,11 +7,12 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
+/// <summary>Throws if a value breaks a constraint of its domain.</summary>
+internal delegate void ValueCheck(SqlValue value, StatementRun run);
+
 /// <summary>Binds the constraints of domains, also of those that are elements of an array or fields of a composite type.</summary>
 internal sealed class DomainBinder(PlanContext plan)
 {
-    private readonly Dictionary<uint, Action<SqlValue, StatementRun>?> _checks = [];
-
     /// <summary><paramref name="value"/> has the base type already.</summary>
     public BoundExpression Constrain(BoundExpression value, SqlType type) =>
         GetCheck(type) is var check && (check is not null || type.Parent is not null) ? new DomainValue(type, value, check) : value;
@@ -19,7 +20,7 @@ internal sealed class DomainBinder(PlanContext plan)
     /// <summary>For a function that makes values of these types out of others.</summary>
     public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)
     {
-        Action<SqlValue, StatementRun>?[] checks = Array.ConvertAll(columns, GetCheck);
+        ValueCheck?[] checks = Array.ConvertAll(columns, GetCheck);
         return Array.TrueForAll(checks, static check => check is null) ? body : Check;
 
         IEnumerable<SqlValue[]> Check(SqlValue[] arguments, EvaluationContext context)
@@ -35,21 +36,37 @@ internal sealed class DomainBinder(PlanContext plan)
     }
 
     /// <returns>Null: every value will do.</returns>
-    private Action<SqlValue, StatementRun>? GetCheck(SqlType type)
+    private ValueCheck? GetCheck(SqlType type)
     {
         if (!type.IsUserDefined)
             return null;
-        if (!_checks.TryGetValue(type.Oid, out Action<SqlValue, StatementRun>? check))
-            _checks[type.Oid] = check = BindCheck(type, type);
-        return check;
+        if (plan.DomainChecks.TryGetValue(type.Oid, out ValueCheck? check))
+            return check;
+
+        // A check may cast to its own domain, directly or through others. That cast calls the check which is being bound here, and
+        // ends with 54001 if it never stops.
+        plan.DomainChecks[type.Oid] = (value, run) => check?.Invoke(value, run);
+        bool isBound = false;
+        try
+        {
+            (check, isBound) = (BindCheck(type, type), true);
+            return plan.DomainChecks[type.Oid] = check;
+        }
+        finally
+        {
+            // After an error the caller may bind in another way, and must not find a check that lets everything pass.
+            if (!isBound)
+                plan.DomainChecks.Clear();
+        }
     }
 
     /// <summary>Errors name <paramref name="outermost"/>, also for a constraint that it has from another domain.</summary>
-    private Action<SqlValue, StatementRun>? BindCheck(SqlType type, SqlType outermost)
+    private ValueCheck? BindCheck(SqlType type, SqlType outermost)
     {
+        StackGuard.Check();
         if (type.Definition is not { Kind: UserTypeKind.Domain } domain)
             return BindParts(type);
-        Action<SqlValue, StatementRun>? inherited = BindCheck(type.Parent!, outermost);
+        ValueCheck? inherited = BindCheck(type.Parent!, outermost);
         (string Name, BoundExpression Condition)[] conditions =
             [.. domain.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal)
             .Select(check => (check.Name, BindCondition(plan.CreateInner(), check.Condition, type.Base)))];
@@ -66,9 +83,9 @@ internal sealed class DomainBinder(PlanContext plan)
         };
     }
 
-    private Action<SqlValue, StatementRun>? BindParts(SqlType type)
+    private ValueCheck? BindParts(SqlType type)
     {
-        Action<SqlValue, StatementRun>?[] checks = type.Element is { } element
+        ValueCheck?[] checks = type.Element is { } element
             ? [GetCheck(element)] : [.. (type.Fields ?? []).Select(field => GetCheck(field.Type))];
         if (Array.TrueForAll(checks, static check => check is null))
             return null;

@@ -40,6 +40,7 @@ internal sealed class ExpressionBinder
     /// <summary>The type may still be <see cref="SqlTypes.Unknown"/>: then the surroundings say it.</summary>
     public BoundExpression Bind(Expression expression, Scope scope)
     {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_plan.Evaluation.GetCancellation());
         StackGuard.Check();
         BoundExpression bound = BindAsWritten(expression, scope);
         if (expression is FunctionCall && (VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsCall: true }]))
@@ -161,6 +162,7 @@ internal sealed class ExpressionBinder
     /// <summary>As an aggregate, it belongs to the innermost query whose columns its arguments name.</summary>
     private BoundExpression BindGrouping(GroupingCall grouping, Scope scope)
     {
+        StackGuard.Check();
         AggregateLevel level = new(scope);
         (GroupList? groups, int firstInner) = (scope.Groups, scope.Subqueries.Count);
         scope.Groups = null;

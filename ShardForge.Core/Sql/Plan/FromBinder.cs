@@ -25,6 +25,7 @@ internal sealed class FromBinder(PlanContext plan)
 
     private List<JoinItem> Bind(TableSource source, Scope scope, List<BoundExpression> conditions)
     {
+        StackGuard.Check();
         switch (source)
         {
             case NamedTable table:

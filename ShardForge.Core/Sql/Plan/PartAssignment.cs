@@ -33,6 +33,7 @@ internal sealed class PartAssignment(PlanContext plan, Scope scope)
 
     private BoundExpression Bind(Expression[] steps, BoundExpression old, BoundExpression value, int position)
     {
+        StackGuard.Check();
         if (steps.Length == 0)
             return plan.Types.Assign(value, old.DeclaredType, old.Modifier, position);
         if (steps[0] is FieldSelection { Field: var name })

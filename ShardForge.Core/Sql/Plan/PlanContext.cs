@@ -132,11 +132,16 @@ internal sealed class PlanContext
         {
             FunctionBodies = FunctionBodies,
             CalledRoutines = CalledRoutines,
+            DomainChecks = DomainChecks,
         };
+
+    /// <summary>The constraints of user-defined types by their oids, each bound once; see <see cref="DomainBinder"/>.</summary>
+    public Dictionary<uint, ValueCheck?> DomainChecks { get => field ??= []; private init; }
 
     /// <summary>Binds a text of the catalog. What it names is not named by the statement.</summary>
     public T BindStoredText<T>(Func<T> bind)
     {
+        StackGuard.Check();
         (int relations, int objects, int rowTypes) = (Relations.Count, Objects.Count, RowTypes.Count);
         _storedDepth++;
         try

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Plan.Sources;
@@ -15,13 +16,16 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
 {
     private const double RowsDefault = 100;
 
+    // Pushed through layers of "select a + a as a", a condition doubles with each layer. It stays outside once it grows by more nodes.
+    private const int PushedGrowthMax = 1_000;
+
     public QueryPlan(QuerySource source, IReadOnlyList<OutputColumn> columns, bool isCorrelated)
         : this(source.Whole.Node, columns, isCorrelated) => Source = source;
 
     /// <summary>Plans it again with more conditions. A copy with another <see cref="Node"/> has none.</summary>
     public QuerySource? Source
     {
-        get => field?.Whole.Node == Node ? field : null;
+        get => StackGuard.Descend(field)?.Whole.Node == Node ? field : null;
         private init;
     }
 
@@ -60,6 +64,7 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
             ? (narrowed, rest) : (Access, [.. conditions]);
 
         BoundExpression? Translate(BoundExpression outer) => Source is { } source && SlotFinder.Replace(outer, valueOf) is { } inner
+            && inner.Size <= (long)outer.Size + PushedGrowthMax
             && !VolatilityCheck.IsVolatile(inner) && source.Accepts(inner) ? inner : null;
     }
 }

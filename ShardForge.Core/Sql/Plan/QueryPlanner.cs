@@ -20,6 +20,7 @@ internal sealed class QueryPlanner(PlanContext plan)
     /// text.</summary>
     public QueryPlan Plan(Query query, Scope? outer, bool keepsLiterals = false)
     {
+        using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
         StackGuard.Check();
 
         // Names of WITH are seen by everything in the query, and see those before them.
@@ -60,6 +61,7 @@ internal sealed class QueryPlanner(PlanContext plan)
             scope.Subqueries.Clear();
         }
 
+        SizeLimits.CheckEntries(rows[0].Length, "target lists", values.Position);
         OutputColumn[] columns = new OutputColumn[rows[0].Length];
         int[] slots = new int[rows[0].Length];
         for (int i = 0; i < rows[0].Length; i++)

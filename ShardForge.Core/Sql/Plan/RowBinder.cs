@@ -14,6 +14,7 @@ internal sealed class RowBinder(PlanContext plan)
     public RowValue Bind(RowConstructor row, Scope scope)
     {
         BoundExpression[] written = BindFields(row, scope);
+        SizeLimits.CheckEntries(written.Length, "ROW expressions", row.Position);
         return new RowValue(Array.ConvertAll(written, field => field is ParameterValue && field.Type == SqlTypes.Unknown
             ? field : plan.Types.Settle(field)))
         { Written = written };
@@ -72,6 +73,7 @@ internal sealed class RowBinder(PlanContext plan)
     /// <summary>Converts a row field by field.</summary>
     public BoundExpression Convert(BoundExpression row, SqlType type, CastContext context, int position)
     {
+        StackGuard.Check();
         IReadOnlyList<BoundExpression> given = row is RowValue written ? written.Written ?? written.Operands
             : [.. row.Type.Fields!.Select(static (field, i) => new SlotValue(field.Type, field.Modifier, i))];
         IReadOnlyList<TypeField> fields = type.Fields!;

@@ -84,12 +84,12 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public ScopeColumn? Original { get; set; }
 
     /// <summary>-1: nobody has asked.</summary>
-    public int UsedSlot => Original?.UsedSlot ?? _slot;
+    public int UsedSlot => Original is null ? _slot : StackGuard.Descend(Original).UsedSlot;
 
     /// <summary>The same once the statement is planned; -1: also if all who have asked turned out not to need it.</summary>
     public int FilledSlot => layout.IsUnread(UsedSlot) ? -1 : UsedSlot;
 
-    public int Slot => Original?.Slot ?? (_slot >= 0 ? _slot : _slot = layout.Allocate());
+    public int Slot => Original is not null ? StackGuard.Descend(Original).Slot : _slot >= 0 ? _slot : _slot = layout.Allocate();
 }
 
 /// <summary>A table, or what stands for one, under the name that the query gives it.</summary>

@@ -17,9 +17,6 @@ namespace ShardForge.Sql.Plan;
 /// order.</remarks>
 internal sealed class SelectPlanner(PlanContext plan)
 {
-    private const int ColumnsMax = 1_664;
-    private const string TooManyColumns = "54011";
-
     /// <summary><paramref name="keepsLiterals"/>: see <see cref="QueryPlanner.Plan"/>.</summary>
     public QueryPlan Plan(SelectBody select, Query syntax, Scope around, bool keepsLiterals)
     {
@@ -34,8 +31,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         plan.Subqueries.OfConditions.MoveFrom(scope);
 
         SelectOutput output = BindOutput(select, syntax, scope, keepsLiterals);
-        if (output.Columns.Count > ColumnsMax)
-            throw new SqlException(TooManyColumns, $"target lists can have at most {ColumnsMax} entries", select.Position);
+        SizeLimits.CheckEntries(output.Columns.Count, "target lists", select.Position);
         if (output.IsGrouped)
         {
             GroupCheck.CheckRecursion(items, select);

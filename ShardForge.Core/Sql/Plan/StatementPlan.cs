@@ -58,6 +58,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     public static StatementPlan Create(Statement statement, PlanContext plan)
     {
+        using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
         (string tag, QueryPlan query) = statement switch
         {
             Query select => (select.IsCall ? "CALL" : "SELECT", plan.Queries.Plan(select, outer: null)),

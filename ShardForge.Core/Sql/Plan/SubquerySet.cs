@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -28,6 +29,7 @@ internal sealed class SubquerySet(IEnumerable<Subquery> queries)
 
         void Visit(IEnumerable<BoundExpression> values, HashSet<int> seen)
         {
+            StackGuard.Check();
             foreach (int slot in SlotFinder.All(values))
             {
                 if (Find(slot) is not { } query || !seen.Add(slot))

@@ -78,6 +78,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
 
     private Bound Bind(TableFunction function, Scope scope)
     {
+        SizeLimits.CheckColumns(function.Columns.Count);
         SqlType? shape = function.Columns.Count == 0 ? null : SqlTypes.RecordOf([.. function.Columns.Select(BindColumn)]);
         if (function.Call is FunctionCall call && new RoutineBinder(plan).TryBind(call, scope, shape) is { } routine)
         {

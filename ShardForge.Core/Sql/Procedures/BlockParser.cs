@@ -102,6 +102,7 @@ internal sealed class BlockParser(string code)
 
     private List<BlockStep> ParseSteps(string? label = null, bool isLoop = false)
     {
+        StackGuard.Check();
         _open.Add((label, isLoop));
         if (_open.Count > DepthMax)
             throw new SqlException(SqlState.StatementTooComplex, "blocks are nested too deeply");

@@ -34,7 +34,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
             throw new SqlException(SqlState.UndefinedObject, $"language \"{block.Language}\" does not exist", block.Position);
         try
         {
-            NestedBlock parsed = Depth < DepthMax ? new BlockParser(block.Code).Parse() : throw StackGuard.TooDeep();
+            NestedBlock parsed = Depth < DepthMax ? Parse(block) : throw StackGuard.TooDeep();
             await _variables.ReloadAsync().ConfigureAwait(false);
             Declare("found", SqlTypes.Boolean, SqlValue.From(false));
             await RunAsync(parsed).ConfigureAwait(false);
@@ -43,6 +43,18 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         {
             throw error.Within("PL/pgSQL function inline_code_block");
         }
+    }
+
+    private NestedBlock Parse(Do block)
+    {
+        using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
+        return new BlockParser(block.Code).Parse();
+    }
+
+    private PreparedText Parse(string text)
+    {
+        using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
+        return new PreparedText(SqlParser.Parse(text), parameterNames: null);
     }
 
     private void Declare(string name, SqlType type, SqlValue value) =>
@@ -300,7 +312,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         foreach (string argument in step.Using)
             parameters.Add(await ComputeAsync(argument).ConfigureAwait(false));
         PreparedText text = step.IsDynamic
-            ? new PreparedText(SqlParser.Parse(await ComputeTextAsync(step.Text, "query string of EXECUTE").ConfigureAwait(false)), null)
+            ? Parse(await ComputeTextAsync(step.Text, "query string of EXECUTE").ConfigureAwait(false))
             : _variables.Prepare(step.Text);
         Outcome outcome = new(Shape: null, [], Count: -1);
         foreach (ParsedStatement parsed in text.Statements)

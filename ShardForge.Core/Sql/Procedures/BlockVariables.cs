@@ -32,7 +32,8 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
     {
         TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
-        _context = session.CreateContext(await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false));
+        _context = session.CreateContext(await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false))
+            .EndedBy(cancellationToken);
         Forget();
     }
 

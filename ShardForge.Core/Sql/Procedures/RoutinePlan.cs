@@ -31,7 +31,7 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder,
             .. instance.Inputs.Append(instance.Result).Select(ShapeOf), .. context.SearchPath]);
 
-    private static string ShapeOf(SqlType type) => (type.Element ?? type) is { IsUserDefined: false, Fields: { } fields }
+    private static string ShapeOf(SqlType type) => StackGuard.Descend(type.Element ?? type) is { IsUserDefined: false, Fields: { } fields }
         ? $"{type.Oid}({string.Join(',', fields.Select(static field => $"{field.Name} {ShapeOf(field.Type)} {field.Modifier}"))})"
         : $"{type.Oid}";
 

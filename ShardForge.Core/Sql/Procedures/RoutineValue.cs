@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -13,12 +14,12 @@ internal sealed class RoutineValue(Routine routine, IReadOnlyList<BoundExpressio
 
     public IReadOnlyList<BoundExpression> Arguments { get; } = arguments;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [.. arguments, result];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [.. arguments, result];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) => row[result.Slot];
 
     /// <summary>Equal calls match although each has a place of its own.</summary>
     public override bool Matches(BoundExpression other) =>
         other is RoutineValue call && call.Routine.Id == Routine.Id
-            && Arguments.Zip(call.Arguments).All(static pair => pair.First.Matches(pair.Second));
+            && StackGuard.Descend(Arguments).Zip(call.Arguments).All(static pair => pair.First.Matches(pair.Second));
 }

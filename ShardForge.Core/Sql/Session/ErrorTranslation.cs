@@ -26,6 +26,8 @@ internal static class ErrorTranslation
         { Detail = error.Message },
         HistoryGoneException => new SqlException("72000", "snapshot too old", innerException: error) { Detail = error.Message },
         ShardUnavailableException => new SqlException(RuntimeState.CannotConnectNow, error.Message, innerException: error),
+        OverloadedException { Reason: OverloadReason.DiskFull } =>
+            new SqlException(RuntimeState.DiskFull, error.Message, innerException: error) { Hint = "Check free disk space." },
         OverloadedException => new SqlException(RuntimeState.Overloaded, error.Message, innerException: error),
         LimitExceededException { Limit: nameof(Limits.TransactionBytesMax) } large => new SqlException(SqlState.LimitExceeded,
             $"the transaction would write more than {large.Maximum:N0} bytes (Limits.TransactionBytesMax)", innerException: error)

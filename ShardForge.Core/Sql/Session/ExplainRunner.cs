@@ -15,12 +15,17 @@ namespace ShardForge.Sql.Session;
 /// counted.</summary>
 internal sealed class ExplainRunner
 {
+    // The indentation grows with the square of the depth, and the JSON writer recurses without a stack check.
+    private const int DepthMax = 3_000, JsonDepthMax = 250, RepeatedStepsMax = 1_000;
+
     private readonly Explain _explain;
     private readonly bool _isAnalyze;
     private readonly bool _hasTiming;
     private readonly bool _hasSummary;
     private readonly bool _isJson;
     private readonly bool _hasCosts;
+    private readonly HashSet<PlanNode> _expanded = [];
+    private int _shownCount;
     private StatementProfile? _profile;
 
     public ExplainRunner(Explain explain)
@@ -84,6 +89,7 @@ internal sealed class ExplainRunner
                 cancellationToken.ThrowIfCancellationRequested();
         }
 
+        using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
         return Show(plan.Rows.Node, planning, Stopwatch.GetElapsedTime(begun));
     }
 
@@ -92,7 +98,7 @@ internal sealed class ExplainRunner
         List<string> lines = [];
         if (_isJson)
         {
-            JsonObject root = new() { ["Plan"] = ToJson(plan) };
+            JsonObject root = new() { ["Plan"] = ToJson(plan, depth: 0) };
             if (_hasSummary)
                 root["Planning Time"] = Math.Round(planning.TotalMilliseconds, 3);
             if (_hasSummary && _isAnalyze)
@@ -127,17 +133,26 @@ internal sealed class ExplainRunner
 
     private void AddLines(PlanNode node, int depth, List<string> lines)
     {
+        StackGuard.Check();
         string indent = depth == 0 ? "" : $"{new string(' ', (depth * 6) - 4)}->  ";
         string estimate = _hasCosts && node.Estimate is var (rows, cost)
             ? string.Create(CultureInfo.InvariantCulture, $"  (cost={cost:0.00} rows={rows:0})") : "";
         lines.Add($"{indent}{node.Describe()}{estimate}{Describe(node)}");
-        foreach (PlanNode input in InputsOf(node))
+        foreach (PlanNode input in InputsOf(node, depth))
             AddLines(input, depth + 1, lines);
     }
 
     /// <summary>The input that an adaptive look-up would hash is shown only if it has.</summary>
-    private IEnumerable<PlanNode> InputsOf(PlanNode node) =>
-        node.Inputs.Where((input, i) => i == 0 || node is not AdaptiveLookupNode || _profile?.Find(input) is not null);
+    /// <remarks>CTEs that each read the one before twice would double the output with each level, so a large plan shows the inputs of
+    /// a shared step once.</remarks>
+    private IEnumerable<PlanNode> InputsOf(PlanNode node, int depth)
+    {
+        if (depth > (_isJson ? JsonDepthMax : DepthMax))
+            throw StackGuard.TooDeep();
+        _shownCount++;
+        return !_expanded.Add(node) && _shownCount > RepeatedStepsMax ? []
+            : node.Inputs.Where((input, i) => i == 0 || node is not AdaptiveLookupNode || _profile?.Find(input) is not null);
+    }
 
     private string Describe(PlanNode node)
     {
@@ -152,8 +167,9 @@ internal sealed class ExplainRunner
         return string.Create(CultureInfo.InvariantCulture, $" (actual {time}rows={Math.Round(step.RowsPerLoop)} loops={step.Loops})");
     }
 
-    private JsonObject ToJson(PlanNode node)
+    private JsonObject ToJson(PlanNode node, int depth)
     {
+        StackGuard.Check();
         JsonObject json = new() { ["Node Type"] = node.Describe() };
         if (_hasCosts && node.Estimate is var (rows, cost))
             (json["Total Cost"], json["Plan Rows"]) = (Math.Round(cost, 2), Math.Round(rows));
@@ -171,7 +187,7 @@ internal sealed class ExplainRunner
         }
 
         if (node.Inputs.Count > 0)
-            json["Plans"] = new JsonArray([.. InputsOf(node).Select(ToJson)]);
+            json["Plans"] = new JsonArray([.. InputsOf(node, depth).Select(input => ToJson(input, depth + 1))]);
         return json;
     }
 }

@@ -109,13 +109,13 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             Settings.EndTransaction();
         try
         {
-            return new ScriptRun(this, Engine.Statements.Get(text, parameterNames), parameters, cancellationToken)
+            return new ScriptRun(this, Engine.Statements.Get(text, parameterNames, cancellationToken), parameters, cancellationToken)
             {
                 IsFirstOfBatch = isFirstOfBatch,
                 IsLastOfBatch = isLastOfBatch,
             };
         }
-        catch (SqlException)
+        catch (Exception error) when (error is SqlException or OperationCanceledException)
         {
             Transaction.Fail();
             throw;
@@ -180,7 +180,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     {
         CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
-        StatementPlan plan = Authorization.PlanToDescribe(CreateContext(catalog), evaluation =>
+        StatementPlan plan = Authorization.PlanToDescribe(CreateContext(catalog).EndedBy(cancellationToken), evaluation =>
             text.GetPlan(0, catalog, parameters, evaluation, Settings.View.Key));
         bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
         return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.DescribeAsWritten(plan) : null);
@@ -327,7 +327,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         CancellationToken cancellationToken)
     {
         CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        EvaluationContext evaluation = CreateContext(catalog);
+        EvaluationContext evaluation = CreateContext(catalog).EndedBy(cancellationToken);
         Statement statement = script.Text.Statements[index].Statement;
         _temporary?.RequireSchema(catalog, store);
         script.SetParameters(catalog, evaluation);
@@ -418,7 +418,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
         async ValueTask<StatementResult> RunInAsync(Statement placed, CatalogImage catalog)
         {
-            DefinitionContext current = new(context.Store, catalog, CreateContext(catalog), context.Cancellation);
+            DefinitionContext current = new(context.Store, catalog, CreateContext(catalog).EndedBy(context.Cancellation), context.Cancellation);
             return placed is CreateTableAs { IsMaterializedView: false } create
                 ? await CreateFromQueryAsync(create, script, current.Store, catalog, current.Evaluation, current.Cancellation)
                     .ConfigureAwait(false)

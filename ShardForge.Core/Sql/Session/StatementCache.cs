@@ -85,7 +85,7 @@ internal sealed class StatementCache
     private readonly record struct TextKey(string Text, string ParameterNames);
 
     /// <exception cref="SqlException">The text is no SQL.</exception>
-    public PreparedText Get(string text, IReadOnlyList<string>? parameterNames)
+    public PreparedText Get(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken = default)
     {
         TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames));
         lock (_gate)
@@ -106,6 +106,7 @@ internal sealed class StatementCache
                 numbers[parameterNames[i]] = i + 1;
         }
 
+        using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
         PreparedText prepared = new(
             SqlParser.Parse(text, numbers is null ? null : new HashSet<string>(numbers.Keys, StringComparer.OrdinalIgnoreCase)), numbers);
         if (text.Length > TextLengthMax)

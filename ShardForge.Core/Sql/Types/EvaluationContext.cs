@@ -62,11 +62,13 @@ internal sealed record EvaluationContext
     /// <summary>Where the session keeps temporary objects; null: it has no such schema.</summary>
     public string? TemporarySchema { get; init; }
 
-    /// <summary>For functions of which one call can take long. They ask only after some work, so a short call ends in any case.</summary>
-    /// <remarks>Not a property: that would be offered to everything that has a session, whose own context is never cancelled.</remarks>
+    /// <summary>The token of the statement that is planned or run. A function looks at it only after some work, so a short call always
+    /// returns.</summary>
+    /// <remarks>Not a property: that would be offered to everything that has a session, whose context outlives the statement.</remarks>
     public CancellationToken GetCancellation() => Cancellation;
 
-    public EvaluationContext EndedBy(CancellationToken cancellationToken) => this with { Cancellation = cancellationToken };
+    public EvaluationContext EndedBy(CancellationToken cancellationToken) =>
+        cancellationToken == Cancellation ? this : this with { Cancellation = cancellationToken };
 
     private CancellationToken Cancellation { get; init; }
 

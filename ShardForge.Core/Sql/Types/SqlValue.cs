@@ -86,7 +86,7 @@ internal readonly struct SqlValue
     /// <summary>Judged by the element in the middle, so that the estimate costs the same for any length.</summary>
     private static int BytesOf(SqlValue[] values) => values.Length == 0 ? 0 : Times(values.Length, values[values.Length / 2].HeapBytes);
 
-    private static int BytesOf(JsonValue json) => json switch
+    private static int BytesOf(JsonValue json) => StackGuard.Descend(json) switch
     {
         JsonString text => 48 + (2 * text.Value.Length),
         JsonArray { Items: { Count: > 0 } items } => Times(items.Count, BytesOf(items[items.Count / 2])),
@@ -156,15 +156,31 @@ internal sealed record SqlRecord(IReadOnlyList<SqlType> Types, SqlValue[] Values
     // A recursive query can put a row into a row again and again, and everything that reads rows recurses.
     private const int DepthMax = 100;
 
-    private int Depth { get; } = DepthOf(Values) is < DepthMax and int inner ? inner + 1 : throw StackGuard.TooDeep();
+    // Fields are shared, so row(r, r) again and again costs no memory, but doubles the work of whoever reads the row.
+    private const int BytesMax = 0x3FFFFFFF;
 
-    private static int DepthOf(SqlValue[] values)
+    private (int Depth, int Bytes) Extent { get; } = Measure(Values) switch
     {
-        int deepest = 0;
+        { Depth: >= DepthMax } => throw StackGuard.TooDeep(),
+        { Bytes: > BytesMax } => throw new SqlException(SqlState.LimitExceeded, $"row size exceeds the maximum allowed ({BytesMax})"),
+        var (depth, bytes) => (depth + 1, (int)bytes),
+    };
+
+    private static (int Depth, long Bytes) Measure(SqlValue[] values)
+    {
+        (int deepest, long all) = (0, 24);
         foreach (SqlValue value in values)
-            deepest = Math.Max(deepest, value.Reference is SqlArray { ElementType.IsRow: true } rows
-                ? DepthOf(rows.Elements) : (value.Reference as SqlRecord)?.Depth ?? 0);
-        return deepest;
+        {
+            (int depth, long bytes) = value.Reference switch
+            {
+                SqlArray { ElementType.IsRow: true } rows => Measure(rows.Elements),
+                SqlRecord record => record.Extent,
+                _ => (0, 1L),
+            };
+            (deepest, all) = (Math.Max(deepest, depth), all + bytes);
+        }
+
+        return (deepest, all);
     }
 
     /// <summary>Of its fields, where they have some: a row of a table does, <c>row(1, 2)</c> does not.</summary>

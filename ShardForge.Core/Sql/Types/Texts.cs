@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Text;
+using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types;
 
@@ -18,6 +19,84 @@ internal static class Texts
 
     /// <summary>Of numbers with signs and points, times and year-month pairs.</summary>
     public static readonly SearchValues<char> NumberSigns = SearchValues.Create("0123456789.:-+");
+
+    /// <summary>Refuses a result of more characters than are certain to fit PostgreSQL's limit of 1 GiB, before it is allocated.</summary>
+    /// <exception cref="SqlException">54000.</exception>
+    public static void CheckSize(long length)
+    {
+        if (length > 0x3FFFFFFF / 4)
+            throw new SqlException(SqlState.LimitExceeded, "requested length too large");
+    }
+
+    /// <summary>For each round of a loop that appends to a result: checks its size, and looks for a cancellation.</summary>
+    public static void CheckGrowth(StringBuilder text)
+    {
+        const int ShortMax = 1 << 20;
+        Interrupts.Spend(text.Length > ShortMax ? text.Length : 16);
+        CheckSize(text.Length);
+    }
+
+    /// <summary>Like <see cref="string.Join(string, IEnumerable{string})"/>, but limited in size and cancellable.</summary>
+    public static string Join(string separator, IEnumerable<string> parts)
+    {
+        StringBuilder text = new();
+        foreach ((int index, string part) in parts.Index())
+        {
+            Interrupts.Spend((long)separator.Length + part.Length);
+            CheckGrowth(text.Append(index == 0 ? "" : separator).Append(part));
+        }
+
+        return text.ToString();
+    }
+
+    public static string Concat(string left, string right)
+    {
+        CheckSize((long)left.Length + right.Length);
+        return left + right;
+    }
+
+    public static string Repeat(string text, long count)
+    {
+        CheckSize(count * text.Length);
+        Interrupts.Spend(count * text.Length / 16);
+        return string.Create((int)(count * text.Length), text, static (result, text) =>
+        {
+            text.CopyTo(result);
+            for (int filled = text.Length; filled < result.Length; filled *= 2)
+                result[..Math.Min(filled, result.Length - filled)].CopyTo(result[filled..]);
+        });
+    }
+
+    /// <summary>A search that can be cancelled: at worst it takes the product of both lengths.</summary>
+    public static int IndexOf<T>(ReadOnlySpan<T> whole, ReadOnlySpan<T> part) where T : IEquatable<T>
+    {
+        const int HeadLength = 32;
+        if (part.Length <= HeadLength)
+            return whole.IndexOf(part);
+        for (int at = 0; whole[at..].IndexOf(part[..HeadLength]) is >= 0 and int skipped; at++)
+        {
+            at += skipped;
+            int same = whole[at..].CommonPrefixLength(part);
+            if (same == part.Length)
+                return at;
+            Interrupts.Spend(same);
+        }
+
+        return -1;
+    }
+
+    /// <summary>The parts between the occurrences of a separator, which must not be empty.</summary>
+    public static IEnumerable<string> Split(string text, string separator)
+    {
+        int start = 0;
+        for (int length; (length = IndexOf(text.AsSpan(start), separator.AsSpan())) >= 0; start += length + separator.Length)
+        {
+            Interrupts.Spend(16);
+            yield return text.Substring(start, length);
+        }
+
+        yield return text[start..];
+    }
 
     public static int Compare(ReadOnlySpan<char> left, ReadOnlySpan<char> right)
     {
@@ -67,7 +146,7 @@ internal static class Texts
     public static (int First, int End) Clip(int count, long start, long length)
     {
         if (length < 0)
-            throw new Language.SqlException(Language.SqlState.SubstringError, "negative substring length not allowed");
+            throw new SqlException(SqlState.SubstringError, "negative substring length not allowed");
         long end = length == long.MaxValue ? count : start - 1 + length;
         int first = (int)Math.Clamp(start - 1, 0, count);
         return (first, (int)Math.Clamp(end, first, count));

@@ -102,15 +102,29 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
     {
         'Q' => _simple.RunAsync(new MessageBody(body).ReadText(), aborted),
-        'P' => _extended.ParseAsync(body, aborted),
-        'B' => _extended.BindAsync(body, aborted),
-        'D' => _extended.DescribeAsync(body, aborted),
+        'P' or 'B' or 'D' => PrepareAsync(type, body),
         'E' => _extended.ExecuteAsync(body, aborted),
         'C' => _extended.CloseAsync(body),
         'H' => _writer.FlushAsync(aborted),
         'S' => _extended.SyncAsync(aborted),
         _ => throw SqlException.NotSupported("The function call protocol"),
     };
+
+    /// <summary>Parse, Bind and Describe may parse and plan, so a cancel request and <c>statement_timeout</c> end them too.</summary>
+    private async ValueTask PrepareAsync(char type, ReadOnlyMemory<byte> body)
+    {
+        CancellationToken cancellationToken = connection.Running.Begin(session.Settings.View.StatementTimeout);
+        try
+        {
+            await (type == 'P' ? _extended.ParseAsync(body, cancellationToken)
+                : type == 'B' ? _extended.BindAsync(body, cancellationToken)
+                : _extended.DescribeAsync(body, cancellationToken)).ConfigureAwait(false);
+        }
+        finally
+        {
+            connection.Running.End();
+        }
+    }
 
     /// <summary>The client is told, and what it has sent on the belief that all goes well is not done.</summary>
     private void Fail(Exception error)

@@ -36,7 +36,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
         {
             Ask(asked, keys?[i] ?? Storage.KeyOf(rows[i]));
             foreach (TableIndex index in _unique)
-                Ask(asked, Storage.EntryOf(index, rows[i])?.Key);
+                Ask(asked, EntryOf(index, rows[i])?.Key);
         }
 
         return ReadAsync(asked, failsOnConflict);
@@ -52,7 +52,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
                 Ask(asked, key);
             foreach (TableIndex index in _unique)
             {
-                StoredEntry? before = Storage.EntryOf(index, olds[i]), after = Storage.EntryOf(index, rows[i]);
+                StoredEntry? before = EntryOf(index, olds[i]), after = EntryOf(index, rows[i]);
                 if (IsSame(before?.Key, after?.Key) && IsSame(before?.Value, after?.Value))
                     continue;
                 Ask(asked, after?.Key);
@@ -71,7 +71,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
         foreach (TableIndex index in run.Store.LocksRows ? _unique : [])
         {
             foreach (SqlValue[] row in rows)
-                Ask(asked, Storage.EntryOf(index, row)?.Key);
+                Ask(asked, EntryOf(index, row)?.Key);
         }
 
         return ReadAsync(asked);
@@ -108,7 +108,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
             return new RowConflict(table.PrimaryKey, key);
         foreach (TableIndex index in _unique)
         {
-            if (among?.Contains(index) == false || Storage.EntryOf(index, row) is not { } entry
+            if (among?.Contains(index) == false || EntryOf(index, row) is not { } entry
                 || Known.GetValueOrDefault(entry.Key) is not { } value)
                 continue;
 
@@ -121,6 +121,19 @@ internal sealed class TableWriter(Table table, StatementRun run)
         }
 
         return null;
+    }
+
+    // An index expression is evaluated without a session, so it learns of a cancellation only through the scope.
+    private StoredEntry? EntryOf(TableIndex index, SqlValue[] row)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
+        return Storage.EntryOf(index, row);
+    }
+
+    private (byte[]? Gone, StoredEntry? Written) ChangeOf(TableIndex index, SqlValue[] old, SqlValue[] row)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
+        return Storage.ChangeOf(index, old, row);
     }
 
     private bool HasNull(TableIndex index, SqlValue[] row) =>
@@ -167,7 +180,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
         PutRow(key, Storage.ValueOf(row, run.TransactionId));
         for (int i = 0; i < table.Indexes.Count; i++)
         {
-            if (!table.Indexes[i].IsPrimary && Storage.EntryOf(table.Indexes[i], row) is { } entry)
+            if (!table.Indexes[i].IsPrimary && EntryOf(table.Indexes[i], row) is { } entry)
                 Put(entry);
         }
     }
@@ -178,7 +191,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
         PutRow(key, null);
         foreach (TableIndex index in table.Indexes)
         {
-            if (!index.IsPrimary && Storage.EntryOf(index, row) is { } entry)
+            if (!index.IsPrimary && EntryOf(index, row) is { } entry)
                 Put(entry.Key, null);
         }
     }
@@ -204,7 +217,7 @@ internal sealed class TableWriter(Table table, StatementRun run)
         {
             if (index.IsPrimary)
                 continue;
-            (byte[]? gone, StoredEntry? written) = Storage.ChangeOf(index, old, row);
+            (byte[]? gone, StoredEntry? written) = ChangeOf(index, old, row);
             if (gone is not null)
                 Put(gone, null);
             if (written is { } entry)

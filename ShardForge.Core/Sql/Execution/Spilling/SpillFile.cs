@@ -17,7 +17,7 @@ internal sealed class SpillFile : IDisposable
 
     private const int HeaderBytes = 8;
     private const int RoomCheckBytes = 4 * 1024 * 1024;
-    private const string DiskFull = "53100", LimitExceeded = "53400", InputOutputError = "58030";
+    private const string LimitExceeded = "53400", InputOutputError = "58030";
 
     private readonly WorkSpace _space;
     private readonly StatementMemory _owner;
@@ -86,7 +86,7 @@ internal sealed class SpillFile : IDisposable
         if (Length <= _roomUpTo)
             return;
         if (!_space.HasRoomFor(bytes + RoomCheckBytes))
-            throw new SqlException(DiskFull, "could not write to temporary file: No space left on device");
+            throw new SqlException(RuntimeState.DiskFull, "could not write to temporary file: No space left on device");
         _roomUpTo = Length + RoomCheckBytes;
     }
 

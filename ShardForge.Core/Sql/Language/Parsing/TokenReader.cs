@@ -37,6 +37,8 @@ internal sealed class TokenReader
         Token taken = _tokens[_index];
         if (_index < _tokens.Count - 1)
             _index++;
+        if (_index % Lexer.TokensBetweenChecks == Lexer.TokensBetweenChecks - 1)
+            Interrupts.Check();
         ThrowIfBad();
         return taken;
     }

@@ -23,6 +23,7 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
 
     public override void Prepare(int position)
     {
+        StackGuard.Check();
         if (_rows is not null)
             return;
         PlannedTable? around = binder.Current;

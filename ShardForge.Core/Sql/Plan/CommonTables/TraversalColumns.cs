@@ -22,7 +22,7 @@ internal sealed class TraversalColumns(PlanContext plan, CommonTable syntax, Que
             throw SqlException.NotSupported("SEARCH or CYCLE with DISTINCT, or with a nested recursive reference,", next.Position);
 
         bool IsOwn(TableSource source) =>
-            source is Join join ? IsOwn(join.Left) || IsOwn(join.Right) : source is NamedTable table && table.Name.Name == syntax.Name;
+            StackGuard.Descend(source) is Join join ? IsOwn(join.Left) || IsOwn(join.Right) : source is NamedTable table && table.Name.Name == syntax.Name;
     }
 
     /// <summary><paramref name="before"/>: these columns of the row that a step goes on from; null: it is the first query.</summary>

@@ -11,12 +11,13 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// <summary><c>array[a, b]</c>; of arrays: one with a dimension more.</summary>
 internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> elements) : BoundExpression(type)
 {
-    public override IReadOnlyList<BoundExpression> Operands => elements;
+    protected override IReadOnlyList<BoundExpression> Children => elements;
 
     public override bool IsConstant => elements.Count == 0 || base.IsConstant;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue[] values = new SqlValue[elements.Count];
         for (int i = 0; i < values.Length; i++)
             values[i] = elements[i].Evaluate(row, run);
@@ -39,6 +40,7 @@ internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> el
             lengths = own;
             if (!value.IsNull)
                 all.AddRange(value.Array.Elements);
+            SizeLimits.CheckArray(all.Count, own.Length + 1);
         }
 
         if (all.Count == 0)
@@ -52,7 +54,7 @@ internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> el
 internal sealed class ArrayElementValue(BoundExpression array, IReadOnlyList<BoundExpression> subscripts)
     : BoundExpression(array.Type.Element!)
 {
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [array, .. subscripts];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [array, .. subscripts];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
@@ -104,7 +106,7 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     public ArrayComparisonValue With(BoundExpression value, BoundExpression elements) => new(value, elements, Resolved, _isAll);
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [left, array];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [left, array];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {

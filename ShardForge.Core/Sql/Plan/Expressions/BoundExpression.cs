@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
@@ -8,6 +9,12 @@ namespace ShardForge.Sql.Plan.Expressions;
 /// <remarks><paramref name="modifier"/>: of the type, as far as it is known; clients are told.</remarks>
 internal abstract class BoundExpression(SqlType type, int modifier = TypeModifier.None)
 {
+    // The runtime's stack check leaves room for far more levels than a tree of this size has.
+    private const int SmallSizeMax = 64;
+
+    private int _size;
+    private bool _isSmall;
+
     /// <summary>Never a domain: see <see cref="DeclaredType"/>.</summary>
     public SqlType Type { get; } = type.Base;
 
@@ -15,7 +22,21 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
 
     public int Modifier { get; } = type.ModifierOr(modifier);
 
-    public virtual IReadOnlyList<BoundExpression> Operands => [];
+    /// <summary>Reading this checks the stack and looks for a cancellation, so every recursion over operands is guarded.</summary>
+    public IReadOnlyList<BoundExpression> Operands
+    {
+        get
+        {
+            CheckStack();
+            return Children;
+        }
+    }
+
+    /// <summary>The number of nodes that a walk over it visits, saturated. An operand that is shared counts each time.</summary>
+    public int Size => _size > 0 ? _size : _size = Measure();
+
+    /// <summary>The operands, unchecked.</summary>
+    protected virtual IReadOnlyList<BoundExpression> Children => [];
 
     /// <summary>The same work for equal operands, row by row: not so for what looks at the clock or at a row.</summary>
     public virtual bool IsConstant => Operands.Count > 0 && AreConstant(Operands);
@@ -53,6 +74,22 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
 
     /// <summary>Of everything but the operands; <paramref name="other"/> is of the same class.</summary>
     protected virtual bool HasSameData(BoundExpression other) => true;
+
+    /// <summary>Comes first in an <see cref="Evaluate"/> that reaches its operands without <see cref="Operands"/>.</summary>
+    protected void CheckStack()
+    {
+        if (!_isSmall && !(_isSmall = Size <= SmallSizeMax))
+            StackGuard.Check();
+    }
+
+    private int Measure()
+    {
+        IReadOnlyList<BoundExpression> operands = StackGuard.Descend(Children);
+        long size = 1;
+        for (int i = 0; i < operands.Count; i++)
+            size += operands[i].Size;
+        return (int)Math.Min(size, int.MaxValue);
+    }
 
     private static bool AreConstant(IReadOnlyList<BoundExpression> operands)
     {

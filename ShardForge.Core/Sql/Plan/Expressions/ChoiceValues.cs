@@ -8,10 +8,11 @@ internal sealed class CaseValue(SqlType type, int modifier, IReadOnlyList<BoundE
 {
     private readonly BoundExpression[] _branches = [.. branches];
 
-    public override IReadOnlyList<BoundExpression> Operands => _branches;
+    protected override IReadOnlyList<BoundExpression> Children => _branches;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         int last = _branches.Length - 1;
         for (int i = 0; i < last; i += 2)
         {
@@ -28,10 +29,11 @@ internal sealed class CoalesceValue(SqlType type, int modifier, IReadOnlyList<Bo
 {
     private readonly BoundExpression[] _operands = [.. operands];
 
-    public override IReadOnlyList<BoundExpression> Operands => _operands;
+    protected override IReadOnlyList<BoundExpression> Children => _operands;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         foreach (BoundExpression operand in _operands)
         {
             SqlValue value = operand.Evaluate(row, run);
@@ -49,10 +51,11 @@ internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<
 {
     public bool IsGreatest { get; } = isGreatest;
 
-    public override IReadOnlyList<BoundExpression> Operands => operands;
+    protected override IReadOnlyList<BoundExpression> Children => operands;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue best = SqlValue.Null;
         for (int i = 0; i < operands.Count; i++)
         {
@@ -70,7 +73,7 @@ internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<
 /// <summary>NULLIF. <paramref name="equality"/>: of the value and the other one.</summary>
 internal sealed class NullIfValue(BoundExpression value, BoundExpression equality) : BoundExpression(value.Type, value.Modifier)
 {
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [value, equality];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [value, equality];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {

@@ -26,6 +26,9 @@ internal sealed class ConstantChoices(int width, int parameterCount)
     /// <summary>The expressions of plain inner queries stand in the place of their columns.</summary>
     public bool LooksInside { get; init; }
 
+    /// <summary>The values of the inner columns that are constants, and NULL in every other place.</summary>
+    private SqlValue[] Row => field ??= new SqlValue[width];
+
     public int ModifierOf(BoundExpression expression) => Fold(expression).Modifier;
 
     /// <summary>Of the columns of a query. Of a UNION ALL with one branch that may have rows, they are those of that branch.</summary>
@@ -64,6 +67,8 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         {
             folded = Fold(column.Value);
             _innerColumns[slot] = folded = column.Table.IsNullable ? folded with { Value = null } : folded;
+            if (folded.Value is { } value && slot < width)
+                Row[slot] = value;
         }
 
         return folded;
@@ -134,12 +139,10 @@ internal sealed class ConstantChoices(int width, int parameterCount)
     {
         try
         {
-            SqlValue[] row = new SqlValue[width];
-            foreach ((int slot, Folded column) in _innerColumns)
-                row[slot] = column.Value ?? SqlValue.Null;
             SqlValue[] nulls = new SqlValue[parameterCount];
-            StatementRun run = new() { Parameters = nulls, Context = StatementRun.ForPlanning.Context, Store = null!, Width = width };
-            return call.Evaluate(row, run);
+            StatementRun run =
+                new() { Parameters = nulls, Context = EvaluationContext.Default, Store = null!, Width = width, GivesUpLongCalls = true };
+            return call.Evaluate(Row, run);
         }
         catch (OperationCanceledException)
         {

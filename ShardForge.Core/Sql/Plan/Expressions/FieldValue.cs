@@ -10,7 +10,7 @@ internal sealed class FieldValue(SqlType type, int modifier, BoundExpression rec
 
     public string Name => Operands[0].Type.Fields![_index].Name;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [record];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [record];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {

@@ -16,6 +16,7 @@ internal sealed class FunctionValue : BoundExpression
 
     // A NULL that is written in the statement decides before anything else is computed, and so before it can fail.
     private readonly bool _isNull;
+    private readonly bool _mayRunLong;
 
     public FunctionValue(ResolvedFunction resolved, BoundExpression[] arguments) : base(resolved.Result)
     {
@@ -23,6 +24,7 @@ internal sealed class FunctionValue : BoundExpression
         _resolved = resolved;
         _body = resolved.Function.Bind(resolved.Arguments);
         _arguments = arguments;
+        _mayRunLong = !HasFixedSize(Type) || !Array.TrueForAll(arguments, static argument => HasFixedSize(argument.Type));
         _isNull = Function.IsStrict && Array.Exists(arguments, IsAlwaysNull);
         if (!_isNull && arguments.Length <= 2)
             (_first, _second) = (arguments.ElementAtOrDefault(0), arguments.ElementAtOrDefault(1));
@@ -30,17 +32,18 @@ internal sealed class FunctionValue : BoundExpression
 
     private static bool IsAlwaysNull(BoundExpression value) =>
         value is ConstantValue { Value.IsNull: true } or FunctionValue { _isNull: true }
-        || (value is CastValue cast && IsAlwaysNull(cast.Operand));
+        || (value is CastValue cast && IsAlwaysNull(cast.Operands[0]));
 
     public SqlFunction Function { get; }
 
-    public override IReadOnlyList<BoundExpression> Operands => _arguments;
+    protected override IReadOnlyList<BoundExpression> Children => _arguments;
 
     public override bool IsConstant =>
         Function is { Volatility: Volatility.Immutable, Schema: null } && (_arguments.Length == 0 || base.IsConstant);
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         if (_second is { } second)
         {
             InlineArray2<SqlValue> two = default;
@@ -75,8 +78,19 @@ internal sealed class FunctionValue : BoundExpression
     private SqlValue Call(ReadOnlySpan<SqlValue> arguments, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
-        return _body(arguments, run.CallContext);
+        return _mayRunLong ? CallWatched(_body, arguments, run.CallContext) : _body(arguments, run.CallContext);
     }
+
+    /// <summary>Calls a body whose loops look for a cancellation through <see cref="Interrupts"/>.</summary>
+    public static SqlValue CallWatched(FunctionBody body, ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
+    {
+        using Interrupts.Scope scope = Interrupts.WatchCall(context.GetCancellation());
+        return body(arguments, context);
+    }
+
+    /// <summary>Whether values of the type are small, so that no work on them can take long.</summary>
+    public static bool HasFixedSize(SqlType type) => type.Category is TypeCategory.Boolean or TypeCategory.DateTime
+        || (type.Category == TypeCategory.Numeric && type != SqlTypes.Numeric);
 
     protected override bool HasSameData(BoundExpression other) =>
         ((FunctionValue)other).Function is var theirs && Function.Schema is null
@@ -89,6 +103,7 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
     : BoundExpression(cast.Target, modifier)
 {
     private readonly BoundExpression[] _operands = [operand];
+    private readonly bool _mayRunLong = !FunctionValue.HasFixedSize(operand.Type);
 
     public BoundExpression Operand => _operands[0];
 
@@ -101,19 +116,24 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
 
     public bool IsImmutable => cast.Volatility == Volatility.Immutable;
 
-    public override IReadOnlyList<BoundExpression> Operands => _operands;
+    protected override IReadOnlyList<BoundExpression> Children => _operands;
 
     public override bool IsConstant => cast.Volatility == Volatility.Immutable && base.IsConstant;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue value = Operand.Evaluate(row, run);
         if (value.IsNull)
             return value;
         if (cast.ConvertToLength is { } convert)
             return convert(value, Modifier);
         if (cast.Body is not null)
-            value = cast.Body(new ReadOnlySpan<SqlValue>(in value), run.Context);
+        {
+            ReadOnlySpan<SqlValue> argument = new(in value);
+            value = _mayRunLong ? FunctionValue.CallWatched(cast.Body, argument, run.CallContext) : cast.Body(argument, run.Context);
+        }
+
         return Modifier < 0 ? value : TypeModifier.Apply(Type, value, Modifier, isExplicit);
     }
 

@@ -8,7 +8,7 @@ internal sealed class GroupingValue(int setSlot, IReadOnlyList<long> masks) : Bo
 {
     private readonly IReadOnlyList<long> _masks = masks;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [new SlotValue(SqlTypes.Int4, TypeModifier.None, setSlot)];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [new SlotValue(SqlTypes.Int4, TypeModifier.None, setSlot)];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) => SqlValue.From(_masks[(int)row[setSlot].Integer]);
 

@@ -13,10 +13,11 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
 
     private BoundExpression[] Parts => field ??= [.. operands];
 
-    public override IReadOnlyList<BoundExpression> Operands => operands;
+    protected override IReadOnlyList<BoundExpression> Children => operands;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         if (_list?.Value is { } list)
             return list.Contains(operands[0].Operands[0].Evaluate(row, run));
         bool hasNull = false;
@@ -37,10 +38,11 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
 
 internal sealed class NotValue(BoundExpression operand) : BoundExpression(SqlTypes.Boolean)
 {
-    public override IReadOnlyList<BoundExpression> Operands => field ??= [operand];
+    protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue value = operand.Evaluate(row, run);
         return value.IsNull ? value : SqlValue.From(!value.Boolean);
     }
@@ -51,10 +53,11 @@ internal sealed class NullTestValue(BoundExpression operand, bool isNegated) : B
 {
     public bool IsNegated { get; } = isNegated;
 
-    public override IReadOnlyList<BoundExpression> Operands => field ??= [operand];
+    protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue value = operand.Evaluate(row, run);
         if (!value.IsNull && operand.Type.IsRow)
             return SqlValue.From(Array.TrueForAll(value.Record.Values, field => field.IsNull != IsNegated));
@@ -73,10 +76,11 @@ internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, 
     /// <summary>The one value for which it holds; null: that is NULL, or there are two.</summary>
     public bool? Only => _isNegated ? null : _expected;
 
-    public override IReadOnlyList<BoundExpression> Operands => field ??= [operand];
+    protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue value = operand.Evaluate(row, run);
         bool? found = value.IsNull ? null : value.Boolean;
         return SqlValue.From(found == _expected != _isNegated);
@@ -93,7 +97,7 @@ internal sealed class DistinctTestValue(BoundExpression left, BoundExpression ri
 {
     public bool IsNegated { get; } = isNegated;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [left, right, equality];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [left, right, equality];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {

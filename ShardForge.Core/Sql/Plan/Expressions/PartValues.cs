@@ -13,7 +13,7 @@ internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<Array
 {
     private readonly IReadOnlyList<ArrayBounds> _bounds = bounds;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } =
+    protected override IReadOnlyList<BoundExpression> Children { get; } =
         [array, .. bounds.SelectMany(static each => new[] { each.Lower, each.Upper }).OfType<BoundExpression>()];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
@@ -67,7 +67,7 @@ internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<Array
 /// <summary><c>json['a'][1]</c>; NULL where there is nothing.</summary>
 internal sealed class JsonElementValue(BoundExpression json, IReadOnlyList<BoundExpression> keys) : BoundExpression(SqlTypes.Jsonb)
 {
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [json, .. keys];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [json, .. keys];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {

@@ -10,7 +10,7 @@ internal sealed class PatternBound(string symbol, BoundExpression pattern, bool 
 {
     private static readonly SearchValues<char> s_special = SearchValues.Create(@"\.[()^$+*?{");
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [pattern];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [pattern];
 
     public static bool IsMatch(string symbol) => symbol is "~~" or "~" or "^@" or "starts_with";
 

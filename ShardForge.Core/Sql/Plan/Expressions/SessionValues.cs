@@ -35,10 +35,11 @@ internal sealed class RowValue(IReadOnlyList<BoundExpression> fields, SqlType? t
     private static SqlType ShapeOf(IReadOnlyList<BoundExpression> fields, Func<int, string> nameOf) =>
         SqlTypes.RecordOf([.. fields.Select((field, i) => new TypeField(nameOf(i), field.Type, field.Modifier))]);
 
-    public override IReadOnlyList<BoundExpression> Operands => fields;
+    protected override IReadOnlyList<BoundExpression> Children => fields;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue[] values = new SqlValue[fields.Count];
         for (int i = 0; i < values.Length; i++)
             values[i] = fields[i].Evaluate(row, run);

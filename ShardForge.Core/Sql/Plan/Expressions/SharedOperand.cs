@@ -15,12 +15,12 @@ internal sealed class SharedOperand(BoundExpression operand, BoundExpression bod
     [ThreadStatic]
     private static SqlValue s_threadValue;
 
-    public override IReadOnlyList<BoundExpression> Operands { get; } = [operand, body];
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [operand, body];
 
     /// <summary><paramref name="bindBody"/> gets what stands for the operand.</summary>
     public static BoundExpression Bind(BoundExpression operand, Func<BoundExpression, BoundExpression> bindBody)
     {
-        if (!VolatilityCheck.IsVolatile(operand) && CountNodes(operand) <= RepeatedNodesMax)
+        if (!VolatilityCheck.IsVolatile(operand) && operand.Size <= RepeatedNodesMax)
             return bindBody(operand);
         SqlFunction read = new()
         {
@@ -32,8 +32,6 @@ internal sealed class SharedOperand(BoundExpression operand, BoundExpression bod
         };
         return new SharedOperand(operand, bindBody(new FunctionValue(new ResolvedFunction(read, [], operand.Type), [])));
     }
-
-    private static int CountNodes(BoundExpression value) => 1 + value.Operands.Sum(CountNodes);
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {

@@ -9,10 +9,11 @@ internal sealed class VariadicValue(ResolvedFunction resolved, BoundExpression[]
 {
     private readonly SqlFunction _function = resolved.Function;
 
-    public override IReadOnlyList<BoundExpression> Operands => arguments;
+    protected override IReadOnlyList<BoundExpression> Children => arguments;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
+        CheckStack();
         SqlValue last = arguments[^1].Evaluate(row, run);
         if (last.IsNull && _function.Name != "format")
             return SqlValue.Null;

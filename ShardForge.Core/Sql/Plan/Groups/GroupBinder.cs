@@ -10,7 +10,6 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
 {
     private const int CubeMax = 12;
     private const int SetsMax = 4_096;
-    private const string TooManyColumns = "54011";
 
     private readonly GroupList _groups = new();
 
@@ -69,6 +68,7 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
 
     private List<int[]> Expand(GroupingItem item)
     {
+        StackGuard.Check();
         if (item is not GroupingSet set)
             return [BindElement(item)];
         if (set.Kind == GroupingSetKind.Sets)
@@ -84,7 +84,7 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
                 return [.. Enumerable.Range(0, elements.Length + 1)
                     .Select(left => elements.Take(elements.Length - left).SelectMany(static element => element).Distinct().ToArray())];
             case GroupingSetKind.Cube when elements.Length > CubeMax:
-                throw new SqlException(TooManyColumns, $"CUBE is limited to {CubeMax} elements", set.Position);
+                throw new SqlException(SqlState.TooManyColumns, $"CUBE is limited to {CubeMax} elements", set.Position);
             case GroupingSetKind.Cube:
                 return [.. Enumerable.Range(0, 1 << elements.Length).Reverse()
                     .Select(mask => elements.Where((_, i) => (mask & (1 << i)) != 0).SelectMany(static element => element)

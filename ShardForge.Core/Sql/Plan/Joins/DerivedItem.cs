@@ -9,6 +9,7 @@ namespace ShardForge.Sql.Plan.Joins;
 internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 {
     private readonly List<(IReadOnlyList<BoundExpression> Conditions, Access Access)> _planned = [];
+    private readonly Dictionary<int, ColumnEstimate> _estimates = [];
     private QueryPlan _query = query;
 
     /// <summary>The rows of a recursive query, used by itself.</summary>
@@ -58,8 +59,11 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 
     public override ColumnEstimate? Describe(PlanContext plan, int slot)
     {
+        // Each level of a chain of CTEs asks the level below, and a union asks both of its sides.
+        if (_estimates.TryGetValue(slot, out ColumnEstimate? known))
+            return known;
         double rows = _query.Access.Rows;
-        return _query.Source?.Describe(_query.Columns[names.FindSlot(slot)].Value)
+        return _estimates[slot] = _query.Source?.Describe(_query.Columns[names.FindSlot(slot)].Value)
             ?? new ColumnEstimate(Math.Min(rows, ColumnEstimate.DistinctDefault), rows);
     }
 }

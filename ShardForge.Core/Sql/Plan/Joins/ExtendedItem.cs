@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 
@@ -9,10 +10,11 @@ internal sealed class ExtendedItem(JoinItem item, ScopeTable added, IReadOnlyLis
 {
     public override IReadOnlyList<ScopeTable> Tables { get; } = [.. item.Tables, added];
 
-    public override IReadOnlyList<JoinItem> Parts => [item];
+    public override IReadOnlyList<JoinItem> Parts => [StackGuard.Descend(item)];
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
+        StackGuard.Check();
         ILookup<bool, BoundExpression> needAdded = conditions.ToLookup(each => SlotFinder.Any(each, slot => added.FindSlot(slot) >= 0));
         Access inner = item.Plan(plan, [.. needAdded[false]], RowGoal.All);
         return inner.Then(new ProjectNode(inner.Node, values, [.. added.Columns.Select(static column => column.Slot)]))

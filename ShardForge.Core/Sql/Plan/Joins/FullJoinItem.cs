@@ -15,7 +15,7 @@ internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [.. left.Tables, .. right.Tables];
 
-    public override IReadOnlyList<JoinItem> Parts => [left, right];
+    public override IReadOnlyList<JoinItem> Parts => [StackGuard.Descend(left), right];
 
     protected override IEnumerable<BoundExpression> Conditions => on;
 
@@ -26,6 +26,7 @@ internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<
 
     private Access PlanWhole(PlanContext plan)
     {
+        StackGuard.Check();
         plan.Estimates.Matter = true;
         (Access probe, Access build, JoinItem built) = (left.Plan(plan, [], RowGoal.All), right.Plan(plan, [], RowGoal.All), right);
         if (IsReadByQueries(left) && IsReadByQueries(right))

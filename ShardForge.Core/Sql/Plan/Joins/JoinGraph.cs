@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 
@@ -60,6 +61,7 @@ internal sealed class JoinGraph
 
     private void Flatten(JoinItem item, List<BoundExpression> conditions)
     {
+        StackGuard.Check();
         if (item is OuterJoinItem outer && !conditions.Exists(condition => Conjunction.RejectsNulls(condition, outer.Right.Owns)))
         {
             Flatten(outer.Left, conditions);
@@ -102,6 +104,7 @@ internal sealed class JoinGraph
     /// <summary>Conditions that share an inner query, as the halves of BETWEEN do, share a step, so that it runs once.</summary>
     private bool TryAddFilter(BoundExpression condition, RelationSet all)
     {
+        Interrupts.Check();
         List<Subquery> queries = QueriesOf([condition]);
         if (queries.Count == 0)
             return false;
@@ -134,6 +137,7 @@ internal sealed class JoinGraph
 
     private void AddEdge(BoundExpression condition, RelationSet all)
     {
+        Interrupts.Check();
         if (condition is ConstantValue { Value.Boolean: true })
             return;
         RelationSet reads = ReadBy(condition);

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 
@@ -17,6 +18,9 @@ internal sealed class JoinPlanner
     // Divided by the number of relations, it gives how many sets go on.
     private const int BeamBudget = 128;
 
+    // In a join of more relations, each step compares only the first few that can come next. Comparing all takes cubic time.
+    private const int GreedyRelationsMax = 100, CandidatesMax = 4;
+
     // A later order must be clearly cheaper to replace the written one.
     private const double Tolerance = 0.98;
 
@@ -34,6 +38,7 @@ internal sealed class JoinPlanner
     /// cref="SubqueryBinder.OfConditions"/>.</summary>
     public static Access Plan(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
+        StackGuard.Check();
         if (items.Count == 0)
             return Check(conditions, plan.Subqueries.OfConditions.NeededBy(conditions));
         if (items is [TableItem table] && goal.IsAll && conditions.All(condition => condition is FunctionValue && table.IsOwn(condition)))
@@ -115,8 +120,9 @@ internal sealed class JoinPlanner
     {
         List<JoinRelation> possible =
             _graph.Relations.FindAll(relation => !order.Joined.Contains(relation.Self) && order.Joined.Contains(relation.Required));
-        List<JoinRelation> connected = possible.FindAll(relation => StepOf(relation, order.Joined).IsConnected);
-        foreach (JoinRelation relation in connected.Count > 0 ? connected : possible)
+        int candidatesMax = _graph.Relations.Count > GreedyRelationsMax ? CandidatesMax : int.MaxValue;
+        List<JoinRelation> connected = [.. possible.Where(relation => StepOf(relation, order.Joined).IsConnected).Take(candidatesMax)];
+        foreach (JoinRelation relation in connected.Count > 0 ? connected : possible.Take(candidatesMax))
         {
             JoinStep step = StepOf(relation, order.Joined);
             yield return new JoinOrder(order.Joined | relation.Self, step.Extend(order, streams), step, order);
@@ -131,6 +137,7 @@ internal sealed class JoinPlanner
 
     private JoinStep StepOf(JoinRelation relation, RelationSet joined)
     {
+        Interrupts.Check();
         (JoinRelation, RelationSet) key = (relation, joined & relation.Neighbours);
         return _steps.TryGetValue(key, out JoinStep? step) ? step : _steps[key] = new JoinStep(_plan, _graph, relation, joined);
     }

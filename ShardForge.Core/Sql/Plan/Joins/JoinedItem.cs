@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
@@ -7,9 +8,9 @@ internal sealed class JoinedItem(IReadOnlyList<JoinItem> items, IReadOnlyList<Bo
 {
     public IReadOnlyList<BoundExpression> On => on;
 
-    public override IReadOnlyList<ScopeTable> Tables => [.. items.SelectMany(static item => item.Tables)];
+    public override IReadOnlyList<ScopeTable> Tables => [.. Parts.SelectMany(static item => item.Tables)];
 
-    public override IReadOnlyList<JoinItem> Parts => items;
+    public override IReadOnlyList<JoinItem> Parts => StackGuard.Descend(items);
 
     protected override IEnumerable<BoundExpression> Conditions => on;
 
@@ -17,9 +18,9 @@ internal sealed class JoinedItem(IReadOnlyList<JoinItem> items, IReadOnlyList<Bo
         items.Count == 1 && on.Count == 0 ? items[0] : new JoinedItem(items, on);
 
     public override bool IsKnownEmpty(ConstantChoices constants) =>
-        on.Any(constants.NeverHolds) || items.Any(item => item.IsKnownEmpty(constants));
+        on.Any(constants.NeverHolds) || Parts.Any(item => item.IsKnownEmpty(constants));
 
-    public override bool Owns(int slot) => items.Any(item => item.Owns(slot));
+    public override bool Owns(int slot) => Parts.Any(item => item.Owns(slot));
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         JoinPlanner.Plan(plan, [this], conditions, goal);

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
@@ -5,21 +6,21 @@ namespace ShardForge.Sql.Plan.Joins;
 /// <summary>LEFT JOIN: every row of the left side stays.</summary>
 internal sealed class OuterJoinItem(JoinItem left, JoinItem right, IReadOnlyList<BoundExpression> on) : JoinItem
 {
-    public JoinItem Left => left;
+    public JoinItem Left => StackGuard.Descend(left);
 
-    public JoinItem Right => right;
+    public JoinItem Right => StackGuard.Descend(right);
 
     public IReadOnlyList<BoundExpression> On => on;
 
-    public override IReadOnlyList<ScopeTable> Tables => [.. left.Tables, .. right.Tables];
+    public override IReadOnlyList<ScopeTable> Tables => [.. Left.Tables, .. Right.Tables];
 
-    public override IReadOnlyList<JoinItem> Parts => [left, right];
+    public override IReadOnlyList<JoinItem> Parts => [Left, Right];
 
     protected override IEnumerable<BoundExpression> Conditions => on;
 
-    public override bool IsKnownEmpty(ConstantChoices constants) => left.IsKnownEmpty(constants);
+    public override bool IsKnownEmpty(ConstantChoices constants) => Left.IsKnownEmpty(constants);
 
-    public override bool Owns(int slot) => left.Owns(slot) || right.Owns(slot);
+    public override bool Owns(int slot) => Right.Owns(slot) || Left.Owns(slot);
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         JoinPlanner.Plan(plan, [this], conditions, goal);

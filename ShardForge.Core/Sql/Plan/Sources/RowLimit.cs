@@ -1,5 +1,6 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Joins;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Types;
@@ -41,7 +42,7 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
     }
 
     /// <summary>Some steps do less if they know how many rows are wanted.</summary>
-    private PlanNode Tell(PlanNode node) => node switch
+    private PlanNode Tell(PlanNode node) => StackGuard.Descend(node) switch
     {
         TableScanNode scan => scan.WithLimit(Limit, Offset) ?? node,
         LockRowsNode locking => locking.WithLimit(Limit, Offset),

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Execution.CommonTables;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
@@ -10,16 +11,18 @@ internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : Q
 {
     public override Access Whole { get; } = query.Whole.Then(shared);
 
-    public override bool IsPlain => query.IsPlain && shared.ReaderCount == 1;
+    private QuerySource Query => StackGuard.Descend(query);
 
-    public override bool FiltersOneTable => IsPlain && query.FiltersOneTable;
+    public override bool IsPlain => Query.IsPlain && shared.ReaderCount == 1;
 
-    public override bool IsKnownEmpty(ConstantChoices constants) => shared.ReaderCount == 1 && query.IsKnownEmpty(constants);
+    public override bool FiltersOneTable => IsPlain && Query.FiltersOneTable;
 
-    public override bool Accepts(BoundExpression expression) => query.Accepts(expression);
+    public override bool IsKnownEmpty(ConstantChoices constants) => shared.ReaderCount == 1 && Query.IsKnownEmpty(constants);
+
+    public override bool Accepts(BoundExpression expression) => Query.Accepts(expression);
 
     public override Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
-        query.Narrow(conditions, goal) is { } own && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2) ? own : null;
+        Query.Narrow(conditions, goal) is { } own && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2) ? own : null;
 
-    public override ColumnEstimate? Describe(BoundExpression column) => query.Describe(column);
+    public override ColumnEstimate? Describe(BoundExpression column) => Query.Describe(column);
 }

@@ -191,6 +191,7 @@ internal sealed class AlterRunner(DefinitionContext context)
             return table;
         }
 
+        SizeLimits.CheckColumns(table.Columns.Count(static each => !each.IsHidden) + 1);
         TableBuilder builder = new(context, table.Schema, table.Name, table.Id);
         Column column = builder.BuildColumn(add.Column, table.NextPartId);
         await SchemaFence.RenewSequencesAsync(context).ConfigureAwait(false);

@@ -132,6 +132,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
         string label = parts[^1];
         for (int number = 0; ; number++)
         {
+            Cancellation.ThrowIfCancellationRequested();
             string name = Join(parts, number == 0 ? label : $"{label}{number}");
             if (!taken.Contains(name) && !Catalog.IsTaken(schema, name))
                 return name;

@@ -16,6 +16,7 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
     public Table Add(Table table, ForeignKeyConstraint constraint, string? columnName)
     {
         IReadOnlyList<string> names = constraint.Columns.Count > 0 ? constraint.Columns : [columnName!];
+        SizeLimits.CheckForeignKeyColumns(names.Count);
         int[] columns = [.. names.Select(name => Find(table, name, constraint.Position))];
         Table target = FindTarget(table, constraint);
         int[] targetColumns = FindTargetColumns(target, constraint);

@@ -14,6 +14,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
     {
         Table table = context.CreatePlan().GetTable(create.Table);
         RefuseWhatIsMissing(create);
+        SizeLimits.CheckIndexColumns(create.Items.Count + create.Include.Count);
         if (create.Name is { } given && context.Catalog.IsTaken(table.Schema, given))
         {
             context.Skip(new SqlException(RuntimeState.DuplicateTable, $"relation \"{given}\" already exists"), create.IfNotExists);
@@ -66,6 +67,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
                 $"column \"{twice}\" appears twice in {(key.IsPrimary ? "primary key" : "unique")} constraint", key.Position);
         }
 
+        SizeLimits.CheckIndexColumns(key.Columns.Count + key.Include.Count);
         ConstraintTiming timing = key.IsInitiallyDeferred ? ConstraintTiming.Deferred
             : key.IsDeferrable ? ConstraintTiming.Deferrable : ConstraintTiming.Immediate;
         string[] parts = key.IsPrimary ? [table.Name, "pkey"] : [table.Name, .. key.Columns, .. key.Include, "key"];

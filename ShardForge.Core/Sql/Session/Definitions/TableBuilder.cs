@@ -33,6 +33,7 @@ internal sealed class TableBuilder
 
     public Table Build(CreateTable create)
     {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_context.Cancellation);
         // In the order in which they were written.
         foreach (SyntaxNode part in create.Columns.Concat<SyntaxNode>(create.Likes).OrderBy(static part => part.Position))
         {
@@ -40,6 +41,7 @@ internal sealed class TableBuilder
                 AddLike(like);
             else
                 AddColumn((ColumnDefinition)part);
+            SizeLimits.CheckColumns(_columns.Count);
         }
 
         foreach (ColumnDefinition column in create.Columns)
@@ -259,6 +261,7 @@ internal sealed class TableBuilder
     /// <summary><paramref name="columnName"/>: null: it stands behind the columns.</summary>
     private void AddConstraint(Constraint constraint, string? columnName)
     {
+        Interrupts.Check();
         switch (constraint)
         {
             case KeyConstraint key:

@@ -32,6 +32,7 @@ internal static class TableFromQuery
         QueryPlan query = plan.Queries.Plan(source, outer: null);
         if (create.Columns.Count > query.Columns.Count)
             throw new SqlException(SqlState.SyntaxError, "too many column names were specified", create.Position);
+        SizeLimits.CheckColumns(query.Columns.Count);
         List<Column> columns = [];
         foreach (OutputColumn column in query.Columns)
         {

@@ -70,6 +70,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
 
     private static ViewColumn[] BuildColumns(QueryPlan query, IReadOnlyList<string> names)
     {
+        SizeLimits.CheckColumns(query.Columns.Count);
         if (names.Count > query.Columns.Count)
             throw new SqlException(SqlState.SyntaxError, "CREATE VIEW specifies more column names than columns");
         if (query.Columns.FirstOrDefault(static column => (column.Value.Type.Element ?? column.Value.Type).IsPseudo) is { } pseudo)

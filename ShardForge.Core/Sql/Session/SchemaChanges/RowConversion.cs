@@ -116,6 +116,7 @@ internal sealed class RowConversion : IScanProgram
 
     public void AddEntries(SqlValue[] row, EntryBuffer target)
     {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in Indexes)
         {
             if (EntryOf(Table.Storage, index, row, _run.TransactionId) is { } entry)
@@ -161,6 +162,7 @@ internal sealed class RowConversion : IScanProgram
             RowCount++;
             try
             {
+                using Interrupts.Scope interrupts = Interrupts.Watch(conversion._run.Cancellation);
                 conversion._indexed.Read(key, value, _row);
                 foreach (IndexLayout layout in _layouts)
                 {
@@ -171,6 +173,10 @@ internal sealed class RowConversion : IScanProgram
             catch (SqlException error)
             {
                 Error = error;
+            }
+            catch (OperationCanceledException error)
+            {
+                Error = ErrorTranslation.Translate(error);
             }
         }
 

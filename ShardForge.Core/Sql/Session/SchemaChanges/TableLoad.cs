@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -46,6 +47,7 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
         List<ReadOnlyMemory<byte>> unique = [];
         for (int i = 0; i < rows.Count; i++)
         {
+            using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
             run.InsertedRow = shown[i];
             run.References?.NoteInsert(table, rows[i]);
             for (int at = 0; at < table.Indexes.Count; at++)

@@ -53,6 +53,7 @@ internal static class DefinitionText
     /// <summary><paramref name="text"/>: a condition, or a default as <see cref="ColumnEntry.Default"/> has it.</summary>
     public static string OfExpression(string text, RelationEntry relation, bool isPretty, EvaluationContext context)
     {
+        StackGuard.Check();
         if (SqlParser.ParseExpression(text) is FunctionCall { Name: { Schema: null, Name: List } } list)
         {
             return string.Join(", ",

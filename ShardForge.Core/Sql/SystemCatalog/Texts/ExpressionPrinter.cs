@@ -31,7 +31,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         }
     }
 
-    private string Print(BoundExpression expression) => expression switch
+    private string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         ConstantValue constant => PrintConstant(constant),
         SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step => step.Query.Node is SequenceNode
@@ -73,7 +73,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         expression is FunctionValue { Function.Name: var name } && !char.IsLetter(name[0]) && name[0] != '_' ? name : null;
 
     /// <summary>Nothing that stands beside it can take a part of it away.</summary>
-    private static bool IsClosed(BoundExpression expression) => expression switch
+    private static bool IsClosed(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         DomainValue { DeclaredType.Parent: null } => IsClosed(expression.Operands[0]),
         LogicValue or NotValue or NullTestValue or ArrayComparisonValue => false,

@@ -44,6 +44,7 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
         text.Append('{');
         for (int i = 0; i < array.Lengths[dimension]; i++)
         {
+            Texts.CheckGrowth(text);
             if (i > 0)
                 text.Append(',');
             if (dimension + 1 < array.Lengths.Length)
@@ -67,9 +68,9 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
             return;
         }
 
-        text.Append('"');
-        foreach (char c in element)
-            text.Append(c is '"' or '\\' ? "\\" : "").Append(c);
+        Texts.CheckSize((long)element.Length + element.AsSpan().CountAny('"', '\\'));
+        Interrupts.Spend(element.Length);
+        text.Append('"').Append(element.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal));
         text.Append('"');
     }
 

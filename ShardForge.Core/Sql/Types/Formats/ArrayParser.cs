@@ -90,6 +90,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
 
         do
         {
+            Interrupts.Spend(16);
             if (Accept('{'))
                 ReadLevel(dimension + 1);
             else

@@ -20,6 +20,7 @@ internal class RecordFormat : TypeFormat
                 text.Append(',');
             if (!record.Values[i].IsNull)
                 AppendQuoted(text, record.Types[i].Format.Format(record.Values[i], context));
+            Texts.CheckGrowth(text);
         }
 
         return text.Append(')').ToString();
@@ -34,8 +35,8 @@ internal class RecordFormat : TypeFormat
         }
 
         text.Append('"');
-        foreach (char c in field)
-            text.Append(c is '"' ? "\"" : c is '\\' ? "\\" : "").Append(c);
+        Texts.CheckSize((long)field.Length + field.AsSpan().CountAny('"', '\\'));
+        text.Append(field.Replace("\"", "\"\"", StringComparison.Ordinal).Replace("\\", "\\\\", StringComparison.Ordinal));
         text.Append('"');
     }
 

@@ -1,6 +1,7 @@
 using System.Globalization;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -25,21 +26,28 @@ internal static class ArrayFunctions
     private static bool Contains(SqlType type, SqlArray whole, SqlArray part) =>
         Array.TrueForAll(part.Elements, IsIn(type, whole, part));
 
-    /// <summary>A test for the elements of <paramref name="wanted"/>. If they are many, the other array is sorted first.</summary>
+    /// <summary>A test for the elements of <paramref name="wanted"/>. If they are many, the other array is hashed first.</summary>
     private static Predicate<SqlValue> IsIn(SqlType type, SqlArray whole, SqlArray wanted)
     {
         const int FewMax = 32;
         if (wanted.Elements.Length <= FewMax || !type.Element!.Format.HasOrder)
             return element => IndexOf(type, whole.Elements, element, isNullEqual: false) >= 0;
-        Comparer<SqlValue> order = Comparer<SqlValue>.Create((left, right) => type.Element.Format.Compare(left, right));
-        SqlValue[] sorted = Array.FindAll(whole.Elements, static element => !element.IsNull);
-        Array.Sort(sorted, order);
-        return element => !element.IsNull && Array.BinarySearch(sorted, element, order) >= 0;
+        TypeFormat format = type.Element.Format;
+        HashSet<SqlValue> present = new(whole.Elements.Where(static element => !element.IsNull),
+            EqualityComparer<SqlValue>.Create((left, right) => format.Compare(left, right) == 0, Hash));
+        return element => !element.IsNull && present.Contains(element);
+
+        int Hash(SqlValue element)
+        {
+            Interrupts.Spend(element.HeapBytes + 16L);
+            return format.Hash(element);
+        }
     }
 
     private static int IndexOf(SqlType arrayType, SqlValue[] elements, SqlValue wanted, bool isNullEqual, int first = 0)
     {
         SqlType element = arrayType.Element!;
+        Interrupts.Spend(elements.Length);
         return Array.FindIndex(elements, first, each => each.IsNull || wanted.IsNull
             ? isNullEqual && each.IsNull && wanted.IsNull
             : element.Format.Compare(each, wanted) == 0);
@@ -57,7 +65,7 @@ internal static class ArrayFunctions
             Dimension(arguments, static (array, i) => array.LowerBounds[i] + array.Lengths[i] - 1));
         catalog.Add("cardinality(anyarray) int4", static (arguments, _) => SqlValue.From((long)arguments[0].Array.Elements.Length));
         catalog.Add("array_ndims(anyarray) int4", static (arguments, _) =>
-            arguments[0].Array.Lengths.Length is > 0 and var count ? SqlValue.From((long)count) : SqlValue.Null);
+            arguments[0].Array.Lengths.Length is > 0 and var count ? SqlValue.From(count) : SqlValue.Null);
         catalog.Add("array_dims(anyarray) text", static (arguments, _) =>
         {
             SqlArray array = arguments[0].Array;
@@ -78,27 +86,31 @@ internal static class ArrayFunctions
     private static void AddFill(FunctionCatalog catalog) =>
         catalog.AddBound("array_fill(anyelement, int4[], int4[]?) anyarray", static types => (arguments, _) =>
         {
-            const int DimensionsMax = 6, CharactersPerElement = 8;
+            const int DimensionsMax = 6;
             if (arguments[1].IsNull || (arguments.Length > 2 && arguments[2].IsNull))
                 throw new SqlException(SqlState.NullNotAllowed, "dimension array or low bound array cannot be null");
             SqlValue[] sizes = arguments[1].Array.Elements;
             SqlValue[] bounds = arguments.Length > 2 ? arguments[2].Array.Elements : [.. sizes.Select(static _ => SqlValue.From(1L))];
-            if (Array.Exists(sizes, static size => size.IsNull) || Array.Exists(bounds, static bound => bound.IsNull))
+            if (Array.Exists(sizes, static size => size.IsNull) || Array.Exists(bounds, static each => each.IsNull))
                 throw new SqlException(SqlState.NullNotAllowed, "dimension values cannot be null");
             if (arguments[1].Array.Lengths.Length > 1 || sizes.Length != bounds.Length)
                 throw new SqlException(SqlState.ArraySubscriptError, "wrong number of array subscripts");
             if (sizes.Length > DimensionsMax)
                 throw new SqlException(SqlState.LimitExceeded, "number of array dimensions exceeds the maximum allowed (6)");
             int[] lengths = [.. sizes.Select(static size => (int)size.Integer)];
-            Int128 count = lengths.Aggregate(Int128.One, static (product, length) => product * Math.Max(length, 0));
+            long count = lengths.Aggregate(1L, static (product, length) => Math.Min(product * Math.Max(length, 0), int.MaxValue));
             if (count > 0x7FFFFFF || Array.Exists(lengths, static length => length < 0))
                 throw new SqlException(SqlState.LimitExceeded, "array size exceeds the maximum allowed (134217727)");
-            TextFunctions.CheckSize((long)count * CharactersPerElement);
+            SizeLimits.CheckArray(count);
+            Texts.CheckSize(count * arguments[0].HeapBytes / 8);
+            Interrupts.Spend(count);
             if (count == 0 || lengths.Length == 0)
                 return SqlValue.From(SqlArray.Empty(types[0]));
-            SqlValue[] elements = new SqlValue[(int)count];
+            if (lengths.Zip(bounds).FirstOrDefault(static each => each.First + each.Second.Integer > int.MaxValue) is (> 0, var bound))
+                throw new SqlException(SqlState.LimitExceeded, $"array lower bound is too large: {bound.Integer}");
+            SqlValue[] elements = new SqlValue[count];
             Array.Fill(elements, arguments[0]);
-            return SqlValue.From(new SqlArray(types[0], lengths, [.. bounds.Select(static bound => (int)bound.Integer)], elements));
+            return SqlValue.From(new SqlArray(types[0], lengths, [.. bounds.Select(static each => (int)each.Integer)], elements));
         }, isStrict: false);
 
     // ---- joining
@@ -146,6 +158,7 @@ internal static class ArrayFunctions
             return right;
         if (right.Elements.Length == 0)
             return left;
+        SizeLimits.CheckArray((long)left.Elements.Length + right.Elements.Length);
         int difference = left.Lengths.Length - right.Lengths.Length;
         SqlArray outer = difference >= 0 ? left : right;
         SqlArray inner = difference >= 0 ? right : left;
@@ -244,7 +257,7 @@ internal static class ArrayFunctions
             IEnumerable<string> parts = arguments[0].Array.Elements
                 .Where(element => !element.IsNull || forNull is not null)
                 .Select(element => element.IsNull ? forNull! : types[0].Element!.Format.Format(element, context));
-            return SqlValue.From(string.Join(arguments[1].Text, parts));
+            return SqlValue.From(Texts.Join(arguments[1].Text, parts));
         }, Volatility.Stable, isStrict: false);
         catalog.AddNullable("string_to_array(text, text, text?) text[]", static (arguments, _) => arguments[0].IsNull
             ? SqlValue.Null
@@ -260,7 +273,12 @@ internal static class ArrayFunctions
         string? forNull = arguments.Length > 2 && !arguments[2].IsNull ? arguments[2].Text : null;
         IEnumerable<string> parts = text.Length == 0 ? []
             : arguments[1].IsNull ? text.EnumerateRunes().Select(rune => rune.ToString())
-            : arguments[1].Text.Length == 0 ? [text] : text.Split(arguments[1].Text);
-        return parts.Select(part => part == forNull ? SqlValue.Null : SqlValue.From(part));
+            : arguments[1].Text.Length == 0 ? [text] : Texts.Split(text, arguments[1].Text);
+        return parts.Select((part, index) =>
+        {
+            Interrupts.Spend(16);
+            SizeLimits.CheckArray(index);
+            return part == forNull ? SqlValue.Null : SqlValue.From(part);
+        });
     }
 }

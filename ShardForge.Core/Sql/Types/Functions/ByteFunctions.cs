@@ -47,14 +47,14 @@ internal static class ByteFunctions
     private static void AddParts(FunctionCatalog catalog)
     {
         catalog.AddOperator("||(bytea, bytea) bytea",
-            static (arguments, _) => SqlValue.From((byte[])[.. arguments[0].Bytes, .. arguments[1].Bytes]));
+            static (arguments, _) => SqlValue.From(Concat(arguments[0].Bytes, arguments[1].Bytes)));
         catalog.Add("length(bytea) int4", static (arguments, _) => SqlValue.From((long)arguments[0].Bytes.Length));
         catalog.Add("octet_length(bytea) int4", static (arguments, _) => SqlValue.From((long)arguments[0].Bytes.Length));
         catalog.Add("bit_length(bytea) int4", static (arguments, _) => SqlValue.From(arguments[0].Bytes.Length * 8L));
         catalog.Add("bit_count(bytea) int8",
             static (arguments, _) => SqlValue.From(arguments[0].Bytes.Sum(static each => (long)BitOperations.PopCount(each))));
         catalog.Add("position(bytea, bytea) int4",
-            static (arguments, _) => SqlValue.From(arguments[0].Bytes.AsSpan().IndexOf(arguments[1].Bytes) + 1L));
+            static (arguments, _) => SqlValue.From(Texts.IndexOf<byte>(arguments[0].Bytes, arguments[1].Bytes) + 1L));
         foreach (string name in new[] { "substr", "substring" })
         {
             catalog.Add($"{name}(bytea, int4, int4?) bytea", static (arguments, _) => SqlValue.From(Slice(
@@ -75,8 +75,10 @@ internal static class ByteFunctions
             catalog.Add($"{name}(bytea, bytea) bytea", (arguments, _) =>
             {
                 ReadOnlySpan<byte> left = arguments[0].Bytes;
-                left = atStart ? left.TrimStart(arguments[1].Bytes) : left;
-                return SqlValue.From((atEnd ? left.TrimEnd(arguments[1].Bytes) : left).ToArray());
+                SearchValues<byte> removed = SearchValues.Create(arguments[1].Bytes);
+                if (atStart)
+                    left = left.IndexOfAnyExcept(removed) is >= 0 and int first ? left[first..] : [];
+                return SqlValue.From((atEnd ? left[..(left.LastIndexOfAnyExcept(removed) + 1)] : left).ToArray());
             });
         }
 
@@ -84,6 +86,12 @@ internal static class ByteFunctions
         catalog.AddOperator("!~~(bytea, bytea) bool", static (arguments, _) => SqlValue.From(!IsLike(arguments)));
         catalog.Add("like_escape(bytea, bytea) bytea", static (arguments, _) => SqlValue.From(System.Text.Encoding.Latin1.GetBytes(
             LikePattern.Escape(ToCharacters(arguments[0].Bytes), ToCharacters(arguments[1].Bytes)))));
+    }
+
+    private static byte[] Concat(byte[] left, byte[] right)
+    {
+        Texts.CheckSize(((long)left.Length + right.Length) / 4);
+        return [.. left, .. right];
     }
 
     private static byte[] Slice(byte[] bytes, long start, long length)
@@ -136,7 +144,7 @@ internal static class ByteFunctions
         catalog.Add("encode(bytea, text) text", static (arguments, _) => SqlValue.From(arguments[1].Text.ToLowerInvariant() switch
         {
             "hex" => Convert.ToHexStringLower(arguments[0].Bytes),
-            "base64" => string.Join('\n', Convert.ToBase64String(arguments[0].Bytes).Chunk(76).Select(static line => new string(line))),
+            "base64" => Texts.Join("\n", Convert.ToBase64String(arguments[0].Bytes).Chunk(76).Select(static line => new string(line))),
             "escape" => EscapeBytes(arguments[0].Bytes),
             _ => throw UnknownEncoding(arguments[1].Text),
         }));
@@ -164,6 +172,7 @@ internal static class ByteFunctions
         StringBuilder text = new(bytes.Length);
         foreach (byte each in bytes)
         {
+            Texts.CheckGrowth(text);
             if (each == '\\')
                 text.Append("\\\\");
             else if (each is 0 or >= 0x80)

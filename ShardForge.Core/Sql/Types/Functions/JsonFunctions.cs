@@ -157,7 +157,7 @@ internal static class JsonFunctions
     };
 
     /// <summary>An array may also contain a scalar that stands alone, but only at the top.</summary>
-    private static bool Contains(JsonValue whole, JsonValue part, bool isTop) => (whole, part) switch
+    private static bool Contains(JsonValue whole, JsonValue part, bool isTop) => (StackGuard.Descend(whole), part) switch
     {
         (JsonObject outer, JsonObject inner) => inner.Members.All(member =>
             outer.TryGet(member.Key, out JsonValue? value) && Contains(value, member.Value, isTop: false)),
@@ -240,6 +240,7 @@ internal static class JsonFunctions
     /// <summary>Of type json: the rest of the text stays, without blanks.</summary>
     private static void StripNulls(StringBuilder text, string json)
     {
+        StackGuard.Check();
         if (JsonParser.Split(json) is not { } parts)
         {
             text.Append(json.AsSpan().Trim());
@@ -291,7 +292,7 @@ internal static class JsonFunctions
         return new JsonArray([.. array.Items.Where((_, i) => i != index)]);
     }
 
-    private static JsonValue StripNulls(JsonValue value) => value switch
+    private static JsonValue StripNulls(JsonValue value) => StackGuard.Descend(value) switch
     {
         JsonObject members => new JsonObject(members.Members.Where(member => member.Value.TypeName != "null")
             .Select(member => KeyValuePair.Create(member.Key, StripNulls(member.Value)))),
@@ -301,6 +302,8 @@ internal static class JsonFunctions
 
     private static void WritePretty(StringBuilder text, JsonValue value, int depth)
     {
+        StackGuard.Check();
+        Texts.CheckGrowth(text);
         if (value is not (JsonObject or JsonArray))
         {
             value.Write(text);

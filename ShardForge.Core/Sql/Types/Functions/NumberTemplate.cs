@@ -22,6 +22,7 @@ internal sealed class NumberTemplate
     ];
 
     private readonly List<string> _pieces = [];
+    private readonly HashSet<string> _seen = new(StringComparer.Ordinal);
     private readonly bool _isUnpadded;
     private readonly int _wholePlaces;
     private readonly int _shift;                    // digits behind V: the number is multiplied by ten as often
@@ -36,11 +37,13 @@ internal sealed class NumberTemplate
         bool isBehindShift = false;
         for (int at = 0; at < template.Length;)
         {
+            Interrupts.Check();
             string piece = template[at] == '"' ? Quoted(template, at)
                 : template.AsSpan(at).StartsWith(EscapedQuote) ? EscapedQuote : Find(template.AsSpan(at)) ?? template[at].ToString();
             at += piece.Length;
             if (DescribeClash(piece, isBehindPoint) is { } clash)
                 throw new SqlException(SqlState.SyntaxError, clash);
+            _seen.Add(piece);
             _isUnpadded |= piece == "FM";
             isBehindPoint |= piece is "." or "D";
             isBehindShift |= piece == "V";
@@ -84,8 +87,8 @@ internal sealed class NumberTemplate
             _ => [],
         };
         string? rival = piece == "EEEE" && _isUnpadded ? "FM" : piece == "V" && isBehindPoint ? "."
-            : s_pieces.Contains(piece, StringComparer.OrdinalIgnoreCase) && _pieces.Contains("EEEE")
-                ? "EEEE" : Array.Find(rivals, _pieces.Contains);
+            : s_pieces.Contains(piece, StringComparer.OrdinalIgnoreCase) && _seen.Contains("EEEE")
+                ? "EEEE" : Array.Find(rivals, _seen.Contains);
         return rival is null ? null : $"cannot use \"{piece}\" after \"{rival}\"";
     }
 

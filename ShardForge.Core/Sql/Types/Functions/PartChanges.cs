@@ -69,6 +69,7 @@ internal static class PartChanges
     /// <summary>What is missing on the way is created: an array for a number, else an object.</summary>
     private static JsonValue SetJson(JsonValue? old, string[] path, JsonValue value)
     {
+        StackGuard.Check();
         if (path is not [var key, .. var rest])
             return value;
         bool isNumber = int.TryParse(key, CultureInfo.InvariantCulture, out int index);

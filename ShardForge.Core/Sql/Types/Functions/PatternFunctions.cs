@@ -150,7 +150,7 @@ internal static class PatternFunctions
             if (++count < number)
                 continue;
             match.Fill(arguments[2].Text, result.Append(text, copied, match.Start - copied));
-            TextFunctions.CheckSize(result.Length);
+            Texts.CheckSize(result.Length);
             copied = match.End;
             if (count == number)
                 break;

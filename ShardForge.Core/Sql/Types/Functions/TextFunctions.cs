@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using System.Text;
 using ShardForge.Sql.Language;
@@ -8,8 +9,6 @@ namespace ShardForge.Sql.Types.Functions;
 /// <summary>Chapter 9.4 of PostgreSQL's manual: strings. Characters are code points, counted from 1.</summary>
 internal static class TextFunctions
 {
-    private const int LengthMax = 0x3FFFFFFF;
-
     public static void AddTo(FunctionCatalog catalog)
     {
         AddConcatenation(catalog);
@@ -32,17 +31,17 @@ internal static class TextFunctions
 
     private static void AddConcatenation(FunctionCatalog catalog)
     {
-        catalog.AddOperator("||(text, text) text", static (arguments, _) => SqlValue.From(arguments[0].Text + arguments[1].Text));
+        catalog.AddOperator("||(text, text) text", static (arguments, _) => SqlValue.From(Texts.Concat(arguments[0].Text, arguments[1].Text)));
         catalog.AddBoundOperator("||(text, anynonarray) text", static types =>
             (arguments, context) => SqlValue.From(arguments[0].Text + CastToText(types[1], arguments[1], context)), Volatility.Stable);
         catalog.AddBoundOperator("||(anynonarray, text) text", static types =>
             (arguments, context) => SqlValue.From(CastToText(types[0], arguments[0], context) + arguments[1].Text), Volatility.Stable);
         catalog.AddBound("concat(variadic any) text", static types =>
             (arguments, context) =>
-                SqlValue.From(string.Concat(Present(types, arguments, 0, context))), Volatility.Stable, isStrict: false);
+                SqlValue.From(Texts.Join("", Present(types, arguments, 0, context))), Volatility.Stable, isStrict: false);
         catalog.AddBound("concat_ws(text, variadic any) text", static types => (arguments, context) => arguments[0].IsNull
             ? SqlValue.Null
-            : SqlValue.From(string.Join(arguments[0].Text, Present(types, arguments, 1, context))), Volatility.Stable, isStrict: false);
+            : SqlValue.From(Texts.Join(arguments[0].Text, Present(types, arguments, 1, context))), Volatility.Stable, isStrict: false);
         catalog.AddBound("format(text, variadic any) text", static types =>
             (arguments, context) => arguments[0].IsNull ? SqlValue.Null : SqlValue.From(TextTemplate.Fill(types, arguments, context)),
             Volatility.Stable, isStrict: false);
@@ -92,7 +91,7 @@ internal static class TextFunctions
 
     private static int Position(string text, string part)
     {
-        int index = text.IndexOf(part, StringComparison.Ordinal);
+        int index = Texts.IndexOf(text.AsSpan(), part.AsSpan());
         return index < 0 ? 0 : Texts.CountCharacters(text.AsSpan(0, index)) + 1;
     }
 
@@ -135,9 +134,8 @@ internal static class TextFunctions
     {
         if (number == 0)
             throw new SqlException(SqlState.InvalidParameterValue, "field position must not be zero");
-        string[] parts = separator.Length == 0 || text.Length == 0 ? [text] : text.Split(separator);
-        long index = number > 0 ? number - 1 : parts.Length + number;
-        return index >= 0 && index < parts.Length ? parts[index] : "";
+        IEnumerable<string> parts = separator.Length == 0 ? [text] : Texts.Split(text, separator);
+        return parts.ElementAtOrDefault((int)(number > 0 ? number - 1 : parts.Count() + number)) ?? "";
     }
 
     private static string Overlay(string text, string replacement, long start, long length)
@@ -170,14 +168,18 @@ internal static class TextFunctions
     private static string Trim(string text, string characters, bool atStart, bool atEnd)
     {
         HashSet<Rune> removed = [.. characters.EnumerateRunes()];
-        List<Rune> runes = [.. text.EnumerateRunes()];
-        int start = 0;
-        int end = runes.Count;
-        while (atStart && start < end && removed.Contains(runes[start]))
-            start++;
-        while (atEnd && end > start && removed.Contains(runes[end - 1]))
-            end--;
-        return start == 0 && end == runes.Count ? text : string.Concat(runes.GetRange(start, end - start));
+        ReadOnlySpan<char> rest = text;
+        while (atStart && Rune.DecodeFromUtf16(rest, out Rune first, out int length) == OperationStatus.Done && IsRemoved(first))
+            rest = rest[length..];
+        while (atEnd && Rune.DecodeLastFromUtf16(rest, out Rune last, out int length) == OperationStatus.Done && IsRemoved(last))
+            rest = rest[..^length];
+        return rest.Length == text.Length ? text : rest.ToString();
+
+        bool IsRemoved(Rune rune)
+        {
+            Interrupts.Spend(4);
+            return removed.Contains(rune);
+        }
     }
 
     /// <summary>Cuts what is too long, at its end in both cases.</summary>
@@ -186,19 +188,13 @@ internal static class TextFunctions
         string text = arguments[0].Text;
         string filler = arguments.Length > 2 ? arguments[2].Text : " ";
         long wanted = Math.Max(arguments[1].Integer, 0);
-        CheckSize(wanted);
+        Texts.CheckSize(wanted);
         int missing = (int)wanted - Texts.CountCharacters(text);
         if (missing <= 0 || filler.Length == 0)
             return Left(text, wanted);
         int count = Texts.CountCharacters(filler);
-        string padding = Left(string.Concat(Enumerable.Repeat(filler, (missing / count) + 1)), missing);
+        string padding = Left(Texts.Repeat(filler, missing / count) + filler, missing);
         return atStart ? padding + text : text + padding;
-    }
-
-    public static void CheckSize(long length)
-    {
-        if (length > LengthMax / 4)
-            throw new SqlException(SqlState.LimitExceeded, "requested length too large");
     }
 
     // ---- single characters
@@ -230,16 +226,12 @@ internal static class TextFunctions
         Add(catalog, "lower(text) text", static text => text.ToLowerInvariant());
         Add(catalog, "upper(text) text", static text => text.ToUpperInvariant());
         Add(catalog, "initcap(text) text", Capitalize);
-        Add(catalog, "reverse(text) text", static text => string.Concat(text.EnumerateRunes().Reverse()));
-        catalog.Add("repeat(text, int4) text", static (arguments, _) =>
-        {
-            long count = Math.Max(arguments[1].Integer, 0);
-            CheckSize(count * arguments[0].Text.Length);
-            return SqlValue.From(new StringBuilder().Insert(0, arguments[0].Text, (int)count).ToString());
-        });
+        Add(catalog, "reverse(text) text", Reverse);
+        catalog.Add("repeat(text, int4) text",
+            static (arguments, _) => SqlValue.From(Texts.Repeat(arguments[0].Text, Math.Max(arguments[1].Integer, 0))));
         catalog.Add("replace(text, text, text) text", static (arguments, _) => SqlValue.From(arguments[1].Text.Length == 0
             ? arguments[0].Text
-            : arguments[0].Text.Replace(arguments[1].Text, arguments[2].Text, StringComparison.Ordinal)));
+            : Texts.Join(arguments[2].Text, Texts.Split(arguments[0].Text, arguments[1].Text))));
         catalog.Add("translate(text, text, text) text", static (arguments, _) =>
             SqlValue.From(Translate(arguments[0].Text, arguments[1].Text, arguments[2].Text)));
         catalog.Add("normalize(text, text?) text", static (arguments, _) =>
@@ -277,6 +269,16 @@ internal static class TextFunctions
         return result.ToString();
     }
 
+    private static string Reverse(string text) => string.Create(text.Length, text, static (result, text) =>
+    {
+        int end = result.Length;
+        foreach (Rune rune in text.EnumerateRunes())
+        {
+            Interrupts.Spend(4);
+            rune.EncodeToUtf16(result[(end -= rune.Utf16SequenceLength)..]);
+        }
+    });
+
     /// <summary>Characters without a counterpart vanish.</summary>
     private static string Translate(string text, string from, string to)
     {
@@ -287,6 +289,7 @@ internal static class TextFunctions
         StringBuilder result = new(text.Length);
         foreach (Rune rune in text.EnumerateRunes())
         {
+            Interrupts.Spend(4);
             if (!places.TryGetValue(rune, out int index))
                 result.Append(rune);
             else if (index < replacements.Length)

@@ -14,6 +14,7 @@ internal static class TextTemplate
         int next = 1;
         for (int at = 0; at < template.Length; at++)
         {
+            Texts.CheckGrowth(result);
             if (template[at] != '%')
             {
                 result.Append(template[at]);
@@ -39,6 +40,10 @@ internal static class TextTemplate
             if (index >= arguments.Length)
                 throw new SqlException(SqlState.InvalidParameterValue, "too few arguments for format()");
             string value = Convert(template[at], types[index], arguments[index], context);
+            if (width == int.MinValue)
+                throw new SqlException(SqlState.NumberOutOfRange, "number is out of range");
+            Texts.CheckSize(Math.Abs(width));
+            Interrupts.Spend(Math.Abs(width));
             result.Append(isLeft || width < 0 ? value.PadRight(Math.Abs(width)) : value.PadLeft(width));
             next = index + 1;
         }

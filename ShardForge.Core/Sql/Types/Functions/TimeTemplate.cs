@@ -51,6 +51,7 @@ internal static class TimeTemplate
         bool isUnpadded = false, isTranslated = false;
         for (int at = 0; at < template.Length;)
         {
+            Interrupts.Check();
             ReadOnlySpan<char> rest = template.AsSpan(at);
             if (rest.StartsWith("FM", StringComparison.OrdinalIgnoreCase) || rest.StartsWith("FX")
                 || rest is ['T', 'M', ..] or ['t', 'm', ..])
@@ -118,6 +119,7 @@ internal static class TimeTemplate
         StringBuilder text = new(template.Length + 16);
         foreach (Piece piece in Split(template))
         {
+            Interrupts.Check();
             if (piece.Name.Length == 0)
             {
                 text.Append(piece.Literal);
@@ -137,6 +139,7 @@ internal static class TimeTemplate
         StringBuilder text = new(template.Length + 16);
         foreach (Piece piece in Split(template))
         {
+            Interrupts.Check();
             if (piece.Name.Length == 0)
             {
                 text.Append(piece.Literal);

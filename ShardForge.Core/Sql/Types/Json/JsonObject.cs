@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Text;
+using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Json;
 
@@ -19,7 +20,7 @@ internal sealed class JsonObject : JsonValue
         KeyValuePair<string, JsonValue>[] all = [.. members];
         if (!AreAscending(all))
             all = Sort(all);
-        _parts = new(all, DepthAround(all.Select(static member => member.Value)));
+        _parts = new(all, MeasureAround(all.Select(static member => member.Value)));
     }
 
     /// <summary>See <see cref="JsonValue.OfOwnText"/>.</summary>
@@ -32,7 +33,7 @@ internal sealed class JsonObject : JsonValue
 
     public int Count => Parsed.Members.Length;
 
-    protected override int Depth => Parsed.Depth;
+    protected override Extent Measured => Parsed.Measured;
 
     private Parts Parsed => _parts ??= ((JsonObject)JsonParser.Parse(_text!)).Parsed;
 
@@ -57,6 +58,7 @@ internal sealed class JsonObject : JsonValue
 
     protected override int CompareSame(JsonValue other)
     {
+        StackGuard.Check();
         KeyValuePair<string, JsonValue>[] first = Parsed.Members, second = ((JsonObject)other).Parsed.Members;
         int order = first.Length.CompareTo(second.Length);
         for (int i = 0; order == 0 && i < first.Length; i++)
@@ -77,6 +79,7 @@ internal sealed class JsonObject : JsonValue
             return;
         }
 
+        StackGuard.Check();
         text.Append('{');
         bool isFirst = true;
         foreach ((string key, JsonValue value) in Parsed.Members)
@@ -87,6 +90,7 @@ internal sealed class JsonObject : JsonValue
             JsonString.WriteQuoted(text, key);
             text.Append(": ");
             value.Write(text);
+            Texts.CheckGrowth(text);
         }
 
         text.Append('}');
@@ -110,7 +114,7 @@ internal sealed class JsonObject : JsonValue
         return [.. members.Where((member, i) => i + 1 == members.Length || members[i + 1].Key != member.Key)];
     }
 
-    private sealed record Parts(KeyValuePair<string, JsonValue>[] Members, int Depth);
+    private sealed record Parts(KeyValuePair<string, JsonValue>[] Members, Extent Measured);
 
     /// <summary>Of a key among others.</summary>
     private readonly struct Place(string key) : IComparable<KeyValuePair<string, JsonValue>>

@@ -67,6 +67,7 @@ internal ref struct JsonParser
 
     private JsonValue ReadValue()
     {
+        StackGuard.Check();
         SkipBlanks();
         if (_at == _text.Length)
             throw Ended();

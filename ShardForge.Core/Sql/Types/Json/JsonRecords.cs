@@ -56,6 +56,7 @@ internal static class JsonRecords
     private static SqlValue[] ReadRow(string json, string fault, IReadOnlyList<TypeField> columns, EvaluationContext context,
         SqlValue initial)
     {
+        StackGuard.Check();
         if (json.AsSpan().TrimStart()[0] != '{')
             throw new SqlException(SqlState.InvalidParameterValue, fault);
         List<(string? Key, string Text)> members = JsonParser.Split(json)!;
@@ -103,6 +104,7 @@ internal static class JsonRecords
     private static void Collect(JsonValue value, int depth, SqlType element, List<int> lengths, List<SqlValue> elements,
         EvaluationContext context)
     {
+        StackGuard.Check();
         // The first element decides how many dimensions there are; what is deeper than that is an element itself.
         if (value is not JsonArray array || (depth == lengths.Count && elements.Count > 0))
         {

@@ -9,6 +9,8 @@ namespace ShardForge.Sql.Types.Json;
 /// elements is greater.</remarks>
 internal abstract class JsonValue : IComparable<JsonValue>
 {
+    private const int BytesMax = 0x0FFFFFFF;
+
     public static JsonValue Null { get; } = new JsonNull();
 
     public static JsonValue True { get; } = new JsonBoolean(true);
@@ -27,15 +29,18 @@ internal abstract class JsonValue : IComparable<JsonValue>
 
     public abstract void Write(StringBuilder text);
 
-    protected virtual int Depth => 0;
+    protected virtual Extent Measured => new(Depth: 0, Bytes: 4);
 
     /// <summary>Of an array or object. No function may build a value that could be stored, and then not be parsed again.</summary>
-    protected static int DepthAround(IEnumerable<JsonValue> parts)
+    /// <remarks>Parts are shared, so 40 calls of <c>jsonb_build_array(j, j)</c> cost no memory but describe a terabyte.</remarks>
+    protected static Extent MeasureAround(IEnumerable<JsonValue> parts)
     {
-        int deepest = 0;
+        (int deepest, long bytes) = (0, 4);
         foreach (JsonValue part in parts)
-            deepest = Math.Max(deepest, part.Depth);
-        return deepest < JsonParser.DepthMax - 1 ? deepest + 1 : throw StackGuard.TooDeep();
+            (deepest, bytes) = (Math.Max(deepest, part.Measured.Depth), bytes + part.Measured.Bytes);
+        if (bytes > BytesMax)
+            throw new SqlException(SqlState.LimitExceeded, $"total size of jsonb elements exceeds the maximum of {BytesMax} bytes");
+        return deepest < JsonParser.DepthMax - 1 ? new Extent(deepest + 1, (int)bytes) : throw StackGuard.TooDeep();
     }
 
     /// <summary>The member of an object, or the element of an array, counted from 0 or from its end.</summary>
@@ -60,6 +65,9 @@ internal abstract class JsonValue : IComparable<JsonValue>
 
     public override int GetHashCode() => ToString().GetHashCode(StringComparison.Ordinal);
 
+    /// <summary>How deeply a value is nested, and about how many bytes it has when it is written out.</summary>
+    protected readonly record struct Extent(int Depth, int Bytes);
+
     private sealed class JsonNull : JsonValue
     {
         public override string TypeName => "null";
@@ -80,6 +88,8 @@ internal sealed class JsonString(string value) : JsonValue
 
     protected override int Rank => 1;
 
+    protected override Extent Measured => new(Depth: 0, Bytes: 4 + Value.Length);
+
     protected override int CompareSame(JsonValue other) => Texts.Compare(Value, ((JsonString)other).Value);
 
     public override void Write(StringBuilder text) => WriteQuoted(text, Value);
@@ -89,6 +99,7 @@ internal sealed class JsonString(string value) : JsonValue
         text.Append('"');
         foreach (char c in value)
         {
+            Interrupts.Spend(1);
             _ = c switch
             {
                 '"' => text.Append("\\\""),
@@ -137,7 +148,7 @@ internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
 {
     public IReadOnlyList<JsonValue> Items { get; } = items;
 
-    protected override int Depth { get; } = DepthAround(items);
+    protected override Extent Measured { get; } = MeasureAround(items);
 
     /// <summary>Below 0: from the end.</summary>
     public JsonValue? ElementAt(long index)
@@ -152,7 +163,7 @@ internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
 
     protected override int CompareSame(JsonValue other)
     {
-        IReadOnlyList<JsonValue> others = ((JsonArray)other).Items;
+        IReadOnlyList<JsonValue> others = ((JsonArray)StackGuard.Descend(other)).Items;
         int order = Items.Count.CompareTo(others.Count);
         for (int i = 0; order == 0 && i < Items.Count; i++)
             order = Items[i].CompareTo(others[i]);
@@ -161,12 +172,14 @@ internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
 
     public override void Write(StringBuilder text)
     {
+        StackGuard.Check();
         text.Append('[');
         for (int i = 0; i < Items.Count; i++)
         {
             if (i > 0)
                 text.Append(", ");
             Items[i].Write(text);
+            Texts.CheckGrowth(text);
         }
 
         text.Append(']');

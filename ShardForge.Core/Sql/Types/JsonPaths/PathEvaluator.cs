@@ -25,7 +25,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     /// <exception cref="SqlException">The path does not fit the value.</exception>
     public IEnumerable<JsonValue> Run() => Stream(path.Body);
 
-    private IEnumerable<JsonValue> Stream(PathNode node) => node switch
+    private IEnumerable<JsonValue> Stream(PathNode node) => StackGuard.Descend(node) switch
     {
         PathSign sign => EvaluateOpened(sign.Operand).Select(item => PathItems.Sign(sign.Operator, item)),
         PathStep step => Stream(step.Source).SelectMany(item => Open(step, item)).SelectMany(item =>
@@ -40,6 +40,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
 
     private List<JsonValue> Evaluate(PathNode node)
     {
+        StackGuard.Check();
         switch (node)
         {
             case PathLiteral literal:
@@ -77,7 +78,8 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         return found;
     }
 
-    private static bool HasDescendants(PathNode node) => node is DescendantsStep || (node is PathStep step && HasDescendants(step.Source));
+    private static bool HasDescendants(PathNode node) =>
+        StackGuard.Descend(node) is DescendantsStep || (node is PathStep step && HasDescendants(step.Source));
 
     /// <summary>Values in arrays count one by one; lax only.</summary>
     private List<JsonValue> EvaluateOpened(PathNode node) =>
@@ -179,6 +181,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
 
     private static void TakeDescendants(DescendantsStep step, JsonValue item, int level, List<JsonValue> found)
     {
+        StackGuard.Check();
         IEnumerable<JsonValue> parts = item switch
         {
             JsonArray array => array.Items,
@@ -200,6 +203,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     /// <returns>Null: unknown.</returns>
     private bool? Test(PathPredicate predicate)
     {
+        StackGuard.Check();
         switch (predicate)
         {
             case PathLogic logic:

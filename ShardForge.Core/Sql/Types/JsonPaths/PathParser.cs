@@ -98,6 +98,7 @@ internal sealed class PathParser
 
     private PathNode ReadTest()
     {
+        StackGuard.Check();
         if (Accept("!"))
         {
             PathNode operand = Next.Is("exists") ? ReadTest() : ReadInBrackets();
@@ -188,6 +189,7 @@ internal sealed class PathParser
 
     private PathNode ReadSigned()
     {
+        StackGuard.Check();
         if (Next.Kind != PathTokenKind.Symbol || Next.Text is not ("+" or "-"))
             return ReadSteps(ReadPrimary());
         char sign = Next.Text[0];

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.JsonPaths;
@@ -27,6 +28,7 @@ internal static class PathText
 
     private static void Write(StringBuilder text, PathNode node, bool isInBrackets)
     {
+        StackGuard.Check();
         switch (node)
         {
             case PathLiteral literal:

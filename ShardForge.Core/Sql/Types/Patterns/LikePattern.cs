@@ -39,6 +39,7 @@ internal static class LikePattern
             }
             else if (retryPattern >= 0)
             {
+                Interrupts.Spend(next - retryPattern + 1);
                 next = retryPattern;
                 at = ++retryText;
             }

@@ -16,6 +16,7 @@ internal sealed record PatternMatch(string Text, (int Start, int End)?[] Groups)
     {
         for (int i = 0; i < replacement.Length; i++)
         {
+            Texts.CheckGrowth(target);
             if (replacement.AsSpan(i) is not ['\\', '\\' or '&' or (>= '1' and <= '9'), ..])
                 target.Append(replacement[i]);
             else if (replacement[++i] is var sign)

@@ -31,7 +31,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     public async ValueTask ParseAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
-        PreparedStatement query = ReadQuery(message);
+        PreparedStatement query = ReadQuery(message, cancellationToken);
         CheckTransaction(query);
 
         // Else the next step finds what is wrong with it.
@@ -44,7 +44,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         Writer.Write('1');
     }
 
-    private PreparedStatement ReadQuery(ReadOnlyMemory<byte> message)
+    private PreparedStatement ReadQuery(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
         MessageBody body = new(message);
         string name = body.ReadText();
@@ -66,7 +66,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         }
 
         body.CheckEnd();
-        PreparedText prepared = session.Engine.Statements.Get(text, parameterNames: null);
+        PreparedText prepared = session.Engine.Statements.Get(text, parameterNames: null, cancellationToken);
         return prepared.Statements.Count <= 1
             ? new PreparedStatement(name, text, prepared, types)
             : throw new SqlException(SqlState.SyntaxError, "cannot insert multiple commands into a prepared statement");
