@@ -57,11 +57,12 @@ internal sealed class PostgresServer : IDisposable
             ? new PostgresServer(Path.Combine(newest, "bin"), tellsDetails) : null;
     }
 
+    public string ConnectionString => $"Host=127.0.0.1;Port={_port};Username=shardforge;Database=postgres;Pooling=false;Options=-c jit=off";
+
     /// <summary>For long runs: one round trip a statement, where psql takes three.</summary>
     public Npgsql.NpgsqlConnection Connect()
     {
-        Npgsql.NpgsqlConnection connection =
-            new($"Host=127.0.0.1;Port={_port};Username=shardforge;Database=postgres;Pooling=false;Options=-c jit=off");
+        Npgsql.NpgsqlConnection connection = new(ConnectionString);
         connection.Open();
         return connection;
     }
