@@ -37,6 +37,9 @@ internal enum PeerService : ushort
 
     /// <summary>An advisory lock was granted to a session that waits for it.</summary>
     AdvisoryGrants = 13,
+
+    /// <summary>The next numbers of a sequence, and how far a node has got in its block.</summary>
+    SequenceNumbers = 14,
 }
 
 /// <summary>What goes first when several things wait for one link. A lower one still gets a turn now and then.</summary>

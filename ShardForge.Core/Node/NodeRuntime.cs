@@ -253,7 +253,6 @@ internal sealed class NodeRuntime
             },
         };
         _core.Network.Register(PeerService.SqlClients, peers);
-        _core.Network.Register(PeerService.Sequences, Sql.Sequences);
     }
 
     private Deadline StartCall(TimeSpan limit, TimeSpan longest, CancellationToken cancellationToken) =>
@@ -373,6 +372,8 @@ internal sealed class NodeRuntime
             using CancellationTokenSource leaseLimit = new(s_drainLimit);
             await Sql.Leases.GiveUpAsync(leaseLimit.Token).ConfigureAwait(false);
             await HandOverAsync().ConfigureAwait(false);
+            using CancellationTokenSource sequenceLimit = new(s_drainLimit);
+            await Sql.Sequences.Server.GiveBackAsync(sequenceLimit.Token).ConfigureAwait(false);
         }
 
         await _core.EndStepAsync("administration", _administration.DisposeAsync).ConfigureAwait(false);

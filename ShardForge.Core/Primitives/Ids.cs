@@ -57,4 +57,11 @@ internal readonly record struct OperationId(ulong High, ulong Low)
     public const int Bytes = 16;
     public bool IsNone => High == 0 && Low == 0;
     public override string ToString() => $"{High:x16}{Low:x16}";
+
+    public Guid ToGuid()
+    {
+        Span<byte> bytes = stackalloc byte[Bytes];
+        System.Buffers.Binary.BinaryPrimitives.WriteUInt128BigEndian(bytes, new UInt128(High, Low));
+        return new Guid(bytes, bigEndian: true);
+    }
 }

@@ -234,7 +234,7 @@ internal sealed class CatalogReader
 
     private static int[] Numbers(SqlValue array) => [.. array.Array.Elements.Select(static element => (int)element.Integer)];
 
-    private static Sequence ToSequence(SqlValue[] row) => new()
+    public static Sequence ToSequence(SqlValue[] row) => new()
     {
         Id = row[0].Integer,
         Schema = row[1].Text,

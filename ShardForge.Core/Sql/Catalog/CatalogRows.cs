@@ -60,6 +60,8 @@ internal static class CatalogRows
     private static IEnumerable<SqlValue> ToNumbers(IndexColumn column) =>
         [SqlValue.From((long)column.ColumnId), SqlValue.From((column.IsDescending ? 1L : 0) + (column.IsNullsFirst ? 2 : 0))];
 
+    public static byte[] KeyOfSequence(long id) => SystemTables.Sequences.Storage.KeyOf([SqlValue.From(id)]);
+
     public static StoredEntry Of(Sequence sequence) => Row(
         SystemTables.Sequences, SqlValue.From(sequence.Id), Text(sequence.Schema), Text(sequence.Name), SqlValue.From(sequence.Start),
         SqlValue.From(sequence.Increment), SqlValue.From(sequence.Min), SqlValue.From(sequence.Max), SqlValue.From(sequence.IsCycle),

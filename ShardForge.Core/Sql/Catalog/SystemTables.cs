@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Catalog;
 /// 7 sequences     (id)              schema, name, start, increment, min, max, cycle, owner, state
 /// 8 references    (table, id)       name, columns, target, target columns, flags, actions, oid
 /// 9 views         (id)              schema, name, query, columns, sources, their columns, options, flags
-/// 20 sequence values (state)        last, is called
+/// 20 sequence values (state)        last, is called, node, reservation
 /// 21 epochs       (table, part)     see TableEpoch
 /// 22 dropped      (prefix of keys)  see DroppedRows
 /// 23 to 25        schema changes    see StorageIds, JobRows
@@ -75,8 +75,9 @@ internal static class SystemTables
         ("reads", StoredLists.ListOf(SqlTypes.Int8, SqlTypes.Int4, SqlTypes.Text, SqlTypes.Boolean)), ("options", SqlTypes.Text.Array),
         ("is_materialized", SqlTypes.Boolean), ("is_populated", SqlTypes.Boolean));
 
-    public static readonly Table SequenceValues =
-        Define(20, "sequence_values", 1, ("id", SqlTypes.Int8), ("last", SqlTypes.Int8), ("is_called", SqlTypes.Boolean));
+    public static readonly Table SequenceValues = Define(
+        20, "sequence_values", 1, ("id", SqlTypes.Int8), ("last", SqlTypes.Int8), ("is_called", SqlTypes.Boolean), ("node", SqlTypes.Text),
+        ("reservation", SqlTypes.Uuid));
 
     /// <summary>Those that make a <see cref="CatalogImage"/>.</summary>
     public static IReadOnlyList<Table> All { get; } =

@@ -17,6 +17,9 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
 
     public int IsCalledSlot { get; init; }
 
+    /// <summary>The oid of the sequence if this is <c>nextval</c> of a constant, and otherwise null.</summary>
+    public uint? NextOf => function == "nextval" && arguments is [ConstantValue { Value.IsNull: false } oid] ? (uint)oid.Value.Integer : null;
+
     public override string Describe() => function;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -45,7 +48,7 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
             case "currval" or "lastval":
                 return SqlValue.From(session.Sequences.GetCurrent(sequence));
             default:
-                SequenceState state = await session.Engine.Sequences.ReadAsync(sequence!, run.Cancellation).ConfigureAwait(false);
+                SequenceState state = await session.Sequences.ReadAsync(sequence!, run.Cancellation).ConfigureAwait(false);
                 if (function == State)
                     row[IsCalledSlot] = SqlValue.From(state.IsCalled);
                 return function == State || state.IsCalled ? SqlValue.From(state.Last) : SqlValue.Null;

@@ -157,6 +157,13 @@ internal sealed class StatementRun : IAsyncDisposable
 /// <summary>Gives numbers that no rollback takes back.</summary>
 internal interface ISequences
 {
+    bool IsInBatch { get; }
+
+    /// <summary>Announces calls for the sequence with that oid, until <see cref="EndBatch"/>. See <see cref="SequenceBatch"/>.</summary>
+    void Expect(uint sequence, long calls);
+
+    void EndBatch();
+
     ValueTask<long> NextAsync(Catalog.Sequence sequence, CancellationToken cancellationToken);
 
     /// <summary>What the session got last of the sequence, or of any; null: any.</summary>

@@ -15,6 +15,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
 
     // A reader that stops early must not have caused calls for rows that it never sees, as with a lock in WHERE under a LIMIT.
     private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node is SessionCallNode);
+    private readonly uint[] _nextValues = SequenceBatch.FindCalls(queries);
 
     public override IReadOnlyList<PlanNode> Inputs => [input, .. queries.Select(static query => query.Query.Node)];
 
@@ -39,19 +40,22 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         long rowCount = 0;
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
-            foreach (SqlValue[] row in rows)
+            using (new SequenceBatch(run, _nextValues, rows.Count))
             {
-                await run.YieldIfDue();
-                if (++rowCount == RowsBeforeKeeping)
-                    known = Array.ConvertAll(Places, places => places is null ? null : new KnownResults(places, queries.Count));
-                for (int i = 0; i < queries.Count; i++)
+                foreach (SqlValue[] row in rows)
                 {
-                    if (FilterNode.Holds(queries[i].Guards, row, run))
-                        row[queries[i].Slot] = await EvaluateAsync(queries[i], known?[i], row, run).ConfigureAwait(false);
-                }
+                    await run.YieldIfDue();
+                    if (++rowCount == RowsBeforeKeeping)
+                        known = Array.ConvertAll(Places, places => places is null ? null : new KnownResults(places, queries.Count));
+                    for (int i = 0; i < queries.Count; i++)
+                    {
+                        if (FilterNode.Holds(queries[i].Guards, row, run))
+                            row[queries[i].Slot] = await EvaluateAsync(queries[i], known?[i], row, run).ConfigureAwait(false);
+                    }
 
-                if (_isRowByRow)
-                    yield return [row];
+                    if (_isRowByRow)
+                        yield return [row];
+                }
             }
 
             if (!_isRowByRow)

@@ -45,6 +45,9 @@ internal sealed class InsertPlanner(PlanContext plan)
                 values[i] = _changes.BindAnyDefault(table.Columns[i], defaults);
         }
 
+        // Such a default also has to run before the next row of a VALUES list takes its number.
+        if (defaults.Subqueries.Count > 0 && source is NumberedValuesNode numbered)
+            source = numbered.Inputs[0];
         (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
@@ -150,6 +153,7 @@ internal sealed class InsertPlanner(PlanContext plan)
 
         BoundExpression[][] rows = new BoundExpression[body.Rows.Count][];
         PlanNode?[] inner = new PlanNode?[rows.Length];
+        List<Subquery> steps = [];
         for (int r = 0; r < rows.Length; r++)
         {
             IReadOnlyList<Expression> given = body.Rows[r];
@@ -159,12 +163,15 @@ internal sealed class InsertPlanner(PlanContext plan)
             rows[r] = new BoundExpression[count];
             for (int i = 0; i < count; i++)
                 rows[r][i] = parts?[i] ?? BindValue(table.Columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
+            steps.AddRange(scope.Subqueries);
             if (scope.Subqueries.Count > 0)
                 inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
         }
 
-        return Array.TrueForAll(inner, static node => node is null) ? new ValuesNode(rows, slots)
-            : new AppendNode([.. rows.Select((row, r) => new ProjectNode(inner[r] ?? new SingleRowNode(), row, slots))]);
+        if (steps.Count == 0)
+            return new ValuesNode(rows, slots);
+        AppendNode list = new([.. rows.Select((row, r) => new ProjectNode(inner[r] ?? new SingleRowNode(), row, slots))]);
+        return SequenceBatch.FindCalls(steps) is { Length: > 1 } calls ? new NumberedValuesNode(list, calls) : list;
     }
 
     private Func<int, BoundExpression> BinderOf(IReadOnlyList<Expression> row, Scope scope) => i => row[i] is DefaultValue

@@ -25,7 +25,8 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(
         State.NodesBut(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
 
-    private async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
+    /// <returns>Null if the node did not answer in time.</returns>
+    public async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
     {
         try
         {

@@ -6,6 +6,7 @@ using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Leases;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Session.Sequences;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Statistics;
 using ShardForge.Transactions;
@@ -32,7 +33,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public CatalogReader Catalogs { get; } = new();
 
-    public SequenceCache Sequences { get; } = new(client, broadcast);
+    public ClusterSequences Sequences { get; } = new(client, broadcast);
 
     public SchemaChangeService SchemaChanges { get; } = new(client, broadcast);
 

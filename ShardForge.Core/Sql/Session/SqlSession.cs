@@ -13,6 +13,7 @@ using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.Leases;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Session.Sequences;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Statistics;
 using ShardForge.Sql.SystemCatalog;
@@ -80,7 +81,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     public CursorList Cursors => field ??= new CursorList(Transaction);
 
-    public SessionSequences Sequences { get; } = new(engine.Sequences);
+    public SessionSequences Sequences => field ??= new SessionSequences(this);
 
     public StatementMemory Memory =>
         _memory ??= new StatementMemory(Engine.Client.Context.Limits.StatementBytesMax, Engine.WorkSpace, Settings);

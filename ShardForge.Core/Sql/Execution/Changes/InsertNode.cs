@@ -42,6 +42,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public TableScanNode? Lookup => null;
 
+    // The sequences that each row calls.
+    private uint[] NextValues => field ??= [.. Sequences.Where((sequence, i) => sequence is not null && Values[i] is null)
+        .Select(static sequence => SystemCatalog.CatalogObjects.OidOf(sequence!.Id))];
+
     public override string Describe() => $"Insert on {Table.Name}";
 
     public bool IsPure(References.TableReferences references) =>
@@ -90,11 +94,14 @@ internal sealed class InsertNode : PlanNode, IRowChange
             {
                 List<SqlValue[]> shown = some.GetRange(first, Math.Min(BatchRowsMax, some.Count - first));
                 List<SqlValue[]> rows = new(shown.Count);
-                foreach (SqlValue[] row in shown)
+                using (new SequenceBatch(run, NextValues, shown.Count))
                 {
-                    rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
-                    Rules.Show(rows[^1], row);
-                    Rules.Check(rows[^1], row, run);
+                    foreach (SqlValue[] row in shown)
+                    {
+                        rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
+                        Rules.Show(rows[^1], row);
+                        Rules.Check(rows[^1], row, run);
+                    }
                 }
 
                 await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
@@ -120,8 +127,12 @@ internal sealed class InsertNode : PlanNode, IRowChange
         {
             List<SqlValue[]> shown = source.GetRange(first, Math.Min(BatchRowsMax, source.Count - first));
             List<SqlValue[]> rows = new(shown.Count);
-            foreach (SqlValue[] row in shown)
-                rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
+            using (new SequenceBatch(run, NextValues, shown.Count))
+            {
+                foreach (SqlValue[] row in shown)
+                    rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
+            }
+
             byte[][] keys = [.. rows.Select(row => Table.Storage.KeyOf(row))];
             await writer.PrepareAsync(rows, failsOnConflict: OnConflict is null, keys).ConfigureAwait(false);
             List<SqlValue[]> written = new(rows.Count);

@@ -20,6 +20,8 @@ internal sealed class NextValueNode(Sequence sequence, bool needsPrivilege, int 
         return value;
     }
 
+    public uint Oid => SystemCatalog.CatalogObjects.OidOf(sequence.Id);
+
     public override string Describe() => "nextval";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

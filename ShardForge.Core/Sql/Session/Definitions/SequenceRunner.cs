@@ -127,7 +127,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
         Sequence sequence = SequenceBuilder.Apply(old, options, isNew: false);
         if ((sequence.Min > old.Min || sequence.Max < old.Max) && options.All(static option => option.Kind != SequenceOptionKind.Restart))
         {
-            SequenceState state = await context.Schema.Session.Engine.Sequences.ReadAsync(old, context.Cancellation).ConfigureAwait(false);
+            SequenceState state = await context.Schema.Session.Sequences.ReadAsync(old, context.Cancellation).ConfigureAwait(false);
             SequenceBuilder.RequireWithin(sequence, "RESTART", state.Last);
         }
 

@@ -43,7 +43,7 @@ internal sealed class NodeLeases(StoreClient client, string nodeId)
         lock (_gate)
         {
             isNew = _current is null || _current.Lease.Ended.IsCancellationRequested;
-            use = isNew ? new Use(new NodeLease(client, NewId(), Round)) : _current!;
+            use = isNew ? new Use(new NodeLease(client, client.Context.NextId().ToGuid(), Round)) : _current!;
             (_current, use.Count, use.IdleRenewals) = (use, use.Count + 1, 0);
         }
 
@@ -137,11 +137,5 @@ internal sealed class NodeLeases(StoreClient client, string nodeId)
             _current = _current == use ? null : _current;
             return true;
         }
-    }
-
-    private Guid NewId()
-    {
-        OperationId id = client.Context.NextId();
-        return new Guid([.. BitConverter.GetBytes(id.High), .. BitConverter.GetBytes(id.Low)]);
     }
 }

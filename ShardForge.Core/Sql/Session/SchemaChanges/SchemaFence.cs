@@ -79,8 +79,8 @@ internal static class SchemaFence
             long state = await context.Schema.Service.Ids.TakeForTableAsync(context.Cancellation).ConfigureAwait(false);
             Sequence sequence = context.Change.GetSequence(id) with { StateId = state };
             context.Change.Put(sequence);
-            await context.Schema.Session.Engine.Sequences
-                .CreateAsync(sequence, first ?? sequence.Start, context.Cancellation).ConfigureAwait(false);
+            await context.Schema.Session.Sequences
+                .CreateAsync(sequence, first ?? sequence.Start, context.Store.Transaction, context.Cancellation).ConfigureAwait(false);
         }
 
         context.Change.NewStates.Clear();

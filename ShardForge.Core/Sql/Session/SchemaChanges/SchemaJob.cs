@@ -1,4 +1,3 @@
-using System.Buffers.Binary;
 using ShardForge.Common;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
@@ -17,7 +16,7 @@ internal sealed class SchemaJob(SchemaChangeService service)
     private bool _mayBeStored;
     private long _beat;
 
-    public Guid Id { get; } = ToGuid(service.Client.Context.NextId());
+    public Guid Id { get; } = service.Client.Context.NextId().ToGuid();
 
     /// <summary>An index that an earlier attempt of the statement has filled.</summary>
     public FilledIndexes? Filled { get; set; }
@@ -120,12 +119,5 @@ internal sealed class SchemaJob(SchemaChangeService service)
             },
             JobRows.Options, cancellationToken).ConfigureAwait(false);
         return written?.Committed;
-    }
-
-    private static Guid ToGuid(OperationId id)
-    {
-        Span<byte> bytes = stackalloc byte[16];
-        BinaryPrimitives.WriteUInt128BigEndian(bytes, new UInt128(id.High, id.Low));
-        return new Guid(bytes, bigEndian: true);
     }
 }

@@ -92,7 +92,7 @@ internal static class DefinitionViews
         foreach (RelationEntry entry in server.Objects.Sequences)
         {
             if (Authorization.May(run.Context, NamedObject.Of(entry), Privileges.Usage | Privileges.Select)
-                && await server.Session.Engine.Sequences.ReadAsync(entry.Sequence!, run.Cancellation).ConfigureAwait(false)
+                && await server.Session.Sequences.ReadAsync(entry.Sequence!, run.Cancellation).ConfigureAwait(false)
                     is { IsCalled: true } state)
                 found[entry.Sequence!.Id] = state.Last;
         }

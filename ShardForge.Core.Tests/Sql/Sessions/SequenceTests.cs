@@ -1,0 +1,214 @@
+using System.Collections.Concurrent;
+using System.Globalization;
+using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Tests.Sql.Sessions;
+
+/// <summary>Sequences behave on three nodes as on one server. The answers are PostgreSQL's.</summary>
+public sealed class SequenceTests
+{
+    private const string Next = "select nextval('s')";
+
+    [Test]
+    public async Task R75_numbers_follow_the_calls_over_all_nodes()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s maxvalue 5 cycle; create sequence few maxvalue 3");
+        Assert.That(await InTurnsAsync(cluster, Next, 7), Is.EqualTo("1 2 3 4 5 1 2"));
+        Assert.That(await InTurnsAsync(cluster, "select last_value, is_called from s", 3), Is.EqualTo("2|t 2|t 2|t"));
+        Assert.That(await InTurnsAsync(cluster, "select nextval('few')", 3), Is.EqualTo("1 2 3"));
+        Assert.That(await cluster[1].RunAsync("select nextval('few')").StateAsync(), Is.EqualTo("2200H"));
+
+        await cluster[1].RunAsync("alter sequence s increment 10 maxvalue 1000");
+        Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("12 22 32"));
+        await cluster[2].RunAsync("select setval('s', greatest(nextval('s'), 20))");
+        Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("52 62 72"));
+        await cluster[0].RunAsync("select setval('s', 7, false)");
+        Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("7 17 27"));
+
+        await cluster[0].RunAsync("create table t (id serial, a int); insert into t (a) values (1), (2)");
+        const string Insert = "insert into t (a) values (0) returning id";
+        Assert.That(await InTurnsAsync(cluster, Insert, 3), Is.EqualTo("3 4 5"));
+        Assert.That(await cluster[1].RunAsync($"begin; truncate t restart identity; {Insert}; rollback"), Is.EqualTo("1"));
+        Assert.That(await InTurnsAsync(cluster, Insert, 3), Is.EqualTo("6 7 8"));
+        await cluster[2].RunAsync("truncate t restart identity");
+        Assert.That(await InTurnsAsync(cluster, Insert, 3), Is.EqualTo("1 2 3"));
+
+        await cluster[0].RunAsync("create sequence cached cache 10");
+        Assert.That(await InTurnsAsync(cluster, "select nextval('cached')", 6), Is.EqualTo("1 11 21 2 12 22"));
+        await cluster[0].RunAsync("select setval('cached', 100)");
+        Assert.That(await InTurnsAsync(cluster, "select nextval('cached')", 3), Is.EqualTo("101 111 121"));
+    }
+
+    [Test]
+    public async Task A_statement_with_many_rows_sends_one_request_and_a_call_writes_nothing()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s; create table t (id int default nextval('s'), a int)");
+        ShardForgeCluster node = cluster[(LeaderOf(cluster) + 1) % 3];
+        string[] inserts =
+        [
+            "insert into t (a) values (1), (2), (3)", "insert into t (a) select generate_series(1, 500)",
+            "insert into t values (default, 1), (0, 2), (default, 3)", "insert into t values (nextval('s'), 1), (nextval('s'), 2)",
+            "insert into t select nextval('s') from generate_series(1, 100)",
+        ];
+        foreach (string insert in inserts)
+        {
+            long before = node.Node.Sql.Sequences.RequestCount;
+            await node.RunAsync(insert);
+            Assert.That(node.Node.Sql.Sequences.RequestCount - before, Is.AtMost(1), insert);
+        }
+
+        Assert.That(await node.RunAsync("select count(distinct id), max(id), nextval('s') from t where id > 0"), Is.EqualTo("607|607|608"));
+        await node.RunAsync("select setval('s', 1000), nextval('s')");
+        SequenceState reserved = await ReadRowAsync(node);
+        await InTurnsAsync(cluster, Next, 9);
+        Assert.That((await ReadRowAsync(node)).Reservation, Is.EqualTo(reserved.Reservation));
+    }
+
+    [Test]
+    public async Task R76_a_leadership_transfer_and_a_restart_skip_no_number()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
+        Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("1 2 3"));
+        await cluster[LeaderOf(cluster)].Node.HandOverAsync();
+        Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("4 5 6"));
+        int leader = LeaderOf(cluster);
+        await cluster.StopAsync(leader);
+        await cluster.RestartAsync(leader);
+        Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("7 8 9"));
+    }
+
+    [Test]
+    public async Task R77_an_open_snapshot_calls_the_sequence_as_it_is_now()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create sequence s");
+        await using ShardForgeConnection old = await node.OpenAsync("begin isolation level repeatable read; select from pg_class");
+        await node.RunAsync("alter sequence s restart with 1000 increment 5");
+        Assert.That(await old.RunAsync($"{Next}; {Next}; commit"), Is.EqualTo("1000 1005"));
+        Assert.That(await old.RunAsync($"begin; alter sequence s increment 2; {Next}; commit"), Is.EqualTo("1007"));
+    }
+
+    [Test]
+    public async Task A_block_that_an_older_build_takes_ends_the_reservation()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create sequence s");
+        await node.RunAsync(Next);
+        SequenceState taken = new((await ReadRowAsync(node)).Last + 32, IsCalled: true);
+        byte[] key = SequenceState.KeyOf(await StateIdAsync(node));
+        await node.Node.Client.RunInTransactionAsync(
+            (transaction, _) =>
+            {
+                transaction.Put(key, taken.Write());
+                return Task.FromResult(true);
+            },
+            options: null, default);
+        Assert.That(await node.RunAsync(Next), Is.EqualTo("65"));
+    }
+
+    [Test]
+    public async Task R75_numbers_are_unique_and_ordered_through_partitions_transfers_splits_and_kills()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
+        ConcurrentQueue<(long Floor, long Number)> calls = [];
+        long highest = 0;
+        using CancellationTokenSource done = new();
+        Task[] callers = [.. Enumerable.Range(0, 6).Select(i => Task.Run(() => CallAsync(i % 3)))];
+        try
+        {
+            for (int round = Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS") is null ? 1 : 5; round > 0; round--)
+            {
+                await ProgressAsync();
+                cluster.Partition([LeaderOf(cluster)]);
+                await ProgressAsync();
+                cluster.Heal();
+                await ProgressAsync();
+                await cluster[LeaderOf(cluster)].Node.HandOverAsync();
+                int shard = cluster[0].Node.Router.Maps.Current!.Find(CatalogRows.VersionKey).Shard.Value;
+                await cluster[0].Node.SplitShardAsync(shard, firstSlot: null, default);
+                await ProgressAsync();
+                int leader = LeaderOf(cluster);
+                await cluster.KillAsync(leader);
+                await ProgressAsync();
+                await cluster.RestartAsync(leader);
+            }
+        }
+        finally
+        {
+            await done.CancelAsync();
+            await Task.WhenAll(callers);
+        }
+
+        Assert.That(calls.Select(static call => call.Number), Is.Unique);
+        Assert.That(calls.Where(static call => call.Number <= call.Floor), Is.Empty, "a number is above all that were given before its call");
+
+        Task ProgressAsync()
+        {
+            int wanted = calls.Count + 100;
+            return SqlCalls.UntilAsync(() => Task.FromResult(calls.Count >= wanted), "more numbers");
+        }
+
+        async Task CallAsync(int node)
+        {
+            using PeriodicTimer pace = new(TimeSpan.FromMilliseconds(2));
+            while (!done.IsCancellationRequested && await pace.WaitForNextTickAsync())
+            {
+                try
+                {
+                    long floor = Interlocked.Read(ref highest);
+                    long number = long.Parse(await cluster[node].RunAsync(Next), CultureInfo.InvariantCulture);
+                    calls.Enqueue((floor, number));
+                    lock (calls)
+                        highest = Math.Max(highest, number);
+                }
+                catch (Exception error) when (error is ShardForgeSqlException or InvalidOperationException or ShardForgeException)
+                {
+                    // The node is down or cut off.
+                }
+            }
+        }
+    }
+
+    private static int LeaderOf(ShardForgeTestCluster cluster)
+    {
+        int leader = -1;
+        Assert.That(() => leader = Enumerable.Range(0, cluster.Count)
+            .FirstOrDefault(node => cluster[node].Node.Sql.Sequences.Server.IsLeader, -1), Is.AtLeast(0).After(90_000, 20));
+        return leader;
+    }
+
+    private static async Task<long> StateIdAsync(ShardForgeCluster node)
+    {
+        CatalogImage catalog = await node.Node.Client.RunInTransactionAsync(
+            (ClientTransaction transaction, CancellationToken cancellation) =>
+                node.Node.Sql.Catalogs.ReadAsync(new ShardForge.Sql.Session.SnapshotStore(transaction, default), cancellation).AsTask(),
+            options: null, default);
+        return catalog.Sequences.Single().StateId;
+    }
+
+    private static async Task<SequenceState> ReadRowAsync(ShardForgeCluster node)
+    {
+        long id = await StateIdAsync(node);
+        return SequenceState.Read(id, start: 0, (await node.Node.Client.Context.Reads.AskAsync(SequenceState.KeyOf(id), null, default)).Value);
+    }
+
+    private static async Task<string> InTurnsAsync(ShardForgeTestCluster cluster, string text, int count)
+    {
+        List<string> answers = [];
+        for (int i = 0; i < count; i++)
+            answers.Add(await cluster[i % cluster.Count].RunAsync(text));
+        return string.Join(' ', answers);
+    }
+
+    private static async Task<ShardForgeTestCluster> StartAsync(string schema)
+    {
+        ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 2 });
+        TestContext.Out.WriteLine($"seed {cluster.Seed}");
+        await cluster[0].RunAsync(schema);
+        return cluster;
+    }
+}

@@ -1,0 +1,49 @@
+using ShardForge.Sql.Execution.Changes;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution;
+
+/// <summary>Announces the calls of <c>nextval</c> that a batch of rows is sure to make, so that one request fetches all their numbers.
+/// </summary>
+/// <remarks>Nothing else may run or wait until it is disposed: the numbers would be older than their calls.</remarks>
+internal readonly struct SequenceBatch : IDisposable
+{
+    private readonly ISequences? _sequences;
+
+    /// <summary>Each of the <paramref name="rows"/> makes one call for each oid in <paramref name="calls"/>.</summary>
+    public SequenceBatch(StatementRun run, uint[] calls, int rows)
+    {
+        // The steps of one row of a VALUES list are part of the list's batch.
+        _sequences = (long)calls.Length * rows > 1 && run.Sequences is { IsInBatch: false } ? run.Sequences : null;
+        foreach (uint sequence in calls)
+            _sequences?.Expect(sequence, rows);
+    }
+
+    /// <summary>Returns the sequence of each step, or none unless all steps are unconditional calls of <c>nextval</c>.</summary>
+    public static uint[] FindCalls(IEnumerable<Subquery> steps)
+    {
+        uint?[] calls = [.. steps.Select(static step => step.Guards.Count > 0 ? null
+            : (step.Query.Node as NextValueNode)?.Oid ?? (step.Query.Node as SequenceNode)?.NextOf)];
+        return calls.Contains(null) ? [] : Array.ConvertAll(calls, static oid => oid!.Value);
+    }
+
+    public void Dispose() => _sequences?.EndBatch();
+}
+
+/// <summary>A VALUES list whose only steps are <paramref name="calls"/> of <c>nextval</c>: all its rows are one batch.</summary>
+internal sealed class NumberedValuesNode(PlanNode values, uint[] calls) : PlanNode
+{
+    public override IReadOnlyList<PlanNode> Inputs => [values];
+
+    public override string Describe() => "Values Scan";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        using StatementMemory.Share memory = run.Memory.Open();
+        List<SqlValue[]> rows;
+        using (new SequenceBatch(run, calls, rows: 1))
+            rows = await values.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        yield return rows;
+    }
+}

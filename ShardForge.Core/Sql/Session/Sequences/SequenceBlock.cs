@@ -1,0 +1,86 @@
+using System.Diagnostics.CodeAnalysis;
+using ShardForge.Sql.Catalog;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Sequences;
+
+/// <summary>The numbers of one sequence that this node has reserved durably and not given out yet. Safe for concurrent use.</summary>
+[SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
+internal sealed class SequenceBlock(long stateId)
+{
+    private readonly Lock _gate = new();
+    private byte[]? _stored;
+    private Guid _reservation;
+    private SequenceRule _rule;
+    private NumberRun _left;
+    private long _given;
+
+    public SharedKey Row { get; } = new(SequenceState.KeyOf(stateId));
+
+    /// <summary>Held by the one call that reserves the next block.</summary>
+    public SemaphoreSlim Reserving { get; } = new(1, 1);
+
+    /// <summary>How many numbers this node has given out since it started.</summary>
+    public long GivenCount { get; private set; }
+
+    public bool HasNumbers
+    {
+        get
+        {
+            lock (_gate)
+                return _left.Count > 0;
+        }
+    }
+
+    /// <summary>Takes numbers if the block has that many, and the sequence's row is still the one that reserved it.</summary>
+    /// <remarks><paramref name="stored"/> must have been read after the call began, or be null if no other session can call.</remarks>
+    public bool TryTake(SequenceRule rule, byte[]? stored, long count, out NumberRun numbers)
+    {
+        lock (_gate)
+        {
+            numbers = default;
+            if (_left.Count < count || _rule != rule || (stored is not null && !stored.AsSpan().SequenceEqual(_stored)))
+                return false;
+            numbers = Take(count);
+            return true;
+        }
+    }
+
+    /// <summary>Starts the block whose reservation was just committed, and takes its first numbers.</summary>
+    public NumberRun Fill(SequenceRule rule, SequenceState reserved, NumberRun numbers, long count)
+    {
+        lock (_gate)
+        {
+            (_rule, _stored, _reservation, _left) = (rule, reserved.Write(), reserved.Reservation, numbers);
+            return Take(count);
+        }
+    }
+
+    /// <summary>Returns the last number that was given out under a reservation, or null if this block is not that one.</summary>
+    /// <remarks>With <paramref name="surrenders"/>, that number stays the last one, so the caller may go on after it.</remarks>
+    public long? FindLastGiven(Guid reservation, bool surrenders)
+    {
+        lock (_gate)
+        {
+            if (reservation != _reservation)
+                return null;
+            if (surrenders)
+                _left = default;
+            return _given;
+        }
+    }
+
+    public void Discard()
+    {
+        lock (_gate)
+            _left = default;
+    }
+
+    private NumberRun Take(long count)
+    {
+        (NumberRun taken, _left) = _left.Split(count);
+        _given = taken.Last;
+        GivenCount += Math.Min(taken.Count, int.MaxValue);
+        return taken;
+    }
+}

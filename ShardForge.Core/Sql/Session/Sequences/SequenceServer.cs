@@ -1,0 +1,238 @@
+using System.Collections.Concurrent;
+using ShardForge.Network;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Sequences;
+
+/// <summary>Gives out the numbers of sequences from blocks that this node has reserved durably (R75, R76). Safe for concurrent use.
+/// </summary>
+/// <remarks>Node n1 reserves 1 to 32 by writing (32, n1, a new id) into the sequence's row. For each call it reads the row, and gives the
+/// next number from memory if the row is still the one that it wrote. On the row's leader that read is local, so calls are sent there.
+/// Any node may serve, though: its reservation changes the row, and so ends the block of n1. It first asks n1 to surrender the block,
+/// and goes on after the last number that n1 gave. If n1 does not answer, it goes on at 33.</remarks>
+internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : IPeerRequestHandler
+{
+    // At first as many numbers as PostgreSQL may lose in a crash; later an eighth of those that this node has given.
+    private const int BlockNumbersMin = 32, BlockNumbersMax = 16_384;
+    private const int ForgetAtMin = 1_024, UnknownOutcomesMax = 3;
+
+    private readonly ConcurrentDictionary<long, SequenceBlock> _blocks = new();
+    private readonly ConcurrentDictionary<long, Definition> _definitions = new();
+    private int _forgetAt = ForgetAtMin;
+
+    private sealed record Definition(SharedKey Row, byte[]? Stored, SequenceRule Rule);
+
+    /// <summary>Whether this node leads the shard that has the rows of all sequences.</summary>
+    public bool IsLeader => client.Context.IsLocal(CatalogRows.VersionKey);
+
+    /// <summary>Takes numbers if that needs no wait and no message.</summary>
+    public bool TryTakeNow(SequenceRule rule, SequenceScope scope, long count, out NumberRun numbers)
+    {
+        numbers = default;
+        if (scope == SequenceScope.Committed)
+        {
+            if (!_definitions.TryGetValue(rule.Id, out Definition? known) || !known.Row.TryGet(client.Context, Timestamp.Max, out byte[]? now)
+                || !now.AsSpan().SequenceEqual(known.Stored))
+                return false;
+            rule = known.Rule;
+        }
+
+        byte[]? stored = null;
+        return _blocks.TryGetValue(rule.StateId, out SequenceBlock? block)
+            && (scope == SequenceScope.Private || (block.Row.TryGet(client.Context, Timestamp.Max, out stored) && stored is not null))
+            && block.TryTake(rule, stored, count, out numbers);
+    }
+
+    /// <summary>Takes the next numbers: fewer than <paramref name="count"/> at the sequence's bound, and none if it is used up.</summary>
+    public async ValueTask<NumberRun> TakeAsync(SequenceRule rule, SequenceScope scope, long count, CancellationToken cancellationToken)
+    {
+        if (TryTakeNow(rule, scope, count, out NumberRun numbers))
+            return numbers;
+        rule = await ResolveAsync(rule, scope, cancellationToken).ConfigureAwait(false);
+        SequenceBlock block = GetBlock(rule.StateId);
+        await block.Reserving.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            return await block.Row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false) is { } stored
+                && block.TryTake(rule, stored, count, out numbers)
+                ? numbers : await ReserveAsync(rule, block, count, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            block.Reserving.Release();
+        }
+    }
+
+    /// <summary>Returns the rule that counts now (R77).</summary>
+    /// <exception cref="SqlException">42P01: the sequence was dropped after the caller's snapshot.</exception>
+    public async ValueTask<SequenceRule> ResolveAsync(SequenceRule rule, SequenceScope scope, CancellationToken cancellationToken)
+    {
+        if (scope != SequenceScope.Committed)
+            return rule;
+        SharedKey row = _definitions.GetValueOrDefault(rule.Id)?.Row ?? new SharedKey(CatalogRows.KeyOfSequence(rule.Id));
+        byte[] stored = await row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false)
+            ?? throw new SqlException(SqlState.UndefinedTable, "the sequence was dropped by another transaction");
+        rule = SequenceRule.Of(CatalogReader.ToSequence(SystemTables.Sequences.Storage.Read(row.Key, stored)));
+        _definitions[rule.Id] = new Definition(row, stored, rule);
+        return rule;
+    }
+
+    /// <summary>Returns where the sequence stands. If the node with the block does not answer, that is the end of the block.</summary>
+    public async ValueTask<SequenceState> ReadAsync(SequenceRule rule, CancellationToken cancellationToken)
+    {
+        // The node may have reserved its next block between the read and the question.
+        for (SequenceState? before = null; ;)
+        {
+            (byte[]? value, _) =
+                await client.Context.Reads.AskAsync(SequenceState.KeyOf(rule.StateId), readAt: null, cancellationToken).ConfigureAwait(false);
+            SequenceState stored = SequenceState.Read(rule.StateId, rule.Start, value);
+            if (stored.Node is null || stored == before)
+                return stored;
+            if (await AskLastGivenAsync(rule.StateId, stored, surrenders: false).ConfigureAwait(false) is { } given)
+                return new SequenceState(given, IsCalled: true);
+            before = stored;
+        }
+    }
+
+    /// <summary>Stores a state, which ends the block of whichever node has one.</summary>
+    public Task SetAsync(long stateId, SequenceState state, CancellationToken cancellationToken)
+    {
+        _blocks.GetValueOrDefault(stateId)?.Discard();
+        return client.RunInTransactionAsync(
+            async (transaction, cancellation) =>
+            {
+                byte[] key = SequenceState.KeyOf(stateId);
+                await transaction.GetForUpdateAsync([key], cancellation).ConfigureAwait(false);
+                transaction.Put(key, state.Write());
+                return true;
+            },
+            JobRows.Options, cancellationToken);
+    }
+
+    /// <summary>Gives the unused numbers back when the node stops gracefully, so that a restart leaves no gap.</summary>
+    public async Task GiveBackAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            foreach (KeyValuePair<long, SequenceBlock>[] some in _blocks.Where(static each => each.Value.HasNumbers).Chunk(256))
+            {
+                await client.RunInTransactionAsync((transaction, cancellation) => GiveBackAsync(transaction, some, cancellation),
+                    options: null, cancellationToken).ConfigureAwait(false);
+            }
+        }
+        catch (Exception error) when (SchemaChangeService.IsOfOutage(error))
+        {
+            // The numbers are lost, as in a crash.
+        }
+    }
+
+    public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+    {
+        byte[] message = request.Payload.ToArray();
+        if (message[0] == SequenceMessages.LastGiven)
+        {
+            (long stateId, Guid reservation, bool surrenders) = SequenceMessages.ReadLastGiven(message);
+            return _blocks.GetValueOrDefault(stateId)?.FindLastGiven(reservation, surrenders) is { } given
+                ? PeerReply.Copy(SequenceMessages.WriteNumbers(given)) : PeerReply.Empty;
+        }
+
+        if (message[0] != SequenceMessages.Take || !IsLeader)
+            return PeerReply.Empty;
+        (SequenceScope scope, SequenceRule rule, long count) = SequenceMessages.ReadTake(message);
+        try
+        {
+            NumberRun numbers = await TakeAsync(rule, scope, count, cancellationToken).ConfigureAwait(false);
+            return PeerReply.Copy(SequenceMessages.WriteNumbers(numbers.First, numbers.Increment, numbers.Count));
+        }
+        catch (Exception error) when (error is SqlException || SchemaChangeService.IsOfOutage(error))
+        {
+            // The caller serves itself, and so meets the error itself if it lasts.
+            return PeerReply.Empty;
+        }
+    }
+
+    private static async Task<bool> GiveBackAsync(
+        ClientTransaction transaction, KeyValuePair<long, SequenceBlock>[] blocks, CancellationToken cancellationToken)
+    {
+        byte[]?[] values = await transaction
+            .GetManyAsync([.. blocks.Select(static each => (ReadOnlyMemory<byte>)each.Value.Row.Key)], cancellationToken).ConfigureAwait(false);
+        foreach (((long stateId, SequenceBlock block), byte[]? value) in blocks.Zip(values))
+        {
+            if (SequenceState.Read(stateId, start: 0, value) is { Node: not null } stored
+                && block.FindLastGiven(stored.Reservation, surrenders: true) is { } given)
+                transaction.Put(block.Row.Key, new SequenceState(given, IsCalled: true).Write());
+        }
+
+        return true;
+    }
+
+    private async Task<NumberRun> ReserveAsync(SequenceRule rule, SequenceBlock block, long count, CancellationToken cancellationToken)
+    {
+        for (int attempt = 1; ; attempt++)
+        {
+            try
+            {
+                (SequenceState reserved, NumberRun numbers) =
+                    await client.RunInTransactionAsync(WriteAsync, JobRows.Options, cancellationToken).ConfigureAwait(false);
+                return numbers.Count == 0 ? numbers : block.Fill(rule, reserved, numbers, count);
+            }
+            catch (OutcomeUnknownException error)
+            {
+                // A reservation that may have been written is only a gap. The caller's statement has written nothing.
+                if (attempt == UnknownOutcomesMax)
+                    throw new ShardUnavailableException("The next numbers of a sequence could not be reserved. Nothing was written.", error);
+            }
+        }
+
+        async Task<(SequenceState, NumberRun)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
+        {
+            byte[]? value = (await transaction.GetForUpdateAsync([block.Row.Key], cancellation).ConfigureAwait(false))[0];
+            SequenceState state = SequenceState.Read(rule.StateId, rule.Start, value);
+            if (state.Node is not null && await AskLastGivenAsync(rule.StateId, state, surrenders: true).ConfigureAwait(false) is { } given)
+                state = new SequenceState(given, IsCalled: true);
+            NumberRun numbers = rule.After(state);
+            if (numbers.Count == 0)
+                return default;
+
+            // A crash loses at most half of what a small sequence has left.
+            long size = Math.Min(Math.Clamp(block.GivenCount / 8, BlockNumbersMin, BlockNumbersMax), numbers.Count / 2);
+            numbers = numbers.Split(Math.Max(count, size)).Taken;
+            state = new SequenceState(numbers.Last, IsCalled: true) { Node = peers.NodeId, Reservation = client.Context.NextId().ToGuid() };
+            transaction.Put(block.Row.Key, state.Write());
+            return (state, numbers);
+        }
+    }
+
+    private async ValueTask<long?> AskLastGivenAsync(long stateId, SequenceState stored, bool surrenders)
+    {
+        if (stored.Node == peers.NodeId)
+            return _blocks.GetValueOrDefault(stateId)?.FindLastGiven(stored.Reservation, surrenders);
+        byte[] request = SequenceMessages.WriteLastGiven(stateId, stored.Reservation, surrenders);
+        return peers.State.NodesBut(peers.NodeId).Any(node => node.NodeId == stored.Node)
+            && await peers.AskAsync(stored.Node!, PeerService.SequenceNumbers, request).ConfigureAwait(false) is { Length: > 0 } answer
+            ? SequenceMessages.ReadNumber(answer) : null;
+    }
+
+    private SequenceBlock GetBlock(long stateId)
+    {
+        if (_blocks.TryGetValue(stateId, out SequenceBlock? block))
+            return block;
+        if (_blocks.Count >= _forgetAt)
+        {
+            // Sequences come and go with temporary tables. Forgetting a block that is still in use would only leave a gap.
+            foreach ((long id, SequenceBlock each) in _blocks)
+            {
+                if (each.Row.TryGet(client.Context, Timestamp.Max, out byte[]? stored) ? stored is null : each.Reserving.CurrentCount > 0)
+                    _blocks.TryRemove(id, out _);
+            }
+
+            _definitions.Clear();
+            _forgetAt = Math.Max(ForgetAtMin, 2 * _blocks.Count);
+        }
+
+        return _blocks.GetOrAdd(stateId, static id => new SequenceBlock(id));
+    }
+}

@@ -1,0 +1,114 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.SystemCatalog;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Sequences;
+
+/// <summary>The sequences as one session uses them. It remembers the numbers that it got, for <c>currval</c> and <c>lastval</c>.</summary>
+internal sealed class SessionSequences(SqlSession session) : ISequences
+{
+    private readonly Dictionary<long, long> _last = [];
+
+    // The states that the open transaction has created. No other session knows their ids yet.
+    private readonly HashSet<long> _private = [];
+
+    // By oid: the calls that the current batch of rows will still make, and the numbers that were taken for them.
+    private readonly Dictionary<uint, (long Calls, NumberRun Numbers)> _expected = [];
+    private long? _lastSequence;
+
+    private ClusterSequences Cluster => session.Engine.Sequences;
+
+    public bool IsInBatch => _expected.Count > 0;
+
+    public void Expect(uint sequence, long calls) => _expected[sequence] = (_expected.GetValueOrDefault(sequence).Calls + calls, default);
+
+    public void EndBatch() => _expected.Clear();
+
+    public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
+    {
+        uint oid = CatalogObjects.OidOf(sequence.Id);
+        (long calls, NumberRun numbers) = _expected.GetValueOrDefault(oid);
+        if (numbers.Count == 0)
+            numbers = await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+        if (numbers.Count == 0)
+        {
+            (string bound, long value) = sequence.Increment > 0 ? ("maximum", sequence.Max) : ("minimum", sequence.Min);
+            throw new SqlException(RuntimeState.SequenceLimit, $"nextval: reached {bound} value of sequence \"{sequence.Name}\" ({value})");
+        }
+
+        if (calls > 0)
+            _expected[oid] = (calls - 1, numbers.Split(1).Left);
+        (_lastSequence, _last[sequence.Id]) = (sequence.Id, numbers.First);
+        return numbers.First;
+    }
+
+    /// <summary>Stores the state of a sequence that the transaction creates or restarts.</summary>
+    public Task CreateAsync(Sequence sequence, long first, ClientTransaction transaction, CancellationToken cancellationToken)
+    {
+        if (_private.Count == 0)
+            transaction.OnEnd += _private.Clear;
+        _private.Add(sequence.StateId);
+        return Cluster.Server.SetAsync(sequence.StateId, new SequenceState(first, IsCalled: false), cancellationToken);
+    }
+
+    public async ValueTask SetAsync(Sequence sequence, SequenceState state, CancellationToken cancellationToken)
+    {
+        SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
+        if (state.Last < rule.Min || state.Last > rule.Max)
+        {
+            throw new SqlException("22003",
+                $"setval: value {state.Last} is out of bounds for sequence \"{sequence.Name}\" ({rule.Min}..{rule.Max})");
+        }
+
+        await Cluster.SetAsync(rule, isCached: sequence.Cache > 1, state, cancellationToken).ConfigureAwait(false);
+        if (state.IsCalled)
+            _last[sequence.Id] = state.Last;
+    }
+
+    /// <summary>Returns where the sequence stands now, whatever the snapshot of the statement is.</summary>
+    public async ValueTask<SequenceState> ReadAsync(Sequence sequence, CancellationToken cancellationToken)
+    {
+        SequenceRule rule = SequenceRule.Of(sequence);
+        try
+        {
+            rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.UndefinedTable)
+        {
+            // A list of all sequences does not fail because one of them was dropped a moment ago.
+        }
+
+        return await Cluster.Server.ReadAsync(rule, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>DISCARD SEQUENCES: the next user of a pooled connection is not told the numbers of the last one.</summary>
+    public void Forget()
+    {
+        _last.Clear();
+        _lastSequence = null;
+    }
+
+    public long GetCurrent(Sequence? sequence)
+    {
+        if (sequence is null)
+        {
+            return _lastSequence is { } id
+                ? _last[id] : throw new SqlException(RuntimeState.NotInRequiredState, "lastval is not yet defined in this session");
+        }
+
+        return _last.TryGetValue(sequence.Id, out long number)
+            ? number
+            : throw new SqlException(RuntimeState.NotInRequiredState,
+                $"currval of sequence \"{sequence.Name}\" is not yet defined in this session");
+    }
+
+    private ValueTask<SequenceRule> ResolveAsync(Sequence sequence, CancellationToken cancellationToken) =>
+        Cluster.Server.ResolveAsync(SequenceRule.Of(sequence), ScopeOf(sequence), cancellationToken);
+
+    private SequenceScope ScopeOf(Sequence sequence) =>
+        _private.Contains(sequence.StateId) || sequence.Schema == session.Settings.TemporarySchema ? SequenceScope.Private
+        : session.Transaction.Store is { Schema: not null } store && store.Transaction.Writes.Contains(CatalogRows.KeyOfSequence(sequence.Id))
+            ? SequenceScope.Altered : SequenceScope.Committed;
+}
