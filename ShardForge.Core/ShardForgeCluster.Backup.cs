@@ -17,7 +17,8 @@ public sealed partial class ShardForgeCluster
     /// <param name="options">The chain, and how fast.</param>
     /// <param name="cancellationToken">Ends it. What was written so far is no backup, and is not listed.</param>
     /// <returns>It holds every write that was acknowledged before the call, and none that began after it returned.</returns>
-    /// <exception cref="ConfigurationException">The chain cannot have that name, or is encrypted otherwise.</exception>
+    /// <exception cref="ConfigurationException">The chain cannot have that name, or belongs to another cluster or key: see
+    /// <see cref="BackupOptions.Full"/>. Nothing was written.</exception>
     /// <exception cref="IOException">The store could not be written.</exception>
     /// <exception cref="ShardUnavailableException">A shard has no leader. Transient: try again.</exception>
     /// <exception cref="FeatureNotReadyException">A node runs an older version, which cannot be backed up.</exception>
@@ -37,6 +38,7 @@ public sealed partial class ShardForgeCluster
     /// <param name="options">The chain.</param>
     /// <param name="cancellationToken">Ends the start.</param>
     /// <returns>Disposing it sends what is pending, and ends this node's part.</returns>
+    /// <exception cref="ConfigurationException">The chain belongs to another cluster or key. Nothing was written.</exception>
     public async Task<BackupArchive> StartArchiveAsync(
         IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken = default)
     {

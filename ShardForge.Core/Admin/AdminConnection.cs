@@ -262,7 +262,12 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Passphrase = options.Encryption?.PassphraseToSend,
             TellsProgress = options.Progress is not null,
         }, AdminJson.Default.AdminBackup, options.Progress, cancellationToken).ConfigureAwait(false);
-        return new RestoreInfo(new Timestamp(done.Timestamp), done.Keys, done.Bytes) { Warnings = done.Warnings ?? [] };
+        return new RestoreInfo(new Timestamp(done.Timestamp), done.Keys, done.Bytes)
+        {
+            Warnings = done.Warnings ?? [],
+            TotalKeys = done.TotalKeys ?? done.Keys,
+            TotalBytes = done.TotalBytes ?? done.Bytes,
+        };
     }
 
     /// <inheritdoc/>

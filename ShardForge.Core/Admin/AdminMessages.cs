@@ -108,7 +108,13 @@ internal enum AdminCommand
 
 /// <summary>What a backup is, and what was restored.</summary>
 internal sealed record AdminBackup(
-    string Chain, string Name, bool IsFull, ulong Timestamp, long Keys, long Bytes, IReadOnlyList<string>? Warnings = null);
+    string Chain, string Name, bool IsFull, ulong Timestamp, long Keys, long Bytes, IReadOnlyList<string>? Warnings = null)
+{
+    /// <summary>Of a restore; null from an older node.</summary>
+    public long? TotalKeys { get; init; }
+
+    public long? TotalBytes { get; init; }
+}
 
 /// <summary>A put, or with a value of null a delete.</summary>
 internal sealed record AdminWrite(byte[] Key, byte[]? Value, long LifeMilliseconds = 0);

@@ -213,7 +213,11 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         Task<RestoreInfo> work = lent is null ? admin.RestoreAsync(Needed(request.Folder, "folder"), options, cancellationToken)
             : admin.RestoreAsync(lent, options, cancellationToken);
         RestoreInfo done = await progress.RunAsync(work, WriteAsync, cancellationToken).ConfigureAwait(false);
-        return new AdminBackup(options.Chain, "", IsFull: false, done.Timestamp.Value, done.Keys, done.Bytes, done.Warnings);
+        return new AdminBackup(options.Chain, "", IsFull: false, done.Timestamp.Value, done.Keys, done.Bytes, done.Warnings)
+        {
+            TotalKeys = done.TotalKeys,
+            TotalBytes = done.TotalBytes,
+        };
     }
 
     /// <summary>Null: the request names a folder.</summary>

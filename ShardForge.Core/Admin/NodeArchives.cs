@@ -87,7 +87,7 @@ internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, Cancellati
     }
 
     private static ArchiveStatus Describe(string chain, string store, ArchiveSender sender) =>
-        new(chain, store, sender.SentUpTo.IsZero ? null : sender.SentUpTo.Time, sender.Problem);
+        new(chain, store, sender.RestorableUntil is { IsZero: false } until ? until.Time : null, sender.Problem);
 }
 
 /// <summary>An archive that a node keeps.</summary>

@@ -26,9 +26,9 @@ public sealed class BackupArchive : IAsyncDisposable
     /// <summary>
     /// Every moment from the last full backup up to here can be restored, whatever becomes of the cluster. Zero: none yet.
     /// </summary>
-    public Timestamp RestorableUntil => _sender.SentUpTo;
+    public Timestamp RestorableUntil => _sender.RestorableUntil;
 
-    /// <summary>What keeps it from going on; null: nothing does.</summary>
+    /// <summary>What keeps it from going on, or its changes from being restored; null if nothing does.</summary>
     public string? Problem => _sender.Problem;
 
     /// <inheritdoc/>

@@ -8,7 +8,8 @@ public sealed record BackupOptions
     /// </summary>
     public required string Chain { get; init; }
 
-    /// <summary>A new full backup, though the chain has one.</summary>
+    /// <summary>Makes a full backup, though the chain has one. Only such a backup may take over the chain of another cluster, change its
+    /// key or narrow its range. An encrypted chain never takes a backup without a key.</summary>
     public bool Full { get; init; }
 
     /// <summary>Keys to back up; all, by default, and then tables too. The same for a whole chain.</summary>
@@ -101,6 +102,10 @@ public sealed record BackupInfo
 
     /// <summary>Of keys and values together, before compression.</summary>
     public long Bytes { get; }
+
+    /// <summary>From <see cref="Backups.ListAsync"/>: which file of this backup, or of one that it needs, is missing or has another
+    /// length. Null if all are there.</summary>
+    public string? Problem { get; internal init; }
 }
 
 /// <summary>What was restored.</summary>
@@ -112,28 +117,35 @@ public sealed record RestoreInfo
     public Timestamp Timestamp { get; }
 
     /// <summary>
-    /// With <see cref="RestoreOptions.Tables"/>: what could not be brought back as it was, such as a foreign key to a table that is not
-    /// there. One sentence each.
+    /// What the caller should know about the result, one sentence each: a gap in the archive after this moment, another cluster's backups
+    /// in the chain, or with <see cref="RestoreOptions.Tables"/> a foreign key to a table that is not there.
     /// </summary>
     public IReadOnlyList<string> Warnings { get; internal init; } = [];
 
-    /// <summary>Keys that were written.</summary>
+    /// <summary>The keys that this call brought back, with the rows and index entries of SQL tables. A key counts once, and not at all
+    /// if it was deleted or has expired.</summary>
     public long Keys { get; }
 
-    /// <summary>Of keys and values together.</summary>
+    /// <summary>The bytes of those keys and their values.</summary>
     public long Bytes { get; }
+
+    /// <summary>The keys that are there now: <see cref="Keys"/>, and those of an interrupted call that this one resumed.</summary>
+    public long TotalKeys { get; internal init; }
+
+    /// <summary>The bytes of those keys and their values.</summary>
+    public long TotalBytes { get; internal init; }
 }
 
 /// <summary>Which backups stay. Without a setting, all do.</summary>
 public sealed record BackupRetention
 {
-    /// <summary>So many full backups, each with what belongs to it.</summary>
+    /// <summary>So many full backups that restore, each with what belongs to it.</summary>
     public int? KeepCount { get; init; }
 
     /// <summary>Every moment that is not older can still be restored. Counts from the newest backup.</summary>
     public TimeSpan? KeepFor { get; init; }
 
-    /// <summary>Also the last one that restores may go, and what goes is deleted at once.</summary>
+    /// <summary>The last backup that restores may go too, also that of a former cluster, and what goes is deleted at once.</summary>
     public bool Force { get; init; }
 }
 
@@ -153,4 +165,8 @@ public enum BackupCheck
 /// <summary>What a check found.</summary>
 /// <param name="IsSound">Nothing is wrong.</param>
 /// <param name="Problems">What is, in words.</param>
-public sealed record BackupVerification(bool IsSound, IReadOnlyList<string> Problems);
+public sealed record BackupVerification(bool IsSound, IReadOnlyList<string> Problems)
+{
+    /// <summary>What is not wrong but worth knowing, such as older backups that need another passphrase. One sentence each.</summary>
+    public IReadOnlyList<string> Warnings { get; internal init; } = [];
+}

@@ -11,6 +11,11 @@ internal static class BackupRanges
             yield return NamespaceKey.Prefix(KeyNamespace.Tables, []);
     }
 
+    /// <summary>Whether a backup of one range has everything that a backup of another one has.</summary>
+    public static bool Covers(KeyRange wide, KeyRange narrow) => wide == KeyRange.All
+        || (narrow != KeyRange.All && wide.Start.Span.SequenceCompareTo(narrow.Start.Span) <= 0
+            && (!wide.HasEnd || (narrow.HasEnd && narrow.End.Span.SequenceCompareTo(wide.End.Span) <= 0)));
+
     /// <summary>The order of keys in a table of a backup: the user's first, whatever their bytes, then those of name spaces.</summary>
     public static int Compare(ReadOnlySpan<byte> left, ReadOnlySpan<byte> right) =>
         NamespaceKey.IsReserved(left).CompareTo(NamespaceKey.IsReserved(right)) is not 0 and int order

@@ -11,31 +11,39 @@ public static class Backups
     /// <param name="store">Where they are.</param>
     /// <param name="chain">Only of this one; null: of all.</param>
     /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="CorruptionException">A backup is listed in the chain, and what describes it is damaged or lost.</exception>
+    /// <exception cref="CorruptionException">A backup is listed in the chain, and its manifest is corrupt or lost. It is
+    /// thrown after all the other backups.</exception>
     public static async IAsyncEnumerable<BackupInfo> ListAsync(
         IObjectStore store, string? chain = null, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(store);
         BackupCatalog catalog = new(store);
+        CorruptionException? corrupt = null;
         foreach (string name in chain is null ? await catalog.ChainsAsync(cancellationToken).ConfigureAwait(false) : [chain])
         {
-            await foreach (BackupManifest manifest in catalog.ReadAsync(name, cancellationToken).ConfigureAwait(false))
-                yield return new BackupInfo(manifest);
+            ChainState state = await ChainState.ReadAsync(catalog, name, cancellationToken).ConfigureAwait(false);
+            foreach (BackupManifest manifest in state.Backups)
+                yield return new BackupInfo(manifest) { Problem = state.FaultOf(manifest)?.Message };
+            corrupt ??= state.Readable.Damaged is [{ } first, ..] ? first.Error : null;
         }
+
+        if (corrupt is not null)
+            throw corrupt;
     }
 
     /// <summary>Checks the backups of a chain, and its archive.</summary>
     /// <param name="store">Where they are.</param>
     /// <param name="chain">The chain.</param>
     /// <param name="check">How much.</param>
-    /// <param name="encryption">For <see cref="BackupCheck.Restore"/> of what is encrypted.</param>
+    /// <param name="encryption">The chain's key. Every check tries it if it is given; <see cref="BackupCheck.Restore"/> needs it.</param>
     /// <param name="cancellationToken">Ends it.</param>
+    /// <exception cref="ConfigurationException">The key does not open the newest backup.</exception>
     public static Task<BackupVerification> VerifyAsync(
         IObjectStore store, string chain, BackupCheck check = BackupCheck.Content, BackupEncryption? encryption = null,
             CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(store);
-        return new ChainVerification(store, chain, encryption).RunAsync(check, cancellationToken);
+        return ChainVerification.RunAsync(store, chain, check, encryption, cancellationToken);
     }
 
     /// <summary>Removes what is older than is to be kept: full backups with all that belongs to them.</summary>
@@ -44,7 +52,9 @@ public static class Backups
     /// <param name="retention">What stays.</param>
     /// <param name="cancellationToken">Ends it; call it again to go on.</param>
     /// <returns>How many backups are no longer listed.</returns>
-    /// <remarks>What goes is taken off the list at once and deleted by a call that comes a day later, so that a restore that has begun can
+    /// <exception cref="CorruptionException">No backup of the chain restores. Nothing was removed.</exception>
+    /// <remarks>Before anything goes, the newest full backup that stays is read and its checksums are compared.
+    /// What goes is taken off the list at once and deleted by a call that comes a day later, so that a restore that has begun can
     /// end.</remarks>
     public static Task<int> PruneAsync(
         IObjectStore store, string chain, BackupRetention retention, CancellationToken cancellationToken = default)

@@ -152,6 +152,7 @@ public sealed class CorruptionException : ShardForgeException
     {
         Path = path;
         Offset = offset;
+        Reason = reason;
     }
 
     /// <summary>The file, or the link.</summary>
@@ -159,6 +160,8 @@ public sealed class CorruptionException : ShardForgeException
 
     /// <summary>Where in it the damaged record, block or frame starts, in bytes.</summary>
     public long Offset { get; }
+
+    internal string Reason { get; }
 }
 
 /// <summary>A setting cannot be used. Nothing on disk was changed; not transient.</summary>

@@ -18,7 +18,7 @@ namespace ShardForge.Backup.Archive;
 /// </code>
 /// A segment says from which moment to which it has everything, so a restore sees by itself where something is missing. Where the history
 /// from the end of the archive on is gone, the archive begins anew behind a gap, and says so; the next backup makes the moments after it
-/// reachable.
+/// reachable. Before each segment it looks whether the chain has a new backup, which may have given it to another cluster or key.
 /// <para>A node that ends without the lease sends what is pending all the same, as a guest: the owner may be dead. Segments may
 /// overlap.</para></remarks>
 internal sealed partial class ArchiveSender : IAsyncDisposable
@@ -43,6 +43,9 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private readonly Task _running;
     private ulong _sentUpTo;
     private volatile string? _problem;
+    private volatile Unrestorable? _unrestorable;
+    private IReadOnlyList<string> _backups = [];
+    private bool _isFirst;                  // no segment ends where the next one begins
     private int _isDisposed, _failures;     // failures in a row
     private bool _failedAtEnd;
     private string? _guestHold;             // null: it is no guest
@@ -66,16 +69,16 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     /// <summary>Completes when it was disposed, or its node or its store is gone for good.</summary>
     public Task Ended => _running;
 
-    public Timestamp SentUpTo => new(Interlocked.Read(ref _sentUpTo));
+    public Timestamp RestorableUntil => _unrestorable?.After ?? new(Interlocked.Read(ref _sentUpTo));
 
-    public string? Problem => _problem;
+    public string? Problem => _problem ?? _unrestorable?.Why;
 
     public static async Task<ArchiveSender> StartAsync(
         StoreClient client, IObjectStore store, ArchiveOptions options, string cluster, ILogger logger, CancellationToken cancellationToken)
     {
         // What cannot work at all is told to the caller and not to the log.
-        BackupCatalog.CheckChain(options.Chain);
-        await new BackupCatalog(store).ArchiveAsync(options.Chain, cancellationToken).ConfigureAwait(false);
+        ChainState state = await ChainState.ReadAsync(new BackupCatalog(store), options.Chain, cancellationToken).ConfigureAwait(false);
+        await ChainOwnership.CheckAsync(state, cluster, options.Encryption, takesOver: false, cancellationToken).ConfigureAwait(false);
         if (options.Encryption is { } encryption)
             await BackupKey.NewAsync(encryption, cancellationToken).ConfigureAwait(false);
         return new ArchiveSender(client, store, options, cluster, logger);
@@ -120,6 +123,14 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 _problem = error.Message;
                 LogFailed(_logger, _options.Chain, error);
                 bool isEnding = _ending.IsCancellationRequested;
+                if (error is ConfigurationException)
+                {
+                    // The chain is no longer this archive's. A node that has the new key may go on at once.
+                    await _lease.ReleaseAsync(_stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    if (isEnding)
+                        break;
+                }
+
                 _failures = isEnding && !_failedAtEnd ? 1 : _failures + 1;
                 _failedAtEnd = isEnding;
                 await (isEnding ? s_retriesAtEnd : s_retries).WaitAsync(_failures, _time, isEnding ? _stop.Token : _ending.Token)
@@ -129,12 +140,12 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     }
 
     private async Task<bool> MaySendAsync() =>
-        _guestHold is not null || await _lease.TryHoldAsync(SentUpTo.Value, _stop.Token).ConfigureAwait(false);
+        _guestHold is not null || await _lease.TryHoldAsync(RestorableUntil.Value, _stop.Token).ConfigureAwait(false);
 
     // Another node sends, and tells how far it is.
     private async Task FollowAsync()
     {
-        _problem = null;
+        (_problem, _unrestorable) = (null, null);
         if (_lease.Told > 0)
             Interlocked.Exchange(ref _sentUpTo, _lease.Told);
         if (_ending.IsCancellationRequested)
@@ -167,6 +178,8 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 bool isAtEnd = end is { } last && buffer.Reached >= last;
                 if (isAtEnd || buffer.Bytes >= SegmentBytes || _time.GetElapsedTime(sent) >= s_segmentAge)
                 {
+                    if (!await MayGoOnAsync().ConfigureAwait(false))
+                        return;
                     start = await SendSegmentAsync(buffer, start).ConfigureAwait(false);
                     await HoldAsync(start).ConfigureAwait(false);
                     sent = _time.GetTimestamp();
@@ -207,29 +220,46 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
             _guestHold is not null ? s_guestHoldLife : _client.Context.Holds?.Age ?? HoldList.DefaultAge,
             _stop.Token);
 
-    // Behind the last segment; where the history from there is gone, behind the newest backup, of which everything before is known; where
-    // that is gone, too: from now on, with a gap. What it begins with is held.
+    // False if there is a backup at last: the archive then begins again, from that backup.
+    private async Task<bool> MayGoOnAsync()
+    {
+        List<string> backups = await _catalog.KnownAsync(_options.Chain, _stop.Token).ConfigureAwait(false);
+        if (backups.SequenceEqual(_backups, StringComparer.Ordinal))
+            return true;
+        if (_unrestorable is not null)
+            return false;
+        Note(await ArchiveBase.ReadAsync(_catalog, _options, _cluster, _stop.Token).ConfigureAwait(false), RestorableUntil);
+        return true;
+    }
+
+    // It begins at the earlier of two moments for which the cluster still has the history, and holds that history: the end of the last
+    // segment, and the newest moment that restores. The second is the earlier one if a segment was lost, which is then sent again. If
+    // the history of both is gone, it begins now, after a gap.
     private async Task<Timestamp> FindStartAsync()
     {
-        ArchiveSpan[] spans = await _catalog.ArchiveAsync(_options.Chain, _stop.Token).ConfigureAwait(false);
-        ReadableChain backups = await _catalog.ReadReadableAsync(_options.Chain, _stop.Token).ConfigureAwait(false);
-        Timestamp sent = new(spans.Where(span => span.IsOf(_cluster)).Select(static span => span.UpTo).DefaultIfEmpty().Max());
-        Timestamp saved = new(
-            backups.Backups.Where(backup => backup.Cluster == _cluster).Select(static backup => backup.Timestamp).DefaultIfEmpty().Max());
-        foreach (Timestamp start in sent.IsZero || sent == saved ? [saved] : new[] { sent, Timestamp.Later(sent, saved) })
+        ArchiveBase found = await ArchiveBase.ReadAsync(_catalog, _options, _cluster, _stop.Token).ConfigureAwait(false);
+        Timestamp start = default, last = Timestamp.Later(found.Sent, found.Restorable);
+        foreach (Timestamp moment in new[] { Timestamp.Earlier(found.Sent, found.Restorable), last })
         {
-            if (start.IsZero || !await TryHoldAsync(start).ConfigureAwait(false))
-                continue;
-            if (start > sent && !sent.IsZero)
-                LogGap(_logger, _options.Chain, sent.Time, start.Time);
-            Interlocked.Exchange(ref _sentUpTo, start.Value);
-            return start;
+            if (start.IsZero && !moment.IsZero && await TryHoldAsync(moment).ConfigureAwait(false))
+                start = moment;
         }
 
-        Timestamp now = (await HoldAsync(null).ConfigureAwait(false)).At;
-        if (Timestamp.Later(sent, saved) is { IsZero: false } last)
-            LogGap(_logger, _options.Chain, last.Time, now.Time);
-        return now;
+        if (start.IsZero)
+            start = (await HoldAsync(null).ConfigureAwait(false)).At;
+        Timestamp before = found.Sent.IsZero ? last : found.Sent;
+        if (start > before && !before.IsZero)
+            LogGap(_logger, _options.Chain, before.Time, start.Time);
+        _isFirst = start > found.Sent;
+        Note(found, start);
+        Interlocked.Exchange(ref _sentUpTo, start.Value);
+        return start;
+    }
+
+    private void Note(ArchiveBase found, Timestamp start)
+    {
+        _backups = found.Backups;
+        _unrestorable = found.ProblemAt(start) is { } why ? new Unrestorable(found.Restorable, why) : null;
     }
 
     private async Task<bool> TryHoldAsync(Timestamp start)
@@ -286,13 +316,16 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 UpTo = upTo.Value,
                 Objects = [.. run.Tables.Select(static table => table.Object)],
                 HasOnlyKeys = !NamespaceKey.IsReserved(run.Last),
+                IsFirst = _isFirst,
                 Key = key is null ? null : new ManifestKey(key.KeyName, key.Wrapped),
             };
             await _catalog.AddSegmentAsync(_options.Chain, segment, _stop.Token).ConfigureAwait(false);
         }
 
+        _isFirst = false;
         Interlocked.Exchange(ref _sentUpTo, upTo.Value);
-        _client.Context.Instruments.BackedUp(upTo);
+        if (_unrestorable is null)
+            _client.Context.Instruments.BackedUp(upTo);
         return upTo;
     }
 
@@ -306,4 +339,9 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         Message = "Archive of chain {Chain}: the changes from {From} to {To} are gone. Moments from there up to the next backup cannot be "
             + "restored; make one now")]
     private static partial void LogGap(ILogger logger, string chain, DateTimeOffset from, DateTimeOffset to);
+
+    /// <summary>What is sent cannot be restored, because nothing leads there from a backup.</summary>
+    /// <param name="After">The newest moment that does restore; zero if none does.</param>
+    /// <param name="Why">For <see cref="Problem"/>.</param>
+    private sealed record Unrestorable(Timestamp After, string Why);
 }

@@ -21,6 +21,9 @@ internal sealed record ArchiveSegment
     /// <summary>Nothing of SQL is in it, so a restore need not look here for definitions.</summary>
     public bool HasOnlyKeys { get; init; }
 
+    /// <summary>True if the archive began with this segment, false if another one ends where it begins. Null in older archives.</summary>
+    public bool? IsFirst { get; init; }
+
     /// <summary>Null: it is not encrypted.</summary>
     public ManifestKey? Key { get; init; }
 }
@@ -33,6 +36,11 @@ internal sealed record ArchiveSegment
 internal sealed record ArchiveSpan(string Name, ulong After, ulong UpTo, string ClusterStart)
 {
     private const int ClusterDigits = 8, NameCharacters = 16 + 1 + 16 + 1 + ClusterDigits + 1 + 8 + 5;
+
+    /// <summary>The name of the object that says that this segment was written.</summary>
+    public string Marker => Name[..^".json".Length];
+
+    public static ArchiveSpan? OfMarker(string marker) => Parse($"{marker}.json");
 
     /// <summary>Names are in the order in which segments begin.</summary>
     public static string NameOf(ArchiveSegment segment, Guid id) =>

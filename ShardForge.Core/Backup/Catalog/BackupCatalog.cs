@@ -1,5 +1,3 @@
-using System.Runtime.CompilerServices;
-
 namespace ShardForge.Backup.Catalog;
 
 /// <summary>The backups of a store, and where the objects of each lie.</summary>
@@ -9,13 +7,14 @@ namespace ShardForge.Backup.Catalog;
 /// chain/name/manifest.json    last: now it is a backup
 /// chain/known/name            after that: says that there is one, so that a manifest that got lost is damage and not a backup that never was
 /// chain/archive/from-to-id.json   every change between two moments, with its tables under chain/archive/tables/
+/// chain/known-segments/from-to-id after the segment: says that it was written, so that its loss is noticed, also at the archive's end
 /// chain/pruned/name           it is to be deleted: no longer listed, and still there for a restore that began before
 /// </code>
 /// Deleted is in the order known, manifest, tables, pruned: whatever a crash leaves is either whole or not listed.</remarks>
 internal sealed class BackupCatalog(IObjectStore store)
 {
-    private const string ManifestName = "manifest.json", ProgressName = "progress.json", KnownFolder = "known", PrunedFolder = "pruned";
-    public const string ArchiveFolder = "archive";
+    private const string ManifestName = "manifest.json", ProgressName = "progress.json", PrunedFolder = "pruned";
+    public const string ArchiveFolder = "archive", KnownFolder = "known", KnownSegmentsFolder = "known-segments";
     private const int ManifestBytesMax = 256 * 1024 * 1024;
 
     private static ReadOnlySpan<byte> KnownContent => "backup"u8;
@@ -25,12 +24,13 @@ internal sealed class BackupCatalog(IObjectStore store)
     /// <exception cref="ConfigurationException">It cannot be one.</exception>
     public static void CheckChain(string chain)
     {
-        bool isFine = chain is { Length: > 0 and <= 100 } && chain[0] != '.' && chain.All(
-            static it => char.IsAsciiLetterOrDigit(it) || it is '-' or '_' or '.');
-        if (!isFine)
+        if (!IsChain(chain))
             throw new ConfigurationException(
                 "Chain", $"'{chain}' is no name of a chain: letters, digits, '-', '_' and '.', 100 at most. Nothing was written.");
     }
+
+    private static bool IsChain(string name) => name is { Length: > 0 and <= 100 } && name[0] != '.'
+        && name.All(static it => char.IsAsciiLetterOrDigit(it) || it is '-' or '_' or '.');
 
     public static string NameOf(Timestamp at, bool isFull, Guid id) => $"{TimeOf(at)}-{(isFull ? "full" : "incr")}-{id.ToString("N")[..8]}";
 
@@ -46,6 +46,22 @@ internal sealed class BackupCatalog(IObjectStore store)
 
     public static string PathOf(string chain, string name, string part) => $"{chain}/{name}/{part}";
 
+    public static string ManifestPath(string chain, string name) => PathOf(chain, name, ManifestName);
+
+    /// <summary>The names of the objects in a folder of a chain, in order.</summary>
+    public async Task<List<string>> NamesAsync(string chain, string folder, CancellationToken cancellationToken)
+    {
+        string prefix = $"{chain}/{folder}/";
+        List<string> names = [];
+        await foreach (StoredObject found in store.ListAsync(prefix, cancellationToken).ConfigureAwait(false))
+            names.Add(found.Name[prefix.Length..]);
+        return names;
+    }
+
+    /// <summary>The names of a chain's finished backups. It is one short listing, however large the chain is.</summary>
+    public Task<List<string>> KnownAsync(string chain, CancellationToken cancellationToken) =>
+        NamesAsync(chain, KnownFolder, cancellationToken);
+
     /// <summary>Names of all chains.</summary>
     public async Task<List<string>> ChainsAsync(CancellationToken cancellationToken)
     {
@@ -53,26 +69,14 @@ internal sealed class BackupCatalog(IObjectStore store)
         await foreach (StoredObject found in store.ListAsync("", cancellationToken).ConfigureAwait(false))
         {
             string chain = found.Name.Split('/')[0];
-            if (found.Name.Length > chain.Length && (chains.Count == 0 || chains[^1] != chain))
+            if (found.Name.Length > chain.Length && IsChain(chain) && (chains.Count == 0 || chains[^1] != chain))
                 chains.Add(chain);
         }
 
         return chains;
     }
 
-    /// <summary>The backups of a chain in the order of their moments, without those that are pruned.</summary>
-    /// <exception cref="CorruptionException">A manifest is damaged, or lost.</exception>
-    public async IAsyncEnumerable<BackupManifest> ReadAsync(string chain, [EnumeratorCancellation] CancellationToken cancellationToken)
-    {
-        foreach (string name in (await LookAsync(chain, cancellationToken).ConfigureAwait(false)).Listed)
-            yield return await ReadManifestAsync(chain, name, cancellationToken).ConfigureAwait(false);
-    }
-
-    /// <summary>The same, with those that are damaged apart.</summary>
-    public async Task<ReadableChain> ReadReadableAsync(string chain, CancellationToken cancellationToken) =>
-        await ReadReadableAsync(chain, await LookAsync(chain, cancellationToken).ConfigureAwait(false), cancellationToken)
-            .ConfigureAwait(false);
-
+    /// <summary>The listed backups of a chain in the order of their moments, with those whose manifests are corrupt apart.</summary>
     public async Task<ReadableChain> ReadReadableAsync(string chain, ChainContent content, CancellationToken cancellationToken)
     {
         List<BackupManifest> backups = [];
@@ -137,20 +141,6 @@ internal sealed class BackupCatalog(IObjectStore store)
         return manifest;
     }
 
-    /// <summary>The segments of a chain's archive, in the order in which they begin, by their names alone.</summary>
-    public async Task<ArchiveSpan[]> ArchiveAsync(string chain, CancellationToken cancellationToken)
-    {
-        string folder = $"{chain}/{ArchiveFolder}/";
-        List<ArchiveSpan> spans = [];
-        await foreach (StoredObject found in store.ListAsync(folder, cancellationToken).ConfigureAwait(false))
-        {
-            if (ArchiveSpan.Parse(found.Name[folder.Length..]) is { } span)
-                spans.Add(span);
-        }
-
-        return [.. spans];
-    }
-
     /// <exception cref="CorruptionException">It is damaged, or lost.</exception>
     public async Task<ArchiveSegment> ReadSegmentAsync(string chain, ArchiveSpan span, CancellationToken cancellationToken)
     {
@@ -168,9 +158,10 @@ internal sealed class BackupCatalog(IObjectStore store)
     public async Task AddSegmentAsync(string chain, ArchiveSegment segment, CancellationToken cancellationToken)
     {
         byte[] content = CheckedJson.Write(segment, CatalogJson.Default.ArchiveSegment);
-        string name = ArchiveSpan.NameOf(segment, Guid.NewGuid());
-        Invariant.Check(ArchiveSpan.Parse(name) is { } span && (span.After, span.UpTo) == (segment.After, segment.UpTo));
-        await PutOnceAsync($"{chain}/{ArchiveFolder}/{name}", content, cancellationToken).ConfigureAwait(false);
+        ArchiveSpan span = ArchiveSpan.Parse(ArchiveSpan.NameOf(segment, Guid.NewGuid()))!;
+        Invariant.Check((span.After, span.UpTo) == (segment.After, segment.UpTo));
+        await PutOnceAsync($"{chain}/{ArchiveFolder}/{span.Name}", content, cancellationToken).ConfigureAwait(false);
+        await PutOnceAsync($"{chain}/{KnownSegmentsFolder}/{span.Marker}", KnownContent.ToArray(), cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Removes a segment with its tables; those of one that is damaged stay.</summary>
@@ -186,6 +177,7 @@ internal sealed class BackupCatalog(IObjectStore store)
             // Which tables it had is not known.
         }
 
+        await store.DeleteAsync($"{chain}/{KnownSegmentsFolder}/{span.Marker}", cancellationToken).ConfigureAwait(false);
         await store.DeleteAsync($"{chain}/{ArchiveFolder}/{span.Name}", cancellationToken).ConfigureAwait(false);
         foreach (ManifestObject table in tables)
             await store.DeleteAsync($"{chain}/{ArchiveFolder}/{table.Name}", cancellationToken).ConfigureAwait(false);
@@ -236,12 +228,15 @@ internal sealed class BackupCatalog(IObjectStore store)
     }
 
     /// <exception cref="CorruptionException">It does not say what it said.</exception>
-    public async Task<string> CheckKnownAsync(string chain, string name, CancellationToken cancellationToken)
+    public async Task CheckMarkerAsync(string path, CancellationToken cancellationToken)
     {
-        string path = $"{chain}/{KnownFolder}/{name}";
-        return (await ReadWholeAsync(path, cancellationToken).ConfigureAwait(false)).AsSpan().SequenceEqual(KnownContent) ? path
-            : throw new CorruptionException(path, 0, "it does not say that there is a backup.");
+        if (!(await ReadWholeAsync(path, cancellationToken).ConfigureAwait(false)).AsSpan().SequenceEqual(KnownContent))
+            throw new CorruptionException(path, 0, "it does not say that there is a backup.");
     }
+
+    /// <summary>Puts a backup that is not deleted yet on the list again.</summary>
+    public Task UnmarkPrunedAsync(string chain, string name, CancellationToken cancellationToken) =>
+        store.DeleteAsync($"{chain}/{PrunedFolder}/{name}", cancellationToken);
 
     /// <summary>Takes a backup off the list; its objects go with a later <see cref="DeleteAsync"/>.</summary>
     public async Task MarkPrunedAsync(string chain, string name, DateTimeOffset now, CancellationToken cancellationToken)

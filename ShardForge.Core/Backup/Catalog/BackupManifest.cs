@@ -21,6 +21,9 @@ internal sealed record BackupManifest
     /// <summary>The cluster that it was taken of.</summary>
     public required string Cluster { get; init; }
 
+    /// <summary>The other clusters that had backups in the chain, and from which it was taken over. Null in older manifests.</summary>
+    public IReadOnlyList<string>? FormerClusters { get; init; }
+
     /// <summary>Everything that was committed at or below it is in, and nothing above.</summary>
     public required ulong Timestamp { get; init; }
 
@@ -30,8 +33,8 @@ internal sealed record BackupManifest
     /// <summary>Of an increment: the backup that it goes on from.</summary>
     public string? Follows { get; init; }
 
-    /// <summary>Keys with a value at <see cref="Timestamp"/>; of an increment: keys that were written or deleted. Where a backup went on
-    /// after an interruption, keys that were changed since count again.</summary>
+    /// <summary>Keys with a value at <see cref="Timestamp"/>; of an increment: keys that were written or deleted. In older manifests
+    /// of backups that were interrupted, keys that were changed meanwhile count twice.</summary>
     public required long Keys { get; init; }
 
     /// <summary>Of keys and values together.</summary>
@@ -47,6 +50,9 @@ internal sealed record BackupManifest
 
     [JsonIgnore]
     public bool IsFull => After is null;
+
+    [JsonIgnore]
+    public string Folder => $"{Chain}/{Name}";
 }
 
 /// <summary>An object of a backup, as it lies in the store.</summary>

@@ -24,6 +24,8 @@ internal sealed class ChainContent
     public IEnumerable<string> Unfinished =>
         _objects.Keys.Where(static name => BackupCatalog.BegunAt(name) is not null).Except(Known).Except(WithManifest).Except(Pruned);
 
+    public IEnumerable<StoredObject> Objects => _objects.Values.SelectMany(static parts => parts);
+
     public void Add(string name, StoredObject part)
     {
         if (!_objects.TryGetValue(name, out List<StoredObject>? parts))

@@ -2,7 +2,8 @@ namespace ShardForge.Backup.Catalog;
 
 /// <summary>Removes old backups of a chain, and what nobody needs without them.</summary>
 /// <remarks>In two steps, so that a restore that has begun can end: taken off the list now, and deleted by a call a day later. A backup
-/// whose manifest is damaged stays, since nobody can say what it was good for; <c>Force</c> takes it, too.</remarks>
+/// whose manifest is damaged stays, since nobody can say what it was good for; <c>Force</c> takes it, too. Only full backups that restore
+/// count as kept, and the last one of each cluster stays: the newer cluster may be the empty one that was to be restored from it.</remarks>
 internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetention retention, TimeProvider timeProvider)
 {
     private static readonly TimeSpan s_grace = TimeSpan.FromDays(1);
@@ -10,14 +11,20 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
     // Nobody goes on with a backup that was interrupted so long before the newest.
     private static readonly TimeSpan s_unfinishedAge = TimeSpan.FromDays(7);
 
+    // The full backups that do not restore, by name.
+    private readonly Dictionary<string, CorruptionException> _broken = new(StringComparer.Ordinal);
+
     /// <returns>How many are no longer listed.</returns>
     public async Task<int> RunAsync(CancellationToken cancellationToken)
     {
         DateTimeOffset now = timeProvider.GetUtcNow();
-        ReadableChain backups = await catalog.ReadReadableAsync(chain, cancellationToken).ConfigureAwait(false);
-        List<string> leaving = [.. Choose(backups.Backups).Select(static backup => backup.Name)];
+        ChainState state = await ChainState.ReadAsync(catalog, chain, cancellationToken).ConfigureAwait(false);
+        await FindBrokenAsync(state, cancellationToken).ConfigureAwait(false);
+        if (!retention.Force && !state.Backups.Any(IsSoundFull))
+            await RefuseAsync(state, cancellationToken).ConfigureAwait(false);
+        List<string> leaving = [.. Choose(state.Backups).Select(static backup => backup.Name)];
         if (retention.Force)
-            leaving.AddRange(backups.Damaged.Select(static backup => backup.Name));
+            leaving.AddRange(state.Readable.Damaged.Select(static backup => backup.Name));
         foreach (string name in leaving)
             await catalog.MarkPrunedAsync(chain, name, now, cancellationToken).ConfigureAwait(false);
         await DeleteAsync(now, cancellationToken).ConfigureAwait(false);
@@ -25,12 +32,52 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         return leaving.Count;
     }
 
+    private bool IsSoundFull(BackupManifest backup) => backup.IsFull && !_broken.ContainsKey(backup.Name);
+
+    // The listing shows lost files. A flipped bit shows only in the content, so before anything goes, each cluster's full backups are
+    // read, the newest first, until one is sound.
+    private async Task FindBrokenAsync(ChainState state, CancellationToken cancellationToken)
+    {
+        foreach (BackupManifest full in state.Backups.Where(static backup => backup.IsFull))
+        {
+            if (state.FaultOf(full) is { } fault)
+                _broken.Add(full.Name, fault);
+        }
+
+        if (state.Content.Pruned.Count == 0 && Choose(state.Backups).Count == 0)
+            return;
+        foreach (IGrouping<string, BackupManifest> fulls in state.Backups.Where(IsSoundFull).GroupBy(static backup => backup.Cluster))
+        {
+            foreach (BackupManifest full in fulls.Reverse())
+            {
+                if (await state.FindCorruptionAsync([full], long.MaxValue, cancellationToken).ConfigureAwait(false) is not { } fault)
+                    break;
+                _broken.Add(full.Name, fault);
+            }
+        }
+    }
+
+    // No listed backup restores. Those that an earlier call took off the list may be all that is left.
+    private async Task RefuseAsync(ChainState state, CancellationToken cancellationToken)
+    {
+        CorruptionException? fault = _broken.Values.LastOrDefault()
+            ?? (state.Backups is [.., { } newest] ? state.FaultOf(newest) : state.Readable.Damaged is [.., { } last] ? last.Error : null);
+        if (fault is null)
+            return;
+        string[] saved = [.. state.Content.Pruned.Intersect(state.Content.WithManifest, StringComparer.Ordinal)];
+        foreach (string name in saved)
+            await catalog.UnmarkPrunedAsync(chain, name, cancellationToken).ConfigureAwait(false);
+        throw new CorruptionException(fault.Path, fault.Offset, $"{fault.Reason} No listed backup of the chain '{chain}' restores, so "
+            + $"nothing was removed{(saved.Length > 0 ? ", and the pruned backups that were not deleted yet are listed again" : "")}. "
+            + "Make a full backup.", fault);
+    }
+
     /// <summary>Which ones go: whole groups of a full backup and its increments, the oldest first. Decides only.</summary>
     /// <remarks>Ages count from the newest backup and not from now: where none are made any more, or a clock is wrong, the old ones are
     /// what there is.</remarks>
     public List<BackupManifest> Choose(IReadOnlyList<BackupManifest> backups)
     {
-        List<List<BackupManifest>> groups = ReadableChain.GroupsOf(backups);
+        List<List<BackupManifest>> groups = ReadableChain.GroupsOf(backups).FindAll(group => IsSoundFull(group[0]));
         if (groups.Count == 0)
             return retention.Force ? [.. backups] : [];
         int kept = groups.Count;
@@ -51,9 +98,11 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         if (staying.Count == 0)
             return [.. backups];
 
-        // An increment without its full backup restores nothing, and goes with the others of its time.
+        // A broken full backup, and an incremental one without its full backup, restore nothing and go with the others of their time.
         HashSet<BackupManifest> whole = [.. groups.SelectMany(static group => group)];
         ulong first = staying.Min(static backup => backup.Timestamp);
+        if (!retention.Force)
+            staying.UnionWith(groups.GroupBy(static group => group[0].Cluster).SelectMany(static ofCluster => ofCluster.Last()));
         return [.. backups.Where(backup => !staying.Contains(backup) && (whole.Contains(backup) || backup.Timestamp < first))];
     }
 
@@ -85,19 +134,22 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         return false;
     }
 
-    // Changes from before the oldest backup lead nowhere. One that is no longer listed counts as long as it lies there: somebody may
-    // restore from it.
+    // Changes from before the oldest backup of their cluster lead nowhere. A backup that is no longer listed counts as long as it lies
+    // there, because somebody may restore from it. So does one whose cluster cannot be read.
     private async Task PruneArchiveAsync(CancellationToken cancellationToken)
     {
-        ChainContent content = await catalog.LookAsync(chain, cancellationToken).ConfigureAwait(false);
-        string? oldest = content.Known.Union(content.WithManifest).Min(StringComparer.Ordinal);
-        if (oldest is null && !retention.Force)
+        ChainState state = await ChainState.ReadAsync(catalog, chain, cancellationToken).ConfigureAwait(false);
+        string[] names = [.. state.Content.Known.Union(state.Content.WithManifest).Order(StringComparer.Ordinal)];
+        if (names.Length == 0 && !retention.Force)
             return;
-        foreach (ArchiveSpan span in await catalog.ArchiveAsync(chain, cancellationToken).ConfigureAwait(false))
+        Dictionary<string, string> clusters = state.Backups.ToDictionary(
+            static backup => backup.Name, static backup => backup.Cluster, StringComparer.Ordinal);
+        foreach (ArchiveSpan span in state.Spans.Concat(state.LostSpans))
         {
-            if (oldest is not null && string.CompareOrdinal(BackupCatalog.TimeOf(new Timestamp(span.UpTo)), oldest) >= 0)
-                continue;
-            await catalog.DeleteSegmentAsync(chain, span, cancellationToken).ConfigureAwait(false);
+            string? oldest = Array.Find(names, name => !clusters.TryGetValue(name, out string? cluster) || span.IsOf(cluster))
+                ?? names.FirstOrDefault();
+            if (oldest is null || string.CompareOrdinal(BackupCatalog.TimeOf(new Timestamp(span.UpTo)), oldest) < 0)
+                await catalog.DeleteSegmentAsync(chain, span, cancellationToken).ConfigureAwait(false);
         }
     }
 }

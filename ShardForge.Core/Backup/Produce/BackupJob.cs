@@ -49,8 +49,9 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
 
     private async Task<BackupInfo> WriteAsync(BackupHold hold, CancellationToken cancellationToken)
     {
-        ChainContent content = await _catalog.LookAsync(options.Chain, cancellationToken).ConfigureAwait(false);
-        BackupStart start = new(_catalog, options, source.Cluster, content, hold.IsKnown);
+        ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
+        BackupStart start = new(state, options, source.Cluster, hold.IsKnown);
+        await start.CheckAsync(cancellationToken).ConfigureAwait(false);
         BackupManifest? follows = await start.FindBaseAsync(cancellationToken).ConfigureAwait(false);
         _before = start.Newest;
 
@@ -66,7 +67,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
                 : null;
             if (unfinished is not null && await TryWriteAsync(unfinished, hold, cancellationToken).ConfigureAwait(false) is { } whole)
                 return whole;
-            if (!options.Full && follows is not null)
+            if (follows is not null)
             {
                 BackupDraft increment = await BackupDraft.BeginAsync(options, follows, hold.At, cancellationToken).ConfigureAwait(false);
                 if (await TryWriteAsync(increment, hold, cancellationToken).ConfigureAwait(false) is { } made)
@@ -79,7 +80,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         }
     }
 
-    // Null: what was deleted since the moment that it goes on from is not known any more.
+    // Null: what was deleted since the moment that it goes on from is not known any more, or its base has been lost meanwhile.
     private async Task<BackupInfo?> TryWriteAsync(BackupDraft draft, BackupHold hold, CancellationToken cancellationToken)
     {
         try
@@ -94,6 +95,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
 
     private async Task<BackupInfo> WriteAsync(BackupDraft draft, BackupHold hold, CancellationToken cancellationToken)
     {
+        bool isResumed = draft.Tables.Count > 0;
         RunWriter run = new(store, $"{options.Chain}/{draft.Name}", draft.Key, options.TableBytesMax)
         {
             Stored = async (table, token) =>
@@ -112,11 +114,42 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
             await run.FinishAsync(cancellationToken).ConfigureAwait(false);
             BackupManifest manifest = await draft.DescribeAsync(options, source, hold.At, isFinished: true, cancellationToken)
                 .ConfigureAwait(false);
+            if (isResumed)
+                manifest = await RecountAsync(manifest, cancellationToken).ConfigureAwait(false);
+            manifest = await CheckChainAsync(manifest, cancellationToken).ConfigureAwait(false);
             await _catalog.AddAsync(manifest, cancellationToken).ConfigureAwait(false);
             await hold.KeepDeletesAsync(manifest, _before, cancellationToken).ConfigureAwait(false);
             _progress.Finish(manifest.Keys, manifest.Bytes);
             return new BackupInfo(manifest);
         }
+    }
+
+    // A backup may take hours. Meanwhile another cluster may have begun the chain, or a pruning may have taken the base away.
+    private async Task<BackupManifest> CheckChainAsync(BackupManifest manifest, CancellationToken cancellationToken)
+    {
+        ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
+        await ChainOwnership.CheckAsync(state, source.Cluster, options.Encryption, options.Full, cancellationToken).ConfigureAwait(false);
+        if (!manifest.IsFull && state.FaultOf(manifest with { Objects = [] }) is { } fault)
+            throw new HistoryGoneException(fault.Message);
+        IEnumerable<string> clusters = state.Backups.Select(static backup => backup.Cluster);
+        return manifest with { FormerClusters = [.. clusters.Except([source.Cluster], StringComparer.Ordinal)] };
+    }
+
+    // The tables of a resumed backup have the keys that changed during the interruption twice, and those that were deleted.
+    private async Task<BackupManifest> RecountAsync(BackupManifest manifest, CancellationToken cancellationToken)
+    {
+        (long keys, long bytes) = (0, 0);
+        Timestamp? after = manifest.After is { } known ? new Timestamp(known) : null;
+        foreach (KeyRange range in BackupRanges.Of(options.Range))
+        {
+            await ReadAsync(range, after, new Timestamp(manifest.Timestamp), row =>
+            {
+                (keys, bytes) = (keys + 1, bytes + row.Key.Length + row.Value.Length);
+                return default;
+            }, cancellationToken).ConfigureAwait(false);
+        }
+
+        return manifest with { Keys = keys, Bytes = bytes };
     }
 
     private async Task CopyAsync(CoveredPart part, Timestamp upTo, RunWriter run, CancellationToken cancellationToken)
@@ -127,7 +160,11 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
             long keys = run.Keys;
             try
             {
-                await CopyAsync(part.Range, after, upTo, run, cancellationToken).ConfigureAwait(false);
+                await ReadAsync(part.Range, after, upTo, row =>
+                {
+                    _progress.Tell(run.Keys, run.Bytes, expected: null);
+                    return run.AddAsync(row, cancellationToken);
+                }, cancellationToken).ConfigureAwait(false);
                 return;
             }
             catch (ShardForgeException error) when (error.IsTransient)
@@ -141,7 +178,8 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         }
     }
 
-    private async Task CopyAsync(KeyRange range, Timestamp? after, Timestamp upTo, RunWriter run, CancellationToken cancellationToken)
+    private async Task ReadAsync(
+        KeyRange range, Timestamp? after, Timestamp upTo, Func<VersionRow, ValueTask> take, CancellationToken cancellationToken)
     {
         int taken = 0;
         _pace.Resume(Stopwatch.GetTimestamp(), Environment.CpuUsage.TotalTime);
@@ -150,13 +188,12 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         {
             Invariant.Check(version.Commit <= upTo);
             Invariant.Check(after is null ? !version.IsDeleted : version.Commit > after);
-            await run.AddAsync(new VersionRow(key, version, value), cancellationToken).ConfigureAwait(false);
+            await take(new VersionRow(key, version, value)).ConfigureAwait(false);
             taken += key.Length + value.Length;
             if (taken < PaceBytes)
                 continue;
             TimeSpan pause = _pace.Take(taken, Stopwatch.GetTimestamp(), Environment.CpuUsage.TotalTime);
             taken = 0;
-            _progress.Tell(run.Keys, run.Bytes, expected: null);
             if (pause <= TimeSpan.Zero)
                 continue;
             await Task.Delay(pause, client.Context.TimeProvider, cancellationToken).ConfigureAwait(false);

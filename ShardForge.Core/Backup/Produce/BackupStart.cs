@@ -6,20 +6,22 @@ namespace ShardForge.Backup.Produce;
 
 /// <summary>Finds what a new backup can go on from: the one before, or one that was interrupted.</summary>
 /// <remarks>Only from what restores together with it: of the same cluster and the same range, and opened by the same key.</remarks>
-/// <param name="catalog">Of the store.</param>
+/// <param name="state">The chain.</param>
 /// <param name="options">What was asked for.</param>
 /// <param name="cluster">Timestamps of two clusters cannot be compared, e.g. of one and of that which was restored from it.</param>
-/// <param name="content">Of the chain.</param>
 /// <param name="isKnown">Whether the cluster knows that it was backed up so. One whose disks were put back to an earlier state does not: it
 /// never had what that backup has.</param>
-internal sealed class BackupStart(
-    BackupCatalog catalog, BackupOptions options, string cluster, ChainContent content, Func<BackupManifest, bool> isKnown)
+internal sealed class BackupStart(ChainState state, BackupOptions options, string cluster, Func<BackupManifest, bool> isKnown)
 {
+    // Reading all of its base would make an incremental backup as expensive as a full one. Verification finds the rest.
+    private const long CheckedBytesMax = 64 * 1024 * 1024;
+
     // Older ones are overtaken: a later backup has all that they have.
     private IEnumerable<string> Unfinished
     {
         get
         {
+            ChainContent content = state.Content;
             string newest = content.Listed.LastOrDefault("");
             return content.WithProgress.Except(content.Pruned).Where(name => string.CompareOrdinal(name, newest) > 0)
                 .OrderDescending(StringComparer.Ordinal);
@@ -30,18 +32,28 @@ internal sealed class BackupStart(
     public bool HasUnfinished => Unfinished.Any();
 
     /// <summary>The newest backup of the chain; null: none was found.</summary>
-    public BackupManifest? Newest { get; private set; }
+    public BackupManifest? Newest { get; } = state.Readable.Newest;
+
+    /// <summary>Refuses a backup that would make the chain another cluster's, another key's or a smaller range's unasked.</summary>
+    public async Task CheckAsync(CancellationToken cancellationToken)
+    {
+        await ChainOwnership.CheckAsync(state, cluster, options.Encryption, options.Full, cancellationToken).ConfigureAwait(false);
+        if (options.Full || Newest is null || await OpenAsync(Newest, cancellationToken).ConfigureAwait(false) is not { } opened)
+            return;
+        if (!BackupRanges.Covers(options.Range, opened.Details.Range))
+            throw new ConfigurationException("Range", $"The chain '{state.Chain}' has the range {opened.Details.Range}, and a backup of "
+                + $"{options.Range} would replace it with less. Nothing was written. Use another chain, or set BackupOptions.Full.");
+    }
 
     /// <summary>The backup that an increment goes on from; null: the next one has to be full.</summary>
     public async Task<BackupManifest?> FindBaseAsync(CancellationToken cancellationToken)
     {
-        ReadableChain chain = await catalog.ReadReadableAsync(options.Chain, content, cancellationToken).ConfigureAwait(false);
-
-        // Behind one that is lost, an increment would be, too.
-        Newest = chain.Newest;
-        return Newest is not null && isKnown(Newest) && await OpenAsync(Newest, cancellationToken).ConfigureAwait(false) is not null
-            ? Newest
-            : null;
+        if (options.Full || Newest is null || !isKnown(Newest) || state.FaultOf(Newest) is not null
+            || (await OpenAsync(Newest, cancellationToken).ConfigureAwait(false))?.Details.Range != options.Range)
+            return null;
+        IEnumerable<BackupManifest> newestFirst = Enumerable.Reverse(ReadableChain.StepsTo(state.Backups, Newest)!);
+        bool isSound = await state.FindCorruptionAsync(newestFirst, CheckedBytesMax, cancellationToken).ConfigureAwait(false) is null;
+        return isSound ? Newest : null;
     }
 
     /// <summary>An interrupted backup whose tables are all there; null: there is none to go on with.</summary>
@@ -53,10 +65,11 @@ internal sealed class BackupStart(
         {
             try
             {
-                BackupManifest soFar = await catalog.ReadProgressAsync(options.Chain, name, cancellationToken).ConfigureAwait(false);
+                BackupManifest soFar = await state.Catalog.ReadProgressAsync(state.Chain, name, cancellationToken).ConfigureAwait(false);
                 bool isWanted = soFar.IsFull || (!options.Full && soFar.Follows == follows?.Name);
                 if (isWanted && IsThere(soFar) && await OpenAsync(soFar, cancellationToken).ConfigureAwait(false) is { } opened
-                    && opened.Details is { Covered: { } covered, Tables: { } tables })
+                    && opened.Details is { Covered: { } covered, Tables: { } tables } && opened.Details.Range == options.Range
+                    && await state.FindCorruptionAsync([soFar], CheckedBytesMax, cancellationToken).ConfigureAwait(false) is null)
                     return new BackupDraft(
                         name, soFar.IsFull ? null : follows, opened.Key,
                         [.. soFar.Objects.Zip(tables, static (part, details) => new StoredTable(part, details))], new Coverage(covered));
@@ -70,13 +83,9 @@ internal sealed class BackupStart(
         return null;
     }
 
-    private bool IsThere(BackupManifest soFar)
-    {
-        Dictionary<string, long> there = content.ObjectsOf(soFar.Name).ToDictionary(static it => it.Name, static it => it.Bytes);
-        return soFar.Objects.All(part => there.GetValueOrDefault($"{soFar.Chain}/{soFar.Name}/{part.Name}", -1) == part.Bytes);
-    }
+    private bool IsThere(BackupManifest soFar) => soFar.Objects.All(part => state.FaultOf(soFar.Folder, part) is null);
 
-    // Null: it does not restore together with what is asked for.
+    // Null if it is of another cluster or key.
     private async Task<(BackupKey? Key, BackupDetails Details)?> OpenAsync(BackupManifest backup, CancellationToken cancellationToken)
     {
         if (backup.Cluster != cluster || (backup.Key is null) != (options.Encryption is null))
@@ -85,7 +94,7 @@ internal sealed class BackupStart(
         {
             BackupKey? key = await BackupKey.OfAsync(options.Encryption, backup.Name, backup.Key, cancellationToken).ConfigureAwait(false);
             BackupDetails details = await BackupDetails.OpenAsync(backup, key, cancellationToken).ConfigureAwait(false);
-            return details.Range == options.Range ? (key, details) : null;
+            return (key, details);
         }
         catch (ConfigurationException)
         {

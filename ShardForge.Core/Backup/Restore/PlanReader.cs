@@ -5,55 +5,25 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>Finds and reads what a plan needs, table after table in the order in which they have to be applied.</summary>
-/// <param name="catalog">Of the store.</param>
-/// <param name="chain">The chain.</param>
-/// <param name="plan">Of that chain.</param>
-/// <param name="range">What is wanted: tables without a key of it are left out.</param>
-/// <param name="encryption">For what is encrypted.</param>
-internal sealed class PlanReader(BackupCatalog catalog, string chain, RestorePlan plan, KeyRange range, BackupEncryption? encryption)
+/// <summary>Reads what a plan needs, table after table in the order in which they have to be applied.</summary>
+/// <param name="store">Where the tables are.</param>
+/// <param name="plan">The plan, as <see cref="PlanSearch"/> found it.</param>
+/// <param name="planned">Its tables, those of backups first.</param>
+/// <param name="saved">The keys that its backups were made of.</param>
+internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnlyList<PlanTable> planned, KeyRange saved)
 {
-    private const int RequestsMax = 16;
+    public RestorePlan Plan => plan;
 
-    /// <summary>Its tables, those of backups first. Reads what describes them, and finds before anything is restored what cannot be: a
-    /// wrong passphrase, an object that is missing.</summary>
-    /// <exception cref="ConfigurationException">A part is encrypted with another key.</exception>
-    /// <exception cref="CorruptionException">An object is missing or has another length, or what describes it is damaged.</exception>
-    public async Task<IReadOnlyList<PlanTable>> FindTablesAsync(CancellationToken cancellationToken)
-    {
-        ChainContent content = await catalog.LookAsync(chain, cancellationToken).ConfigureAwait(false);
-        List<PlanTable> tables = [];
-        foreach (BackupManifest backup in plan.Backups)
-        {
-            BackupKey? key = await BackupKey.OfAsync(encryption, backup.Name, backup.Key, cancellationToken).ConfigureAwait(false);
-            BackupDetails details = await BackupDetails.OpenAsync(backup, key, cancellationToken).ConfigureAwait(false);
-            foreach ((ManifestObject part, TableDetails table) in backup.Objects.Zip(details.Tables))
-            {
-                if (range == KeyRange.All || BackupRanges.MayHave(range, table.First, table.Last))
-                    tables.Add(new PlanTable($"{chain}/{backup.Name}", part, key) { Backup = backup, Details = table });
-            }
+    public IReadOnlyList<PlanTable> Tables => planned;
 
-            Check(tables, backup.Name, content);
-        }
+    public KeyRange Saved => saved;
 
-        foreach (ArchiveSpan[] some in plan.Spans.Chunk(RequestsMax))
-        {
-            ArchiveSegment[] segments = await Task.WhenAll(
-                some.Select(span => catalog.ReadSegmentAsync(chain, span, cancellationToken))).ConfigureAwait(false);
-            foreach ((ArchiveSpan span, ArchiveSegment segment) in some.Zip(segments))
-            {
-                BackupKey? key = await BackupKey.OfAsync(encryption, span.Name, segment.Key, cancellationToken).ConfigureAwait(false);
-                tables.AddRange(segment.Objects.Select(
-                    part => new PlanTable($"{chain}/{BackupCatalog.ArchiveFolder}", part, key) { HasOnlyKeys = segment.HasOnlyKeys }));
-            }
-        }
-
-        Check(tables, BackupCatalog.ArchiveFolder, content);
-        return tables;
-    }
+    /// <summary>Whether the plan is one full backup that has no key in two tables, as an interrupted one may.</summary>
+    public bool HasEachKeyOnce => plan is { Backups.Count: 1, Spans.Count: 0 }
+        && planned.Zip(planned.Skip(1)).All(static pair => BackupRanges.Compare(pair.First.Details!.Last, pair.Second.Details!.First) < 0);
 
     /// <summary>Brings tables into memory, one after the other: the next one while the one before is used.</summary>
-    /// <param name="tables">As of <see cref="FindTablesAsync"/>.</param>
+    /// <param name="tables">Some of <see cref="Tables"/>.</param>
     /// <param name="cancellationToken">Ends it.</param>
     /// <returns>Each lives until the next one is asked for.</returns>
     public async IAsyncEnumerable<FetchedTable> FetchAsync(
@@ -65,7 +35,7 @@ internal sealed class PlanReader(BackupCatalog catalog, string chain, RestorePla
             foreach (PlanTable table in tables)
             {
                 Task<FetchedTable>? fetched = ahead;
-                ahead = RunReader.FetchAsync(catalog.Store, table.Folder, table.Object, table.Key, cancellationToken);
+                ahead = RunReader.FetchAsync(store, table.Folder, table.Object, table.Key, cancellationToken);
                 if (fetched is null)
                     continue;
                 using FetchedTable before = await fetched.ConfigureAwait(false);
@@ -99,24 +69,10 @@ internal sealed class PlanReader(BackupCatalog catalog, string chain, RestorePla
                 continue;
             Invariant.Check(last is null || BackupRanges.Compare(last, row.Key) < 0);
             last = row.Key;
-            yield return row;
-        }
-    }
 
-    private void Check(List<PlanTable> tables, string folder, ChainContent content)
-    {
-        Dictionary<string, long> there = content.ObjectsOf(folder).ToDictionary(
-            static part => part.Name, static part => part.Bytes, StringComparer.Ordinal);
-        foreach (PlanTable table in tables)
-        {
-            if (table.Folder != $"{chain}/{folder}")
-                continue;
-            string path = $"{table.Folder}/{table.Object.Name}";
-            if (!there.TryGetValue(path, out long bytes))
-                throw new CorruptionException(path, 0, "it belongs to what is to be restored, and is missing.");
-            if (bytes != table.Object.Bytes)
-                throw new CorruptionException(
-                    path, bytes, $"it has {bytes:N0} bytes, and had {table.Object.Bytes:N0} when it was written.");
+            // The archive has the changes of all keys. Outside the range of the backup they would be only a part of the data.
+            if (saved == KeyRange.All || (!NamespaceKey.IsReserved(row.Key) && saved.Contains(row.Key)))
+                yield return row;
         }
     }
 }

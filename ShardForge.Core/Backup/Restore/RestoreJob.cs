@@ -32,9 +32,10 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
     {
         RestoreNote? found = await _record.ReadAsync(cancellationToken).ConfigureAwait(false);
         RestoreNote? note = found is { IsEnded: false } && IsAskedFor(found) ? found : null;
-        RestorePlan plan = await FindPlanAsync(note, cancellationToken).ConfigureAwait(false);
-        PlanReader reader = new(_catalog, options.Chain, plan, options.Range, options.Encryption);
-        IReadOnlyList<PlanTable> tables = await reader.FindTablesAsync(cancellationToken).ConfigureAwait(false);
+        bool isResumed = note is not null;
+        ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
+        PlanReader reader = await FindPlanAsync(state, note, cancellationToken).ConfigureAwait(false);
+        (RestorePlan plan, IReadOnlyList<PlanTable> tables) = (reader.Plan, reader.Tables);
         if (HasSql)
             await LoadDefinitionsAsync(reader, tables, cancellationToken).ConfigureAwait(false);
         try
@@ -44,21 +45,65 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         catch (InvalidOperationException) when (found is { IsEnded: true } && IsAskedFor(found))
         {
             // In the way is what this very call has restored before, whose answer was lost.
+            (long Keys, long Bytes) there = await CountAsync(new RestoreScope(UserKeys, found.Moves), cancellationToken)
+                .ConfigureAwait(false);
             await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
-            return new RestoreInfo(new Timestamp(found.Target), keys: 0, bytes: 0);
+            return new RestoreInfo(new Timestamp(found.Target), keys: 0, bytes: 0) { TotalKeys = there.Keys, TotalBytes = there.Bytes };
         }
 
         await _record.AnnounceAsync(note, cancellationToken).ConfigureAwait(false);
         RestoreScope scope = new(UserKeys, note.Moves);
         long? expected = UserKeys == KeyRange.All ? plan.Backups.Sum(static backup => backup.Keys) : null;
         RestoreWriter writer = new(client.Context, scope, _progress, expected);
+        (long Keys, long Bytes) before = isResumed ? await CountAsync(scope, cancellationToken).ConfigureAwait(false) : default;
         note = await ApplyAsync(note, reader, [.. tables.Where(scope.Needs)], writer, cancellationToken).ConfigureAwait(false);
+
+        // Incremental backups and the archive replace and delete keys, so the number of writes is not the number of keys.
+        (long keys, long bytes) = !isResumed && !writer.HasDeletes && reader.HasEachKeyOnce ? (writer.Keys, writer.Bytes)
+            : await CountAsync(scope, cancellationToken).ConfigureAwait(false);
         await _record.ReplaceAsync(
             note, note with { IsEnded = true }, HasSql ? (transaction, token) => sql.PublishAsync(transaction, note.Moves, token) : null,
             cancellationToken).ConfigureAwait(false);
         await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
-        _progress.Finish(writer.Keys, writer.Bytes);
-        return new RestoreInfo(plan.Target, writer.Keys, writer.Bytes) { Warnings = sql.Warnings };
+        _progress.Finish(keys, bytes);
+        return new RestoreInfo(plan.Target, Math.Max(0, keys - before.Keys), Math.Max(0, bytes - before.Bytes))
+        {
+            TotalKeys = keys,
+            TotalBytes = bytes,
+            Warnings = [.. WarningsOf(state, reader), .. sql.Warnings],
+        };
+    }
+
+    private IEnumerable<string> WarningsOf(ChainState state, PlanReader reader)
+    {
+        BackupManifest last = reader.Plan.Backups[^1];
+        if (state.Backups.LastOrDefault(backup => backup.Cluster != last.Cluster) is { } other)
+            yield return $"This is the data of the cluster {last.Cluster}. The chain also has backups of {other.Cluster}, the last one "
+                + $"of {new Timestamp(other.Timestamp).Time:O}.";
+        if (options.Encryption is not null && last.Key is null)
+            yield return $"A passphrase or key was given, but {last.Folder} is not encrypted.";
+        if (!BackupRanges.Covers(reader.Saved, options.Range))
+            yield return $"{last.Folder} is a backup of the range {reader.Saved} only. No key outside it was restored.";
+        if (Asked is not null)
+            yield break;
+        if (state.GapsAfter(reader.Plan.Target.Value, last.Cluster).FirstOrDefault() is { } gap)
+            yield return $"The archive has {gap} and no backup after it, so the later changes are missing.";
+        if (state.DescribeForeignSegment() is { } foreign)
+            yield return foreign;
+    }
+
+    private async Task<(long Keys, long Bytes)> CountAsync(RestoreScope scope, CancellationToken cancellationToken)
+    {
+        (long keys, long bytes) = (0, 0);
+        foreach (KeyRange range in scope.Targets)
+        {
+            Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+            await foreach ((byte[] key, _, ReadOnlyMemory<byte> value) in client.ExportAsync(range, after: null, now, cancellationToken)
+                .ConfigureAwait(false))
+                (keys, bytes) = (keys + 1, bytes + key.Length + value.Length);
+        }
+
+        return (keys, bytes);
     }
 
     private RestoreMoment? Asked =>
@@ -69,26 +114,11 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         begun.Chain == options.Chain
         && (Asked is not { } asked || (asked.First.Value <= begun.Target && begun.Target <= asked.Last.Value));
 
-    private async Task<RestorePlan> FindPlanAsync(RestoreNote? begun, CancellationToken cancellationToken)
+    private Task<PlanReader> FindPlanAsync(ChainState state, RestoreNote? begun, CancellationToken cancellationToken)
     {
-        ReadableChain chain = await _catalog.ReadReadableAsync(options.Chain, cancellationToken).ConfigureAwait(false);
-        ArchiveSpan[] spans = await _catalog.ArchiveAsync(options.Chain, cancellationToken).ConfigureAwait(false);
+        PlanSearch search = new(state, options.Range, options.Encryption);
         RestoreMoment? target = begun is null ? Asked : new RestoreMoment(new Timestamp(begun.Target), new Timestamp(begun.Target));
-        RestorePlan plan;
-        try
-        {
-            plan = RestorePlan.Find(options.Chain, chain.Backups, spans, target, begun?.Backup);
-        }
-        catch (Exception error) when (chain.Damaged.Count > 0 && error is HistoryGoneException or ConfigurationException)
-        {
-            throw chain.Damaged[^1].Error;
-        }
-
-        // Nobody asked for an older moment, and who gets one has to know.
-        if (target is null && chain.Damaged is [.., { } damaged]
-            && string.CompareOrdinal(damaged.Name, BackupCatalog.TimeOf(plan.Target)) > 0)
-            throw damaged.Error;
-        return plan;
+        return target is null ? search.FindNewestAsync(cancellationToken) : search.FindAsync(target, begun?.Backup, cancellationToken);
     }
 
     private async Task LoadDefinitionsAsync(PlanReader reader, IReadOnlyList<PlanTable> tables, CancellationToken cancellationToken)

@@ -10,6 +10,9 @@ internal sealed class RestoreScope(KeyRange? keys, IEnumerable<PrefixMove> moves
 {
     private readonly PrefixMove[] _moves = [.. moves.OrderBy(static move => move.From, ByteOrder.Instance)];
 
+    /// <summary>The ranges of the cluster that are written.</summary>
+    public IEnumerable<KeyRange> Targets => _moves.Select(static move => KeyRange.Prefix(move.To)).Concat(keys is { } range ? [range] : []);
+
     public bool Needs(PlanTable table) =>
         (keys is { } range && table.MayHave(range)) || Array.Exists(_moves, move => table.MayHave(KeyRange.Prefix(move.From)));
 

@@ -16,6 +16,9 @@ internal sealed class RestoreWriter(TransactionContext context, RestoreScope sco
 
     public long Bytes { get; private set; }
 
+    /// <summary>Some of <see cref="Keys"/> were deleted, or have expired.</summary>
+    public bool HasDeletes { get; private set; }
+
     /// <summary>One of the user's keys was among them.</summary>
     public bool HasUserKeys { get; private set; }
 
@@ -70,10 +73,16 @@ internal sealed class RestoreWriter(TransactionContext context, RestoreScope sco
     private KeyWrite WriteOf(byte[] key, VersionRow row)
     {
         if (row.Version.IsDeleted)
-            return new KeyWrite(key, null);
+            return Delete(key);
         if (row.Version.Expiry.IsZero)
             return new KeyWrite(key, row.Value);
         long life = row.Version.Expiry.Milliseconds - context.Timestamps.LastKnown.Milliseconds;
-        return life > 0 ? new KeyWrite(key, row.Value) { LifeMilliseconds = life } : new KeyWrite(key, null);
+        return life > 0 ? new KeyWrite(key, row.Value) { LifeMilliseconds = life } : Delete(key);
+    }
+
+    private KeyWrite Delete(byte[] key)
+    {
+        HasDeletes = true;
+        return new KeyWrite(key, null);
     }
 }

@@ -32,13 +32,28 @@ internal sealed class BackupKey
         BackupEncryption? encryption, string backup, ManifestKey? key, CancellationToken cancellationToken) =>
         key is null ? null : await UnwrapAsync(encryption, backup, key.WrappedBy, key.Wrapped, cancellationToken).ConfigureAwait(false);
 
+    /// <summary>Whether the caller encrypts as a backup or segment was encrypted: with the same key, or both not at all.</summary>
+    public static async ValueTask<bool> FitsAsync(BackupEncryption? encryption, ManifestKey? key, CancellationToken cancellationToken)
+    {
+        if (encryption is null || key is null)
+            return encryption is null && key is null;
+        try
+        {
+            return (await encryption.Wrapper.UnwrapAsync(key.Wrapped, cancellationToken).ConfigureAwait(false)).Length == Bytes;
+        }
+        catch (CryptographicException)
+        {
+            return false;
+        }
+    }
+
     /// <exception cref="ConfigurationException">Another passphrase or key, or none was given.</exception>
     public static async ValueTask<BackupKey> UnwrapAsync(
         BackupEncryption? encryption, string backup, string keyName, byte[] wrapped, CancellationToken cancellationToken)
     {
         if (encryption is null)
             throw new ConfigurationException(
-                "Encryption", $"Backup {backup} is encrypted ({keyName}), and no key was given. Nothing was read.");
+                "Encryption", $"Backup {backup} is encrypted ({keyName}), and no passphrase or key was given. Nothing was read.");
         try
         {
             byte[] key = await encryption.Wrapper.UnwrapAsync(wrapped, cancellationToken).ConfigureAwait(false);
@@ -54,7 +69,7 @@ internal sealed class BackupKey
 
         ConfigurationException Wrong(Exception? error) =>
             new(
-                "Encryption", $"Backup {backup} is encrypted with another key than the one that was given ({keyName} there, "
+                "Encryption", $"Backup {backup} is encrypted with another passphrase or key than the one that was given ({keyName} there, "
                 + $"{encryption.Wrapper.KeyName} here). Nothing was read.", error);
     }
 

@@ -198,7 +198,9 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         foreach (string path in _files.ListFiles(folder))
         {
             string name = under + Path.GetFileName(path);
-            if (name.StartsWith(prefix, StringComparison.Ordinal))
+
+            // File managers and shares leave files of their own, such as "manifest (1).json" or "@eaDir/x". They are no objects.
+            if (name.StartsWith(prefix, StringComparison.Ordinal) && IsName(name))
                 names.Add(name);
         }
 
@@ -215,14 +217,13 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
     private string PathOf(string name)
     {
         ArgumentException.ThrowIfNullOrEmpty(name);
-        string[] parts = name.Split('/');
-        bool isFine = name.Length <= NameCharactersMax && parts[0] != Incoming
-            && Array.TrueForAll(
-                parts, static part => part.Length > 0 && part != "." && part != ".."
-                && part.All(static it => char.IsAsciiLetterOrDigit(it) || it is '-' or '_' or '.'));
-        if (!isFine)
+        if (!IsName(name))
             throw new ArgumentException(
                 $"'{name}' is no name of an object: parts of letters, digits, '-', '_' and '.', with '/' between them.", nameof(name));
-        return Path.Combine([_root, .. parts]);
+        return Path.Combine([_root, .. name.Split('/')]);
     }
+
+    private static bool IsName(string name) => name.Length <= NameCharactersMax && name.Split('/') is [not Incoming, ..] parts
+        && Array.TrueForAll(parts, static part => part is not ("" or "." or "..")
+            && part.All(static it => char.IsAsciiLetterOrDigit(it) || it is '-' or '_' or '.'));
 }

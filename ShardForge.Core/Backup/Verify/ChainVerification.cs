@@ -1,85 +1,156 @@
 using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Restore;
 using ShardForge.Backup.Runs;
+using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Verify;
 
-/// <summary>Says whether the backups of a chain are what was written, and gives all that is wrong, not the first of it.</summary>
-internal sealed class ChainVerification(IObjectStore store, string chain, BackupEncryption? encryption)
+/// <summary>Says whether a chain is whole and as it was written, and gives all that is wrong, not the first of it.</summary>
+internal sealed class ChainVerification(ChainState state, BackupCheck check, BackupEncryption? encryption)
 {
-    private readonly BackupCatalog _catalog = new(store);
-    private readonly List<string> _problems = [];
+    private readonly List<string> _problems = [], _warnings = [];
 
-    public async Task<BackupVerification> RunAsync(BackupCheck check, CancellationToken cancellationToken)
+    // Whatever was saved in plain text after this backup was saved without the chain's key.
+    private readonly BackupManifest? _firstEncrypted = state.Backups.FirstOrDefault(static backup => backup.Key is not null);
+
+    public static async Task<BackupVerification> RunAsync(
+        IObjectStore store, string chain, BackupCheck check, BackupEncryption? encryption, CancellationToken cancellationToken)
     {
-        ChainContent content = await _catalog.LookAsync(chain, cancellationToken).ConfigureAwait(false);
-        List<BackupManifest> backups = [];
-        foreach (string name in content.Listed)
-        {
-            if (await TryAsync(() => _catalog.ReadManifestAsync(chain, name, cancellationToken)).ConfigureAwait(false) is not { } manifest)
-                continue;
-            backups.Add(manifest);
-            await CheckObjectsAsync(
-                $"{chain}/{name}", manifest.Objects, content.ObjectsOf(name), check, cancellationToken).ConfigureAwait(false);
-        }
-
-        foreach (string name in content.Known)
-            await TryAsync(() => _catalog.CheckKnownAsync(chain, name, cancellationToken)).ConfigureAwait(false);
-        if (backups.Count == 0 && _problems.Count == 0)
-            _problems.Add($"The store has no backup of the chain '{chain}'.");
-        foreach (BackupManifest backup in backups)
-        {
-            if (backup.Follows is { } before && !backups.Exists(other => other.Name == before))
-                _problems.Add($"{chain}/{backup.Name} goes on from {before}, which is not there.");
-        }
-
-        foreach (ArchiveSpan span in await _catalog.ArchiveAsync(chain, cancellationToken).ConfigureAwait(false))
-        {
-            if (await TryAsync(() => _catalog.ReadSegmentAsync(chain, span, cancellationToken)).ConfigureAwait(false) is { } segment)
-                await CheckObjectsAsync(
-                    $"{chain}/{BackupCatalog.ArchiveFolder}", segment.Objects, content.ObjectsOf(BackupCatalog.ArchiveFolder), check,
-                    cancellationToken).ConfigureAwait(false);
-        }
-
-        if (check == BackupCheck.Restore && _problems.Count == 0)
-            await TryAsync(
-                () => TrialRestore.RunAsync(store, chain, backups, encryption, _problems, cancellationToken)).ConfigureAwait(false);
-        return new BackupVerification(_problems.Count == 0, _problems);
+        ChainState state = await ChainState.ReadAsync(new BackupCatalog(store), chain, cancellationToken).ConfigureAwait(false);
+        return await new ChainVerification(state, check, encryption).RunAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task CheckObjectsAsync(
-        string folder, IReadOnlyList<ManifestObject> wanted, IReadOnlyList<StoredObject> there, BackupCheck check, CancellationToken cancellationToken)
+    private async Task<BackupVerification> RunAsync(CancellationToken cancellationToken)
     {
-        Dictionary<string, long> found = there.ToDictionary(static it => it.Name, static it => it.Bytes, StringComparer.Ordinal);
-        foreach (ManifestObject part in wanted)
+        await CheckKeyAsync(cancellationToken).ConfigureAwait(false);
+        await CheckBackupsAsync(cancellationToken).ConfigureAwait(false);
+        await CheckSegmentsAsync(cancellationToken).ConfigureAwait(false);
+        await CheckGapsAsync(cancellationToken).ConfigureAwait(false);
+        if (_problems.Count == 0 && (check == BackupCheck.Restore || encryption is not null))
+            await TryAsync(() => CheckNewestAsync(cancellationToken)).ConfigureAwait(false);
+        return new BackupVerification(_problems.Count == 0, [.. _problems.Distinct(StringComparer.Ordinal)]) { Warnings = _warnings };
+    }
+
+    private async Task CheckKeyAsync(CancellationToken cancellationToken)
+    {
+        if (state.Backups is not [.., { } newest] || (encryption is null && _firstEncrypted is null))
+            return;
+        if (encryption is null && check != BackupCheck.Restore)
         {
-            string path = $"{folder}/{part.Name}";
-            if (!found.TryGetValue(path, out long bytes))
-                _problems.Add($"{path} is missing.");
-            else if (bytes != part.Bytes)
-                _problems.Add($"{path} has {bytes:N0} bytes, and had {part.Bytes:N0} when it was written.");
-            else if (check != BackupCheck.Files)
-                await TryAsync(() => CheckAsync(folder, part, cancellationToken)).ConfigureAwait(false);
+            _warnings.Add("The chain is encrypted, and no passphrase or key was given: it is not known whether yours opens it.");
+            return;
+        }
+
+        await BackupKey.OfAsync(encryption, newest.Folder, newest.Key, cancellationToken).ConfigureAwait(false);
+        foreach (BackupManifest full in state.Backups.Where(static backup => backup.IsFull))
+        {
+            if (!await BackupKey.FitsAsync(encryption, full.Key, cancellationToken).ConfigureAwait(false))
+                _warnings.Add($"{full.Folder} {(full.Key is null ? "is not encrypted" : "needs another passphrase or key")}.");
         }
     }
 
-    private async Task<ManifestObject> CheckAsync(string folder, ManifestObject part, CancellationToken cancellationToken)
+    private async Task CheckBackupsAsync(CancellationToken cancellationToken)
     {
-        await RunReader.CheckAsync(store, folder, part, cancellationToken).ConfigureAwait(false);
-        return part;
+        _problems.AddRange(state.Readable.Damaged.Select(static backup => backup.Error.Message));
+        if (state.Backups.Count == 0 && _problems.Count == 0)
+            _problems.Add($"The store has no backup of the chain '{state.Chain}'.");
+        if (state.Stranger is { } stranger)
+            _problems.Add(state.DescribeStranger(stranger));
+        foreach (BackupManifest backup in state.Backups)
+        {
+            await CheckObjectsAsync(backup.Folder, backup.Objects, cancellationToken).ConfigureAwait(false);
+            if (backup.Follows is { } before && !state.Backups.Any(other => other.Name == before))
+                _problems.Add(state.MissingBaseOf(backup).Message);
+            if (backup.Key is null && backup.Timestamp > _firstEncrypted?.Timestamp)
+                _problems.Add($"{backup.Folder} is plain text in an encrypted chain.");
+        }
+
+        await CheckMarkersAsync(BackupCatalog.KnownFolder, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task<T?> TryAsync<T>(Func<Task<T>> read)
-        where T : class
+    private async Task CheckSegmentsAsync(CancellationToken cancellationToken)
+    {
+        foreach (ArchiveSpan span in state.Spans)
+        {
+            await TryAsync(async () =>
+            {
+                ArchiveSegment segment = await state.Catalog.ReadSegmentAsync(state.Chain, span, cancellationToken).ConfigureAwait(false);
+                await CheckObjectsAsync(state.ArchivePath, segment.Objects, cancellationToken).ConfigureAwait(false);
+
+                // An archive that checks the key (and writes IsFirst) stays plain only until the first encrypted backup is finished.
+                if (segment is { Key: null, IsFirst: null, Objects.Count: > 0 } && segment.After >= _firstEncrypted?.Timestamp)
+                    _problems.Add($"{state.ArchivePath}/{span.Name} is plain text in an encrypted chain.");
+            }).ConfigureAwait(false);
+        }
+
+        if (state.DescribeForeignSegment() is { } foreign)
+            _problems.Add(foreign);
+        if (check != BackupCheck.Files)
+            await CheckMarkersAsync(BackupCatalog.KnownSegmentsFolder, cancellationToken).ConfigureAwait(false);
+    }
+
+    // A period in which the archive did not run is a problem only until a backup makes the changes after it usable.
+    private async Task CheckGapsAsync(CancellationToken cancellationToken)
+    {
+        foreach (IGrouping<string, ulong> moments in state.Backups.GroupBy(static it => it.Cluster, static it => it.Timestamp))
+        {
+            foreach (ArchiveGap gap in state.GapsAfter(moments.Min(), moments.Key))
+            {
+                await TryAsync(async () =>
+                {
+                    if (await state.FindLossAsync(gap, cancellationToken).ConfigureAwait(false) is { } loss)
+                        _problems.Add(loss.Message);
+                    else if (moments.Max() < gap.To && moments.Key == state.Cluster)
+                        _problems.Add($"{state.ArchivePath}/{gap.Next!.Name} comes after {gap}, and cannot be restored. Make a backup.");
+                    else
+                        _warnings.Add($"The archive has {gap}. Of that time, only the moments of backups can be restored.");
+                }).ConfigureAwait(false);
+            }
+        }
+    }
+
+    private async Task CheckNewestAsync(CancellationToken cancellationToken)
     {
         try
         {
-            return await read().ConfigureAwait(false);
+            PlanReader newest = await new PlanSearch(state, KeyRange.All, encryption).FindNewestAsync(cancellationToken)
+                .ConfigureAwait(false);
+            if (check == BackupCheck.Restore)
+                await TrialRestore.RunAsync(newest, encryption, _problems, cancellationToken).ConfigureAwait(false);
+        }
+        catch (ConfigurationException error) when (error.Setting == "Encryption" && encryption is not null)
+        {
+            // The key opens the newest backup, but not a segment after it.
+            _problems.Add(error.Message);
+        }
+    }
+
+    private async Task CheckMarkersAsync(string folder, CancellationToken cancellationToken)
+    {
+        foreach (StoredObject marker in state.Content.ObjectsOf(folder))
+            await TryAsync(() => state.Catalog.CheckMarkerAsync(marker.Name, cancellationToken)).ConfigureAwait(false);
+    }
+
+    private async Task CheckObjectsAsync(string folder, IReadOnlyList<ManifestObject> wanted, CancellationToken cancellationToken)
+    {
+        foreach (ManifestObject part in wanted)
+        {
+            if (state.FaultOf(folder, part) is { } fault)
+                _problems.Add(fault.Message);
+            else if (check != BackupCheck.Files)
+                await TryAsync(() => RunReader.CheckAsync(state.Catalog.Store, folder, part, cancellationToken)).ConfigureAwait(false);
+        }
+    }
+
+    private async Task TryAsync(Func<Task> read)
+    {
+        try
+        {
+            await read().ConfigureAwait(false);
         }
         catch (CorruptionException error)
         {
             _problems.Add(error.Message);
-            return null;
         }
     }
 }

@@ -14,14 +14,10 @@ internal static class TrialRestore
 {
     private const int BatchRows = 1_000;
 
-    /// <returns>The moment that was restored.</returns>
-    public static async Task<RestorePlan> RunAsync(
-        IObjectStore store, string chain, IReadOnlyList<BackupManifest> backups, BackupEncryption? encryption, List<string> problems,
-            CancellationToken cancellationToken)
+    public static async Task RunAsync(
+        PlanReader reader, BackupEncryption? encryption, List<string> problems, CancellationToken cancellationToken)
     {
-        BackupCatalog catalog = new(store);
-        RestorePlan plan = RestorePlan.Find(
-            chain, backups, await catalog.ArchiveAsync(chain, cancellationToken).ConfigureAwait(false), target: null);
+        RestorePlan plan = reader.Plan;
         string folder = Directory.CreateTempSubdirectory("shardforge-verify-").FullName;
         try
         {
@@ -29,11 +25,10 @@ internal static class TrialRestore
                 new StorageEngineContext { Directory = folder, WriteAheadLog = false }, cancellationToken).ConfigureAwait(false);
             await using (engine.ConfigureAwait(false))
             {
-                PlanReader reader = new(catalog, chain, plan, KeyRange.All, encryption);
                 Dictionary<string, ContentHash> hashes = plan.Backups.ToDictionary(
                     static backup => backup.Name, static _ => new ContentHash(), StringComparer.Ordinal);
                 ContentHash ofArchive = new();
-                IReadOnlyList<PlanTable> tables = await reader.FindTablesAsync(cancellationToken).ConfigureAwait(false);
+                IReadOnlyList<PlanTable> tables = reader.Tables;
                 int next = 0;
                 await foreach (FetchedTable table in reader.FetchAsync(tables, cancellationToken).ConfigureAwait(false))
                     await ApplyAsync(
@@ -41,15 +36,14 @@ internal static class TrialRestore
                         cancellationToken).ConfigureAwait(false);
                 foreach (BackupManifest backup in plan.Backups)
                     await CompareAsync(backup, encryption, hashes[backup.Name], problems, cancellationToken).ConfigureAwait(false);
-                await CountAsync(engine, plan, encryption, problems, cancellationToken).ConfigureAwait(false);
+                if (reader.HasEachKeyOnce)
+                    Count(engine, plan.Backups[0], problems);
             }
         }
         finally
         {
             Directory.Delete(folder, recursive: true);
         }
-
-        return plan;
     }
 
     private static async Task ApplyAsync(
@@ -83,19 +77,8 @@ internal static class TrialRestore
                 + $"{details.ContentHash}.");
     }
 
-    // Of a full backup alone it is known how many keys there have to be, unless it went on after an interruption, and has some twice.
-    private static async Task CountAsync(
-        IStorageEngine engine, RestorePlan plan, BackupEncryption? encryption, List<string> problems, CancellationToken cancellationToken)
+    private static void Count(IStorageEngine engine, BackupManifest full, List<string> problems)
     {
-        if (plan.Backups is not [{ } full] || plan.Spans.Count > 0)
-            return;
-        BackupDetails details = await OpenAsync(full, encryption, cancellationToken).ConfigureAwait(false);
-        for (int i = 1; i < details.Tables.Count; i++)
-        {
-            if (BackupRanges.Compare(details.Tables[i].First, details.Tables[i - 1].Last) <= 0)
-                return;
-        }
-
         long there = 0;
         using (IStorageIterator entries = engine.Scan(KeyRange.All))
         {

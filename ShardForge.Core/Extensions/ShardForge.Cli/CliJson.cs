@@ -40,8 +40,14 @@ internal sealed record Backup(string Chain, string Name, bool IsFull, DateTimeOf
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IReadOnlyList<string>? Warnings { get; init; }
 
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public string? Problem { get; init; }
+
     public static Backup Of(BackupInfo info) =>
-        new(info.Chain, info.Name, info.IsFull, info.Timestamp.Time, info.Timestamp.ToString(), info.Keys, info.Bytes);
+        new(info.Chain, info.Name, info.IsFull, info.Timestamp.Time, info.Timestamp.ToString(), info.Keys, info.Bytes)
+        {
+            Problem = info.Problem,
+        };
 }
 
 /// <summary>How many backups were taken off the list.</summary>

@@ -30,6 +30,11 @@ internal sealed class StoreAddress(string text) : IDisposable
         return text;
     }
 
+    /// <summary>Opens a store that is only read or pruned: a folder that is not there is a typing error or a lost mount.</summary>
+    public IObjectStore OpenExisting() => Folder is { } folder && !Directory.Exists(folder)
+        ? throw new DirectoryNotFoundException($"There is no folder '{folder}'.")
+        : Open();
+
     public IObjectStore Open()
     {
         if (Folder is { } folder)

@@ -84,8 +84,10 @@ internal static class ActionCommands
     {
         if (session.Output.IsJson)
             await session.Output.WriteJsonAsync(action, CliJson.Default.AdminAction);
-        else
+        else if (action.IsPossible)
             await session.Output.WriteLineAsync(action.Text);
+        if (!action.IsPossible)
+            await session.TellAsync($"shardforge: {action.Text}");
         return action.IsPossible ? ExitCode.Done : ExitCode.Failed;
     }
 

@@ -72,10 +72,13 @@ internal static class ArchiveCommands
     {
         if (session.Output.IsJson)
             await session.Output.WriteJsonAsync(ended, CliJson.Default.ArchiveStatus);
-        await session.TellAsync($"Any moment up to {Cell.Of(ended.RestorableUntil) ?? "none"} can be restored.");
+        if (ended.RestorableUntil is null)
+            await session.TellAsync($"No moment can be restored from this archive.");
+        else
+            await session.TellAsync($"Any moment up to {Cell.Of(ended.RestorableUntil)} can be restored.");
         if (ended.Problem is null)
             return ExitCode.Done;
-        await session.TellAsync($"What came later was not sent: {ended.Problem}");
+        await session.TellAsync($"What came later cannot be restored: {ended.Problem}");
         return ExitCode.Difference;
     }
 }

@@ -10,6 +10,7 @@ namespace ShardForge.Cli.Commands;
 internal static class BackupCommands
 {
     private const string PassphraseVariable = "SHARDFORGE_PASSPHRASE";
+    private const double DaysMax = 100_000;
 
     public static Command Backup(ToolHost host) =>
         new("backup", "Makes backups, lists, checks and removes them.") { Create(host), List(host), Verify(host), Prune(host) };
@@ -50,12 +51,13 @@ internal static class BackupCommands
             RestoreInfo done = await (place.Folder is { } folder ? admin.RestoreAsync(folder, options, token)
                 : admin.RestoreAsync(place.Open(), options, token));
             progress?.Dispose();
-            Backup result = new(options.Chain, "", IsFull: false, done.Timestamp.Time, done.Timestamp.ToString(), done.Keys, done.Bytes);
+            Backup result = new(
+                options.Chain, "", IsFull: false, done.Timestamp.Time, done.Timestamp.ToString(), done.TotalKeys, done.TotalBytes);
             if (session.Output.IsJson)
                 await session.Output.WriteJsonAsync(result with { Warnings = done.Warnings }, CliJson.Default.Backup);
             foreach (string warning in done.Warnings)
                 await session.TellAsync($"{warning}");
-            await session.TellAsync($"{done.Keys:N0} keys as of {done.Timestamp.Time:O} are back.");
+            await session.TellAsync($"{done.TotalKeys:N0} keys as of {done.Timestamp.Time:O} are back.");
             return ExitCode.Done;
         });
     }
@@ -96,6 +98,7 @@ internal static class BackupCommands
             return await ActionCommands.TellAsync(session, new AdminAction
             {
                 IsDone = drops,
+                IsPossible = what is not null,
                 Text = what is null ? $"There is no hold {wanted}." : $"{wanted}, for {what}, {(drops ? "has ended" : "would end")}.",
             });
         });
@@ -106,7 +109,7 @@ internal static class BackupCommands
     {
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
-        Option<bool> full = new("--full") { Description = "A full one, though the chain has one." };
+        Option<bool> full = new("--full") { Description = "A full one. It may change the chain's cluster or passphrase." };
         Option<uint?> rate = new("--rate") { Description = "MiB a second at most (64); 0: as fast as it goes, whoever else works." };
         ToolCommand create = new("create", $"Makes a backup. With the variable {PassphraseVariable} it is encrypted.",
             "shardforge backup create /mnt/backup --chain nightly --data /var/lib/orders",
@@ -151,17 +154,34 @@ internal static class BackupCommands
         {
             List<Backup> backups = [];
             using StoreAddress place = new(session.Get(store));
-            await foreach (BackupInfo backup in Backups.ListAsync(place.Open(), session.Get(chain), token))
-                backups.Add(Cli.Backup.Of(backup));
-            await session.Output.WriteListAsync(
-                backups, CliJson.Default.IReadOnlyListBackup, ["chain", "name", "kind", "as of", "keys", "bytes"],
-                backup =>
-                [
-                    backup.Chain, backup.Name, backup.IsFull ? "full" : "increment", Cell.Of(backup.At), Cell.Of(backup.Keys),
-                    session.Output.Size(backup.Bytes),
-                ]);
+            try
+            {
+                await foreach (BackupInfo backup in Backups.ListAsync(place.OpenExisting(), session.Get(chain), token))
+                    backups.Add(Cli.Backup.Of(backup));
+            }
+            catch (CorruptionException)
+            {
+                // The other backups are what somebody who has lost one needs to see.
+                await WriteListAsync(session, backups);
+                throw;
+            }
+
+            await WriteListAsync(session, backups);
             return ExitCode.Done;
         });
+    }
+
+    private static async Task WriteListAsync(Session session, List<Backup> backups)
+    {
+        await session.Output.WriteListAsync(
+            backups, CliJson.Default.IReadOnlyListBackup, ["chain", "name", "kind", "as of", "keys", "bytes"],
+            backup =>
+            [
+                backup.Chain, backup.Name, backup.IsFull ? "full" : "increment", Cell.Of(backup.At), Cell.Of(backup.Keys),
+                session.Output.Size(backup.Bytes),
+            ]);
+        foreach (Backup backup in backups.Where(static backup => backup.Problem is not null))
+            await session.TellAsync($"{backup.Chain}/{backup.Name} does not restore. {backup.Problem}");
     }
 
     private static ToolCommand Verify(ToolHost host)
@@ -187,7 +207,9 @@ internal static class BackupCommands
                 await session.Output.WriteJsonAsync(found, CliJson.Default.BackupVerification);
             else
                 await session.Output.WriteRowsAsync(["problem"], found.Problems.Select(static problem => new string?[] { problem }));
-            await session.TellAsync($"The chain {session.Get(chain)!} is {(found.IsSound ? "sound" : "damaged")}.");
+            foreach (string warning in found.Warnings)
+                await session.TellAsync($"{warning}");
+            await session.TellAsync($"The chain {session.Get(chain)!} is {(found.IsSound ? "sound." : $"damaged. {found.Problems[0]}")}");
             return found.IsSound ? ExitCode.Done : ExitCode.Difference;
         });
     }
@@ -198,27 +220,51 @@ internal static class BackupCommands
         Option<string> chain = ChainOption();
         Option<int?> count = new("--keep-count") { Description = "So many full backups stay, with what belongs to them." };
         Option<double?> days = new("--keep-for") { Description = "Every moment of so many days can still be restored.", HelpName = "days" };
+        Option<bool> force = new("--force") { Description = "Delete at once, also the last backup of a cluster and damaged ones." };
         ToolCommand prune = new("prune", "Takes old backups away, never the last one that restores. Needs no node.",
             "shardforge backup prune /mnt/backup --chain nightly --keep-for 30")
         {
-            store, chain, count, days,
+            store, chain, count, days, force,
         };
         return host.Run(prune, async (session, token) =>
         {
             if (session.Get(count) is null && session.Get(days) is null)
                 throw new UsageException("Say what stays: --keep-count or --keep-for.");
+            if (session.Get(count) < 0 || session.Get(days) is not (null or (>= 0 and <= DaysMax)))
+                throw new UsageException("--keep-count and --keep-for are zero or more, and --keep-for is in days.");
             BackupRetention retention = new()
             {
+                Force = session.Get(force),
                 KeepCount = session.Get(count),
                 KeepFor = session.Get(days) is { } kept ? TimeSpan.FromDays(kept) : null,
             };
             using StoreAddress place = new(session.Get(store));
-            int removed = await Backups.PruneAsync(place.Open(), session.Get(chain)!, retention, token);
+            IObjectStore opened = place.OpenExisting();
+            if (!await opened.ListAsync($"{session.Get(chain)}/", token).AnyAsync(token))
+                throw new InvalidOperationException($"The store has no chain '{session.Get(chain)}'. Nothing was removed.");
+            int removed = await Backups.PruneAsync(opened, session.Get(chain)!, retention, token);
             if (session.Output.IsJson)
                 await session.Output.WriteJsonAsync(new PruneResult(removed), CliJson.Default.PruneResult);
             await session.TellAsync($"{removed:N0} backups were taken off the list.");
+            await TellBrokenAsync(session, opened, session.Get(chain)!, token);
             return ExitCode.Done;
         });
+    }
+
+    private static async Task TellBrokenAsync(Session session, IObjectStore store, string chain, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await foreach (BackupInfo backup in Backups.ListAsync(store, chain, cancellationToken))
+            {
+                if (backup.Problem is not null)
+                    await session.TellAsync($"{chain}/{backup.Name} does not restore. {backup.Problem}");
+            }
+        }
+        catch (CorruptionException error)
+        {
+            await session.TellAsync($"{error.Message}");
+        }
     }
 
     public static Argument<string> StoreArgument() => new("store")

@@ -1,0 +1,188 @@
+using ShardForge.Backup.Runs;
+
+namespace ShardForge.Backup.Catalog;
+
+/// <summary>What a chain holds and what it has lost, from one listing of the store and the manifests of its backups.</summary>
+/// <remarks>Every write, verification, restore and pruning begins with this, so they agree on which backups restore.</remarks>
+internal sealed class ChainState
+{
+    private readonly Dictionary<string, long> _lengths;
+
+    private ChainState(BackupCatalog catalog, string chain, ChainContent content, ReadableChain readable, IEnumerable<ArchiveSpan> known)
+    {
+        (Catalog, Chain, Content, Readable) = (catalog, chain, content, readable);
+        _lengths = content.Objects.ToDictionary(static part => part.Name, static part => part.Bytes, StringComparer.Ordinal);
+        int folder = ArchivePath.Length + 1;
+        Spans = [.. content.ObjectsOf(BackupCatalog.ArchiveFolder).Select(part => ArchiveSpan.Parse(part.Name[folder..]))
+            .OfType<ArchiveSpan>()];
+        LostSpans = [.. known.Except(Spans)];
+    }
+
+    public BackupCatalog Catalog { get; }
+
+    public string Chain { get; }
+
+    public string ArchivePath => $"{Chain}/{BackupCatalog.ArchiveFolder}";
+
+    public ChainContent Content { get; }
+
+    public ReadableChain Readable { get; }
+
+    /// <summary>The listed backups whose manifests can be read, oldest first.</summary>
+    public IReadOnlyList<BackupManifest> Backups => Readable.Backups;
+
+    /// <summary>The segments of the archive, in the order in which they begin.</summary>
+    public ArchiveSpan[] Spans { get; }
+
+    /// <summary>The segments that were written and are no longer in the store.</summary>
+    public ArchiveSpan[] LostSpans { get; }
+
+    /// <summary>The cluster of the newest backup, which the chain belongs to; null if no manifest can be read.</summary>
+    public string? Cluster => Backups is [.., { } newest] ? newest.Cluster : null;
+
+    /// <summary>A backup of another cluster, if nobody asked <see cref="Cluster"/> to take the chain over from that one.</summary>
+    /// <remarks>Manifests without <see cref="BackupManifest.FormerClusters"/> do not say. Their cluster is taken for a restored
+    /// successor, unless it has never saved a key.</remarks>
+    public BackupManifest? Stranger
+    {
+        get
+        {
+            if (Backups is not [.., { } newest])
+                return null;
+            IEnumerable<BackupManifest> others = Backups.Where(backup => backup.Cluster != newest.Cluster);
+            if (newest.FormerClusters is { } former)
+                return others.LastOrDefault(backup => !former.Contains(backup.Cluster, StringComparer.Ordinal));
+            return Backups.Any(backup => backup.Cluster == newest.Cluster && backup.Keys > 0) ? null : others.LastOrDefault();
+        }
+    }
+
+    public static async Task<ChainState> ReadAsync(BackupCatalog catalog, string chain, CancellationToken cancellationToken)
+    {
+        // The markers are listed first. A segment is written before its marker, so one that is sent meanwhile does not look lost.
+        BackupCatalog.CheckChain(chain);
+        List<string> known = await catalog.NamesAsync(chain, BackupCatalog.KnownSegmentsFolder, cancellationToken).ConfigureAwait(false);
+        ChainContent content = await catalog.LookAsync(chain, cancellationToken).ConfigureAwait(false);
+        ReadableChain readable = await catalog.ReadReadableAsync(chain, content, cancellationToken).ConfigureAwait(false);
+
+        // A backup that was finished during the listing may be in it only in part.
+        readable = readable with { Backups = [.. readable.Backups.Where(backup => content.WithManifest.Contains(backup.Name))] };
+        return new ChainState(catalog, chain, content, readable, known.Select(ArchiveSpan.OfMarker).OfType<ArchiveSpan>());
+    }
+
+    public string DescribeStranger(BackupManifest stranger) =>
+        $"The chain '{Chain}' mixes two clusters: {Chain}/{stranger.Name} is of the cluster {stranger.Cluster}, and the newest backup, "
+        + $"{Backups[^1].Name}, is of {Cluster}.";
+
+    /// <summary>A segment after the newest backup from a cluster that has no backup here. No restore can use its changes.</summary>
+    public string? DescribeForeignSegment() =>
+        Backups is [.., { } newest]
+        && Array.FindLast(Spans, span => span.After > newest.Timestamp && !Backups.Any(backup => span.IsOf(backup.Cluster))) is { } foreign
+            ? $"{ArchivePath}/{foreign.Name} has changes of another cluster, of which the chain has no backup. They cannot be restored."
+            : null;
+
+    /// <summary>The error for an object that is missing or has another length, or null.</summary>
+    public CorruptionException? FaultOf(string folder, ManifestObject part)
+    {
+        string path = $"{folder}/{part.Name}";
+        if (!_lengths.TryGetValue(path, out long bytes))
+            return new CorruptionException(path, 0, "the file is missing.");
+        return bytes == part.Bytes ? null
+            : new CorruptionException(path, bytes, $"it has {bytes:N0} bytes, and had {part.Bytes:N0} when it was written.");
+    }
+
+    /// <summary>Why a backup does not restore, as far as the listing shows; null if it and the backups that it needs are all there.
+    /// </summary>
+    public CorruptionException? FaultOf(BackupManifest backup)
+    {
+        for (BackupManifest step = backup; ;)
+        {
+            foreach (ManifestObject part in step.Objects)
+            {
+                if (FaultOf(step.Folder, part) is { } fault)
+                    return fault;
+            }
+
+            if (step.Follows is not { } before)
+                return null;
+            if (Backups.FirstOrDefault(other => other.Name == before) is not { } found)
+                return MissingBaseOf(step);
+            step = found;
+        }
+    }
+
+    /// <summary>The error for an incremental backup whose base is not among <see cref="Backups"/>.</summary>
+    public CorruptionException MissingBaseOf(BackupManifest backup) =>
+        Readable.Damaged.FirstOrDefault(damaged => damaged.Name == backup.Follows)?.Error
+        ?? new CorruptionException(
+            BackupCatalog.ManifestPath(Chain, backup.Follows!), 0, $"this backup is missing or was pruned, and {backup.Name} needs it.");
+
+    /// <summary>Reads the tables of backups and compares their checksums.</summary>
+    /// <param name="backups">In the order in which they are read.</param>
+    /// <param name="bytesMax">Tables that would take the total above this are left out.</param>
+    /// <param name="cancellationToken">Ends it.</param>
+    /// <returns>The first corruption, or null.</returns>
+    public async Task<CorruptionException?> FindCorruptionAsync(
+        IEnumerable<BackupManifest> backups, long bytesMax, CancellationToken cancellationToken)
+    {
+        foreach (BackupManifest backup in backups)
+        {
+            foreach (ManifestObject part in backup.Objects.Where(part => part.Bytes <= bytesMax))
+            {
+                bytesMax -= part.Bytes;
+                try
+                {
+                    await RunReader.CheckAsync(Catalog.Store, backup.Folder, part, cancellationToken).ConfigureAwait(false);
+                }
+                catch (CorruptionException error)
+                {
+                    return error;
+                }
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>The periods after a moment for which a cluster's archive has no changes, though it has or had later ones.</summary>
+    public IEnumerable<ArchiveGap> GapsAfter(ulong moment, string cluster)
+    {
+        ulong reached = moment;
+        foreach (ArchiveSpan span in Spans.Where(span => span.IsOf(cluster)))
+        {
+            if (span.After > reached)
+                yield return new ArchiveGap(cluster, reached, span.After, span);
+            reached = Math.Max(reached, span.UpTo);
+        }
+
+        ulong written = LostSpans.Where(span => span.IsOf(cluster)).Select(static span => span.UpTo).DefaultIfEmpty().Max();
+        if (written > reached)
+            yield return new ArchiveGap(cluster, reached, written, Next: null);
+    }
+
+    /// <summary>The error for the lost segment that made a gap; null if the archive was not running at that time.</summary>
+    public async Task<CorruptionException?> FindLossAsync(ArchiveGap gap, CancellationToken cancellationToken)
+    {
+        ArchiveSpan[] lost = Array.FindAll(LostSpans, span => span.IsOf(gap.Cluster) && span.After < gap.To && span.UpTo > gap.From);
+        if (lost.Length > 0)
+            return new CorruptionException($"{ArchivePath}/{lost[0].Name}", 0,
+                $"the file is missing{(lost.Length > 1 ? $", and so are {lost.Length - 1:N0} after it" : "")}. The archive has {gap}.");
+
+        // Older segments have no marker and do not say whether the archive began with them. It did if nothing comes before them, or if
+        // they begin at a backup.
+        ArchiveSegment next = await Catalog.ReadSegmentAsync(Chain, gap.Next!, cancellationToken).ConfigureAwait(false);
+        bool isFirst = next.IsFirst ?? (!Spans.Any(span => span.IsOf(gap.Cluster) && span.After < gap.To)
+            || Backups.Any(backup => backup.Timestamp == gap.To));
+        return isFirst ? null : new CorruptionException(
+            $"{ArchivePath}/*-{gap.To:x16}-*.json", 0, $"the segment before {gap.Next!.Name} is missing. The archive has {gap}.");
+    }
+}
+
+/// <summary>A period for which an archive has no changes.</summary>
+/// <param name="Cluster">The cluster whose archive it is.</param>
+/// <param name="From">The last moment before it.</param>
+/// <param name="To">Its last moment.</param>
+/// <param name="Next">The segment after it, or null if the last segments are lost.</param>
+internal sealed record ArchiveGap(string Cluster, ulong From, ulong To, ArchiveSpan? Next)
+{
+    public override string ToString() => $"a gap from {new Timestamp(From).Time:O} to {new Timestamp(To).Time:O}";
+}

@@ -1,0 +1,156 @@
+using ShardForge.Backup.Catalog;
+using ShardForge.Backup.Sealing;
+
+namespace ShardForge.Backup.Restore;
+
+/// <summary>Finds a way to a moment on which every file is there and opens with the caller's key, before anything is restored.</summary>
+/// <remarks>A backup or segment that cannot be used is left out and the search is repeated, because there may be another way: the
+/// backup before a broken one and the archive lead to the same moment. One search for an instance.</remarks>
+/// <param name="state">The chain.</param>
+/// <param name="range">The keys that are wanted: tables without any of them need not be there.</param>
+/// <param name="encryption">The caller's key.</param>
+internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncryption? encryption)
+{
+    private const int RequestsMax = 16;
+
+    private readonly Dictionary<ArchiveSpan, PlanTable[]> _segments = [];
+
+    // What was left out, by name, with the last moment that it had.
+    private readonly Dictionary<string, (ulong UpTo, ShardForgeException Error)> _unusable = new(StringComparer.Ordinal);
+    private KeyRange _saved;
+
+    /// <summary>Finds the way to a moment, or to the newest one that can be reached.</summary>
+    /// <param name="target">The moment; null for the newest of the cluster that the chain belongs to.</param>
+    /// <param name="last">The last backup of the way, or null for any.</param>
+    /// <param name="cancellationToken">Ends it.</param>
+    /// <exception cref="HistoryGoneException">The chain never had that moment, or has a gap before it.</exception>
+    /// <exception cref="CorruptionException">A file that is needed is missing or corrupt.</exception>
+    /// <exception cref="ConfigurationException">The chain has no backup, or is encrypted with another key.</exception>
+    public async Task<PlanReader> FindAsync(RestoreMoment? target, string? last, CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            RestorePlan plan = Choose(target, last);
+            int unusable = _unusable.Count;
+            List<PlanTable> tables = [];
+            foreach (BackupManifest backup in plan.Backups)
+                tables.AddRange(await TablesOfAsync(backup, cancellationToken).ConfigureAwait(false));
+            if (_unusable.Count > unusable)
+                continue;
+            await ReadSegmentsAsync(plan.Spans, cancellationToken).ConfigureAwait(false);
+            if (_unusable.Count == unusable)
+                return new PlanReader(state.Catalog.Store, plan, [.. tables, .. plan.Spans.SelectMany(span => _segments[span])], _saved);
+        }
+    }
+
+    /// <summary>The same for the newest moment, where the caller must not silently get an older one than the chain once had.</summary>
+    /// <exception cref="CorruptionException">A file of a later moment is missing or corrupt.</exception>
+    /// <exception cref="ConfigurationException">A later segment has another key, or the chain mixes clusters.</exception>
+    public async Task<PlanReader> FindNewestAsync(CancellationToken cancellationToken)
+    {
+        if (state.Stranger is { } stranger)
+            throw new ConfigurationException("Chain", $"{state.DescribeStranger(stranger)} Nothing was restored. Name the moment that you "
+                + $"want (--at, RestoreOptions.At): the other cluster's backup is of {new Timestamp(stranger.Timestamp).Time:O}.");
+        PlanReader found = await FindAsync(target: null, last: null, cancellationToken).ConfigureAwait(false);
+        string advice = $"Nothing was restored. The newest moment that restores is {found.Plan.Target.Time:O}: name it to get it "
+            + "(--at, RestoreOptions.At).";
+        return await FindShortfallAsync(found.Plan, cancellationToken).ConfigureAwait(false) switch
+        {
+            null => found,
+            CorruptionException error => throw new CorruptionException(error.Path, error.Offset, $"{error.Reason} {advice}", error),
+            { } error => throw new ConfigurationException("Encryption", $"{error.Message} {advice}", error),
+        };
+    }
+
+    private async Task<ShardForgeException?> FindShortfallAsync(RestorePlan plan, CancellationToken cancellationToken)
+    {
+        ulong reached = plan.Target.Value;
+        if (_unusable.Values.FirstOrDefault(part => part.UpTo > reached).Error is { } unusable)
+            return unusable;
+        if (state.Readable.Damaged is [.., { } damaged] && string.CompareOrdinal(damaged.Name, BackupCatalog.TimeOf(plan.Target)) > 0)
+            return damaged.Error;
+        if (state.Backups.LastOrDefault(backup => backup.Cluster == state.Cluster && backup.Timestamp > reached) is { } later)
+            return state.FaultOf(later);
+        foreach (ArchiveGap gap in state.GapsAfter(reached, state.Cluster!))
+        {
+            if (await state.FindLossAsync(gap, cancellationToken).ConfigureAwait(false) is { } loss)
+                return loss;
+        }
+
+        return null;
+    }
+
+    private RestorePlan Choose(RestoreMoment? target, string? last)
+    {
+        BackupManifest[] backups = [.. state.Backups.Where(
+            backup => !_unusable.ContainsKey(backup.Name) && (target is not null || backup.Cluster == state.Cluster))];
+        try
+        {
+            return RestorePlan.Find(
+                state.Chain, backups, Array.FindAll(state.Spans, span => !_unusable.ContainsKey(span.Name)), target, last);
+        }
+        catch (ShardForgeException) when (FindCause(target) is { } cause)
+        {
+            throw cause;
+        }
+        catch (HistoryGoneException error) when (
+            Array.FindLast(state.LostSpans, span => span.After < target!.Value.Last.Value) is { } lost)
+        {
+            throw new HistoryGoneException($"{error.Message} The segment {state.ArchivePath}/{lost.Name} is missing.");
+        }
+    }
+
+    // The lost file that explains why there is no way.
+    private ShardForgeException? FindCause(RestoreMoment? target)
+    {
+        if (_unusable.Count > 0)
+            return _unusable.Values.First().Error;
+        BackupManifest? nearest = state.Backups.LastOrDefault(backup => target is not { } wanted || backup.Timestamp <= wanted.Last.Value);
+        return (nearest is null ? null : state.FaultOf(nearest)) ?? (state.Readable.Damaged is [.., { } damaged] ? damaged.Error : null);
+    }
+
+    private async Task<PlanTable[]> TablesOfAsync(BackupManifest backup, CancellationToken cancellationToken)
+    {
+        BackupKey? key = await BackupKey.OfAsync(encryption, backup.Folder, backup.Key, cancellationToken).ConfigureAwait(false);
+        BackupDetails details = await BackupDetails.OpenAsync(backup, key, cancellationToken).ConfigureAwait(false);
+        _saved = details.Range;
+        PlanTable[] tables =
+        [
+            .. backup.Objects
+                .Zip(details.Tables, (part, table) => new PlanTable(backup.Folder, part, key) { Backup = backup, Details = table })
+                .Where(table => range == KeyRange.All || table.MayHave(range)),
+        ];
+        if (FaultOf(tables) is { } fault)
+            _unusable[backup.Name] = (backup.Timestamp, fault);
+        return tables;
+    }
+
+    private async Task ReadSegmentsAsync(IEnumerable<ArchiveSpan> spans, CancellationToken cancellationToken)
+    {
+        foreach (ArchiveSpan[] some in spans.Where(span => !_segments.ContainsKey(span)).Chunk(RequestsMax))
+        {
+            Task<ArchiveSegment>[] reads = [.. some.Select(span => state.Catalog.ReadSegmentAsync(state.Chain, span, cancellationToken))];
+            await ((Task)Task.WhenAll(reads)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            foreach ((ArchiveSpan span, Task<ArchiveSegment> read) in some.Zip(reads))
+            {
+                try
+                {
+                    ArchiveSegment segment = await read.ConfigureAwait(false);
+                    BackupKey? key = await BackupKey.OfAsync(encryption, $"{state.ArchivePath}/{span.Name}", segment.Key, cancellationToken)
+                        .ConfigureAwait(false);
+                    _segments[span] = [.. segment.Objects.Select(
+                        part => new PlanTable(state.ArchivePath, part, key) { HasOnlyKeys = segment.HasOnlyKeys })];
+                    if (FaultOf(_segments[span]) is { } fault)
+                        _unusable[span.Name] = (span.UpTo, fault);
+                }
+                catch (ShardForgeException error) when (error is CorruptionException or ConfigurationException { Setting: "Encryption" })
+                {
+                    _unusable[span.Name] = (span.UpTo, error);
+                }
+            }
+        }
+    }
+
+    private CorruptionException? FaultOf(PlanTable[] tables) =>
+        tables.Select(table => state.FaultOf(table.Folder, table.Object)).FirstOrDefault(static fault => fault is not null);
+}
