@@ -24,9 +24,10 @@ public sealed class ChainTests
         Assert.That((await db.BackupAsync(store, all)).IsFull, "b/1 is not in the one before");
         Assert.That((await db.BackupAsync(store, all)).IsFull, Is.False);
         BackupEncryption first = BackupEncryption.FromPassphrase("first"), second = BackupEncryption.FromPassphrase("second");
-        Assert.That((await db.BackupAsync(store, all with { Encryption = first })).IsFull);
+        Assert.That((await db.BackupAsync(store, all with { Encryption = first, Full = true })).IsFull);
         Assert.That((await db.BackupAsync(store, all with { Encryption = first })).IsFull, Is.False);
-        Assert.That((await db.BackupAsync(store, all with { Encryption = second })).IsFull, "who has the second does not have the first");
+        Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, all with { Encryption = second }));
+        Assert.That((await db.BackupAsync(store, all with { Encryption = second, Full = true })).IsFull);
         await db.PutAsync("a/2", "2");
         Assert.That((await db.BackupAsync(store, all with { Encryption = second })).IsFull, Is.False);
 

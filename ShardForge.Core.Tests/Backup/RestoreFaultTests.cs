@@ -42,6 +42,7 @@ public sealed class RestoreFaultTests
         await UntilAsync(() => IsRestoring(cluster[1]), "another node tells");
         RestoreInfo rest = await cluster[1].RestoreAsync(store, s_all);
         Assert.That(rest.Keys, Is.InRange(1, KeyCount - 1));
+        Assert.That(rest.TotalKeys, Is.EqualTo(KeyCount));
         Assert.That(IsRestoring(cluster[1]), Is.False);
         Assert.That(await ScanAsync(cluster[2], KeyRange.All), Is.EqualTo(saved));
     }

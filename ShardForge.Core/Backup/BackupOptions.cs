@@ -147,6 +147,9 @@ public sealed record BackupRetention
 
     /// <summary>The last backup that restores may go too, also that of a former cluster, and what goes is deleted at once.</summary>
     public bool Force { get; init; }
+
+    /// <summary>The chain's key, if you have it: a backup that it does not open then does not count as one that restores.</summary>
+    public BackupEncryption? Encryption { get; init; }
 }
 
 /// <summary>How much is checked.</summary>

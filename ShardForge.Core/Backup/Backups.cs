@@ -53,6 +53,7 @@ public static class Backups
     /// <param name="cancellationToken">Ends it; call it again to go on.</param>
     /// <returns>How many backups are no longer listed.</returns>
     /// <exception cref="CorruptionException">No backup of the chain restores. Nothing was removed.</exception>
+    /// <exception cref="ConfigurationException">A key was given, and opens no backup. Nothing was removed.</exception>
     /// <remarks>Before anything goes, the newest full backup that stays is read and its checksums are compared.
     /// What goes is taken off the list at once and deleted by a call that comes a day later, so that a restore that has begun can
     /// end.</remarks>

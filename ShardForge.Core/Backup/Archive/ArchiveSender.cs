@@ -45,7 +45,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private volatile string? _problem;
     private volatile Unrestorable? _unrestorable;
     private IReadOnlyList<string> _backups = [];
-    private bool _isFirst;                  // no segment ends where the next one begins
+    private bool _isFirst;                  // the next segment does not go on from the last one
     private int _isDisposed, _failures;     // failures in a row
     private bool _failedAtEnd;
     private string? _guestHold;             // null: it is no guest
@@ -250,7 +250,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         Timestamp before = found.Sent.IsZero ? last : found.Sent;
         if (start > before && !before.IsZero)
             LogGap(_logger, _options.Chain, before.Time, start.Time);
-        _isFirst = start > found.Sent;
+        _isFirst = start != found.Sent;
         Note(found, start);
         Interlocked.Exchange(ref _sentUpTo, start.Value);
         return start;

@@ -1,3 +1,5 @@
+using ShardForge.Backup.Sealing;
+
 namespace ShardForge.Backup.Catalog;
 
 /// <summary>Removes old backups of a chain, and what nobody needs without them.</summary>
@@ -14,11 +16,15 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
     // The full backups that do not restore, by name.
     private readonly Dictionary<string, CorruptionException> _broken = new(StringComparer.Ordinal);
 
+    // The full backups that the caller's key does not open.
+    private readonly HashSet<string> _locked = new(StringComparer.Ordinal);
+
     /// <returns>How many are no longer listed.</returns>
     public async Task<int> RunAsync(CancellationToken cancellationToken)
     {
         DateTimeOffset now = timeProvider.GetUtcNow();
         ChainState state = await ChainState.ReadAsync(catalog, chain, cancellationToken).ConfigureAwait(false);
+        await FindLockedAsync(state, cancellationToken).ConfigureAwait(false);
         await FindBrokenAsync(state, cancellationToken).ConfigureAwait(false);
         if (!retention.Force && !state.Backups.Any(IsSoundFull))
             await RefuseAsync(state, cancellationToken).ConfigureAwait(false);
@@ -32,7 +38,23 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         return leaving.Count;
     }
 
-    private bool IsSoundFull(BackupManifest backup) => backup.IsFull && !_broken.ContainsKey(backup.Name);
+    private bool IsSoundFull(BackupManifest backup) => backup.IsFull && !_broken.ContainsKey(backup.Name) && !_locked.Contains(backup.Name);
+
+    // Looks from the newest backup back to the first one that the key opens. Older ones had the key of their time.
+    private async Task FindLockedAsync(ChainState state, CancellationToken cancellationToken)
+    {
+        if (retention.Encryption is not { } encryption)
+            return;
+        foreach (BackupManifest full in state.Backups.Where(backup => backup.IsFull && backup.Cluster == state.Cluster).Reverse())
+        {
+            if (full.Key is null || await BackupKey.FitsAsync(encryption, full.Key, cancellationToken).ConfigureAwait(false))
+                return;
+            _locked.Add(full.Name);
+        }
+
+        if (_locked.Count > 0)
+            throw new ConfigurationException("Encryption", $"The passphrase or key opens no backup of '{chain}'. Nothing was removed.");
+    }
 
     // The listing shows lost files. A flipped bit shows only in the content, so before anything goes, each cluster's full backups are
     // read, the newest first, until one is sound.

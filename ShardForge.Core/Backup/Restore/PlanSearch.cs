@@ -111,6 +111,10 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
 
     private async Task<PlanTable[]> TablesOfAsync(BackupManifest backup, CancellationToken cancellationToken)
     {
+        // If the way around a lost file needs an earlier key, the lost file is the error.
+        if (_unusable.Count > 0 && backup.Key is not null
+            && !await BackupKey.FitsAsync(encryption, backup.Key, cancellationToken).ConfigureAwait(false))
+            throw _unusable.Values.First().Error;
         BackupKey? key = await BackupKey.OfAsync(encryption, backup.Folder, backup.Key, cancellationToken).ConfigureAwait(false);
         BackupDetails details = await BackupDetails.OpenAsync(backup, key, cancellationToken).ConfigureAwait(false);
         _saved = details.Range;

@@ -235,6 +235,7 @@ internal static class BackupCommands
             BackupRetention retention = new()
             {
                 Force = session.Get(force),
+                Encryption = FindEncryption(),
                 KeepCount = session.Get(count),
                 KeepFor = session.Get(days) is { } kept ? TimeSpan.FromDays(kept) : null,
             };
