@@ -121,6 +121,8 @@ public sealed class LocalAdminTests
         string deep = "/" + string.Join('/', Enumerable.Repeat("directory", 20));
         Assert.That(PipeAddress.Candidates(deep), Is.Not.Empty.And.All.Length.LessThan(104).And.None.StartsWith(deep));
         Assert.That(PipeAddress.Candidates("/a"), Has.Some.StartsWith("/a/shardforge-"));
+        Assert.That(PipeAddress.Candidates("/a").Take(2).Select(Path.GetDirectoryName), Is.EqualTo(new[] { "/tmp", "/a" }),
+            "the first places do not depend on TMPDIR");
     }
 
     [Test]

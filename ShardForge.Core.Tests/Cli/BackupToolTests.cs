@@ -84,6 +84,25 @@ public sealed class BackupToolTests
         Assert.That((await again.GetStringAsync("a"), await again.GetStringAsync("b")), Is.EqualTo(("1", "2")));
     }
 
+    [Test]
+    public async Task What_cannot_be_done_fails_and_says_why_on_standard_error()
+    {
+        using TempFolder data = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 1 });
+        string[][] calls =
+        [
+            ["node", "remove", "nobody", "--dry-run", "--data", data], ["holds", "drop", "nothing", "--data", data],
+            ["backup", "list", Path.Combine(data, "unmounted")], ["backup", "prune", data, "--chain", "misspelt", "--keep-count", "1"],
+            ["sql", "--file", data, "--data", data],
+        ];
+        foreach (string[] call in calls)
+        {
+            ToolRun run = await ToolRun.CallAsync(call);
+            Assert.That((run.Code, run.Output), Is.EqualTo((ExitCode.Failed, "")), string.Join(' ', call));
+            Assert.That(run.Error, Does.StartWith("shardforge: ").And.Not.Contain("   at "));
+        }
+    }
+
     [TestCase("ftp://a", "is no store")]
     [TestCase("s3://", "names no bucket")]
     [TestCase("azure:///a", "names no container")]

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using System.Text;
 using ShardForge.Cli;
 using ShardForge.Tests.Cluster;
@@ -70,12 +71,52 @@ public sealed class ImportTests
     [TestCase("{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\"}\n", "Line 2: the value is missing")]
     [TestCase("{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\n", "Line 2: no JSON object in one line")]
     [TestCase("{\"key\":\"a\",\"value\":\"1\",\"age\":3}\n", "Line 1: 'age' is neither")]
+    [TestCase("{\"key\":\"a\",\"value\":\"1\",\"value\":2}\n", "Line 1: the field 'value' comes twice")]
+    [TestCase("{\"key\":\"a\",\"value\":\"\\ud800\"}\n", "Line 1: a string has half")]
+    [TestCase("[{\"key\":\"a\",\"value\":\"1\"},", "LineNumber")]
+    [TestCase("key,value,value\na,1,2\n", "two columns")]
+    [TestCase("PK\u0003\u0004", "Excel workbook")]
     [TestCase("", "The file is empty")]
     public async Task What_is_unclear_is_said_with_its_line_and_nothing_is_imported(string text, string message)
     {
         ToolRun run = await PreviewAsync(Bytes(text));
         Assert.That((run.Code, run.Output), Is.EqualTo((ExitCode.Failed, "")));
         Assert.That(run.Error, Does.Contain(message).And.Contain("Nothing was imported."));
+    }
+
+    [TestCase("key,value\na,1\nb,2\na,3\n", 1, "b=2;a=3", "Line 4 has the same key as line 2")]
+    [TestCase("key,value\na,\\x41\n", 0, "a=A", "Line 2: \\x and hexadecimal digits")]
+    [TestCase("{\"key\":\"a\",\"value\":1,\"expiresAt\":\"2001-01-01T00:00:00Z\"}", 0, "", "Line 1: the entry has expired")]
+    [TestCase("{\"id\":1,\"Name\":\"Ada\",\"age\":3}", 0, "1=Ada", "the fields 'age'", "--key", "id", "--value", "name")]
+    [TestCase("sep=;\na;1\n", 0, "a=1", "1 entries", "--no-header")]
+    public async Task What_is_changed_or_left_out_is_said(string text, int code, string entries, string message, params string[] options)
+    {
+        ToolRun run = await PreviewAsync(Bytes(text), options);
+        Assert.That((run.Code, Entries(run)), Is.EqualTo((code, entries)), run.Error);
+        Assert.That(run.Error, Does.Contain(message));
+    }
+
+    [Test]
+    public async Task Bytes_that_are_not_valid_are_never_replaced()
+    {
+        byte[] start = Bytes("key,value\na,Müller\n");
+        foreach (byte[] content in new byte[][] { [.. Encoding.UTF8.Preamble, .. start, 0xFC], [.. start, .. "b,"u8, 0xFC, 0x20, 0xE4] })
+        {
+            ToolRun run = await PreviewAsync(content);
+            Assert.That((run.Code, run.Error.Contains("Line 3", StringComparison.Ordinal)), Is.EqualTo((ExitCode.Failed, true)), run.Error);
+        }
+    }
+
+    [Test]
+    [Platform(Exclude = "Win")]
+    public async Task A_pipe_is_read_as_a_file()
+    {
+        using System.IO.Pipes.AnonymousPipeServerStream writing = new(System.IO.Pipes.PipeDirection.Out);
+        using SafeHandle reading = writing.ClientSafePipeHandle;
+        await writing.WriteAsync(Encoding.Unicode.GetBytes("key,value\r\na,1\r\n"));
+        writing.SafePipeHandle.Dispose();
+        ToolRun run = await ToolRun.CallAsync("import", $"/dev/fd/{reading.DangerousGetHandle()}", "--dry-run");
+        Assert.That(Entries(run), Is.EqualTo("a=1"), run.Error);
     }
 
     [Test]

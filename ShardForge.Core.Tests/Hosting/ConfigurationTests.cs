@@ -137,6 +137,7 @@ public sealed class ConfigurationTests
     }
 
     [TestCase("""{ "ListenEndpont": "10.0.0.1:1" }""", "ShardForge:ListenEndpont is no setting. Did you mean ListenEndPoint?")]
+    [TestCase("""{ "HistoryWindow": "24:00:00" }""", "'24:00:00' is no time.")]
     [TestCase("""{ "Join": "" }""", "ShardForge:Join is empty.")]
     [TestCase("""{ "ListenEndPoint": "" }""", "'' is no address")]
     [TestCase("""{ "Directory": "a" }""", "ShardForge:Directory is no setting.")]
@@ -153,6 +154,20 @@ public sealed class ConfigurationTests
         Assert.That(
             Assert.Throws<ConfigurationException>(() => new ServiceCollection().AddShardForge(Json(json)))!.Message,
             Does.Contain(message).And.Contain("Nothing was opened or changed."));
+
+    [Test]
+    public void A_listener_that_is_null_is_not_opened()
+    {
+        ShardForgeConfig alone = Json("""{ "NodeId": "n1", "Postgres": null, "PeerTls": null }""").GetShardForgeConfig();
+        Assert.That(alone is { Postgres: null, PeerTls: null });
+        const string On = """{ "ShardForge": { "Postgres": { "TrustLocal": true } } }""";
+        const string Off = """{ "ShardForge": { "Postgres": null } }""";
+        Assert.That((Layered(On, Off).Postgres is null, Layered(Off, On).Postgres is null), Is.EqualTo((true, false)));
+
+        static ShardForgeConfig Layered(string first, string second) => new ConfigurationBuilder()
+            .AddJsonStream(new MemoryStream(Encoding.UTF8.GetBytes(first))).AddJsonStream(new MemoryStream(Encoding.UTF8.GetBytes(second)))
+            .Build().GetShardForgeConfig();
+    }
 
     [Test]
     public void A_missing_section_is_an_error_and_not_a_node_in_memory()

@@ -72,6 +72,9 @@ internal sealed record AdminRequest
     /// <summary>Value of a setting, null: its default; or statements of SQL.</summary>
     public string? Text { get; init; }
 
+    /// <summary>The next data of COPY; null ends the data. The answer to data says whether the statement takes more.</summary>
+    public byte[]? Data { get; init; }
+
     /// <summary>Who asks, as the program says. For people: nothing is decided by it.</summary>
     public string? By { get; init; }
 }
@@ -104,6 +107,7 @@ internal enum AdminCommand
     Archives,
     StopArchive,
     DrainNode,
+    CopyFrom,
 }
 
 /// <summary>What a backup is, and what was restored.</summary>
@@ -142,14 +146,14 @@ internal sealed record AdminFailure(string Error, string Message, bool IsTransie
         new(error.GetType().Name, error.Message, error is ShardForgeException { IsTransient: true })
         {
             Sql = (error as ShardForgeSqlException)?.InnerException is SqlException sql
-                ? new AdminSqlFailure(sql.SqlState, sql.Message, sql.Position, sql.Detail, sql.Hint) : null,
+                ? new AdminSqlFailure(sql.SqlState, sql.Message, sql.Position, sql.Detail, sql.Hint, sql.Where) : null,
         };
 
     /// <summary>The same error here, as far as a caller tells them apart.</summary>
     public Exception ToException() => Error switch
     {
         nameof(ShardForgeSqlException) when Sql is { } sql => new ShardForgeSqlException(
-            new SqlException(sql.State, sql.Message, sql.Position) { Detail = sql.Detail, Hint = sql.Hint }),
+            new SqlException(sql.State, sql.Message, sql.Position) { Detail = sql.Detail, Hint = sql.Hint, Where = sql.Where }),
         nameof(InvalidOperationException) => new InvalidOperationException(Message),
         nameof(ArgumentException) => new ArgumentException(Message),
         nameof(ArgumentOutOfRangeException) => new ArgumentOutOfRangeException(null, Message),
@@ -165,7 +169,7 @@ internal sealed record AdminFailure(string Error, string Message, bool IsTransie
 }
 
 /// <summary>What PostgreSQL's clients are told of an error.</summary>
-internal sealed record AdminSqlFailure(string State, string Message, int Position, string? Detail, string? Hint);
+internal sealed record AdminSqlFailure(string State, string Message, int Position, string? Detail, string? Hint, string? Where = null);
 
 /// <summary>How the messages of administration become JSON, without reflection.</summary>
 [JsonSourceGenerationOptions(
@@ -184,6 +188,7 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(DataVerification))]
 [JsonSerializable(typeof(NodeReport))]
 [JsonSerializable(typeof(string))]
+[JsonSerializable(typeof(bool))]
 [JsonSerializable(typeof(StoreCall))]
 [JsonSerializable(typeof(StoreReply))]
 [JsonSerializable(typeof(ArchiveStatus))]

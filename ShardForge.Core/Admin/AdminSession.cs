@@ -18,6 +18,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         s_messageLimit = TimeSpan.FromSeconds(30), s_sqlIdleLimit = TimeSpan.FromHours(12);
 
     private IAdminSqlSession? _sql;
+    private SentCopy? _copy;
 
     /// <summary>
     /// Completes when the program has left, or was left. <see cref="IOException"/> and cancellation are ends like any other.
@@ -30,6 +31,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         }
         finally
         {
+            if (_copy is not null)
+                await _copy.DisposeAsync().ConfigureAwait(false);
             if (_sql is not null)
                 await _sql.DisposeAsync().ConfigureAwait(false);
         }
@@ -148,6 +151,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.DrainNode => Answer(await admin.DrainNodeAsync(
                 Needed(request.Node, "node"), request.Ends, request.DryRun, cancellationToken).ConfigureAwait(false), json.AdminAction),
             AdminCommand.Sql => await RunSqlAsync(Needed(request.Text, "text"), cancellationToken).ConfigureAwait(false),
+            AdminCommand.CopyFrom => await CopyFromAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Tables =>
                 Answer(await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListTableOverview),
             _ => throw new InvalidOperationException($"The command {request.Command} is not known to this node. Nothing was done."),
@@ -169,8 +173,27 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         return Answer(new AdminValue(null), AdminJson.Default.AdminValue);
     }
 
+    private async Task<AdminFrame> CopyFromAsync(AdminRequest request, CancellationToken cancellationToken)
+    {
+        _sql ??= await admin.OpenSqlAsync(cancellationToken).ConfigureAwait(false);
+        SentCopy copy = _copy ??= new SentCopy(_sql, Needed(request.Text, "text"));
+        if (request.Data is { } data)
+            return Answer(await copy.AddAsync(data, cancellationToken).ConfigureAwait(false), AdminJson.Default.Boolean);
+        _copy = null;
+        await using (copy.ConfigureAwait(false))
+        {
+            await copy.FinishAsync(
+                part => WriteAsync(AdminFrame.Of(AdminFrameKind.Part, part, AdminJson.Default.SqlPart), cancellationToken),
+                cancellationToken).ConfigureAwait(false);
+        }
+
+        return Answer(new SqlPart(), AdminJson.Default.SqlPart);
+    }
+
     private async Task<AdminFrame> RunSqlAsync(string text, CancellationToken cancellationToken)
     {
+        if (_copy is not null)
+            throw new InvalidOperationException("The data of a COPY has not ended. Nothing was done.");
         _sql ??= await admin.OpenSqlAsync(cancellationToken).ConfigureAwait(false);
         await foreach (SqlPart part in _sql.RunAsync(text, cancellationToken).ConfigureAwait(false))
             await WriteAsync(AdminFrame.Of(AdminFrameKind.Part, part, AdminJson.Default.SqlPart), cancellationToken).ConfigureAwait(false);

@@ -11,6 +11,17 @@ public interface IAdminSqlSession : IAsyncDisposable
     /// <returns>What they give, as it comes. Nothing runs before it is read, and all of it has to be read.</returns>
     /// <exception cref="Sql.ShardForgeSqlException">A statement failed; those behind it did not run.</exception>
     IAsyncEnumerable<SqlPart> RunAsync(string text, CancellationToken cancellationToken = default);
+
+    /// <summary>Runs <c>COPY … FROM STDIN</c> while its data is read: all rows are loaded, or none.</summary>
+    /// <param name="statement">The one statement.</param>
+    /// <param name="data">Its data, cut anywhere. If the enumeration throws, nothing is loaded, and a session in another process ends.
+    /// </param>
+    /// <param name="cancellationToken">Ends it, and with it a session in another process.</param>
+    /// <returns>The same as <see cref="RunAsync"/>.</returns>
+    /// <exception cref="Sql.ShardForgeSqlException">The statement failed. The rest of the data may not have been read.</exception>
+    IAsyncEnumerable<SqlPart> CopyFromAsync(
+        string statement, IAsyncEnumerable<ReadOnlyMemory<byte>> data, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This session cannot take data for COPY.");
 }
 
 /// <summary>A part of what statements give. For a query: the columns, then rows, then the end.</summary>
@@ -24,6 +35,10 @@ public sealed record SqlPart
 
     /// <summary>Not null: a statement is done, and this is what it was: <c>INSERT 0 1</c>.</summary>
     public string? Done { get; init; }
+
+    /// <summary>The notices and warnings that were raised since the part before, such as <c>NOTICE: table "t" does not exist</c>.
+    /// </summary>
+    public IReadOnlyList<string> Notices { get; init => field = value ?? []; } = [];
 
     /// <summary>With <see cref="Done"/>: a transaction is open.</summary>
     public bool IsInTransaction { get; init; }

@@ -1,5 +1,7 @@
 using System.Runtime.CompilerServices;
+using System.Runtime.ExceptionServices;
 using ShardForge.Sql;
+using ShardForge.Sql.Copying;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
@@ -9,11 +11,72 @@ namespace ShardForge.Admin;
 /// <summary>A session of SQL in the node's process.</summary>
 internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
 {
-    private const int PartRowsMax = 1_000, PartCharactersMax = 256 * 1024;
+    private const int PartRowsMax = 1_000, PartCharactersMax = 256 * 1024, NoticesMax = 10_000;
 
     private readonly SqlSession _session = new(engine);
+    private List<string> _notices = [];
+
+    private bool IsInTransaction => _session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false };
 
     public async IAsyncEnumerable<SqlPart> RunAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    {
+        _session.Notices.Receiver = AddNotice;
+        IAsyncEnumerator<SqlPart> parts = RunStatementsAsync(text, cancellationToken).GetAsyncEnumerator(cancellationToken);
+        await using ConfiguredAsyncDisposable reading = parts.ConfigureAwait(false);
+        ExceptionDispatchInfo? failure = null;
+        while (true)
+        {
+            try
+            {
+                if (!await parts.MoveNextAsync().ConfigureAwait(false))
+                    break;
+            }
+            catch (ShardForgeSqlException error)
+            {
+                failure = ExceptionDispatchInfo.Capture(error);
+                break;
+            }
+
+            yield return WithNotices(parts.Current);
+        }
+
+        // The notices of a statement that failed come before its error.
+        if (_notices.Count > 0)
+            yield return WithNotices(new SqlPart { IsInTransaction = IsInTransaction });
+        failure?.Throw();
+    }
+
+    public async IAsyncEnumerable<SqlPart> CopyFromAsync(string statement, IAsyncEnumerable<ReadOnlyMemory<byte>> data,
+        [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    {
+        IAsyncEnumerator<ReadOnlyMemory<byte>> chunks = data.Where(static chunk => !chunk.IsEmpty).GetAsyncEnumerator(cancellationToken);
+        await using ConfiguredAsyncDisposable reading = chunks.ConfigureAwait(false);
+        _session.CopyChannel = new ChunkChannel(chunks);
+        try
+        {
+            await foreach (SqlPart part in RunAsync(statement, cancellationToken).ConfigureAwait(false))
+                yield return part;
+        }
+        finally
+        {
+            _session.CopyChannel = null;
+        }
+    }
+
+    private void AddNotice(ShardForgeNotice notice)
+    {
+        if (_notices.Count <= NoticesMax)
+            _notices.Add(_notices.Count < NoticesMax ? $"{notice.Severity}: {notice.Message}" : "WARNING: further notices are left out");
+    }
+
+    private SqlPart WithNotices(SqlPart part)
+    {
+        if (_notices.Count > 0)
+            (part, _notices) = (part with { Notices = _notices }, []);
+        return part;
+    }
+
+    private async IAsyncEnumerable<SqlPart> RunStatementsAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using ScriptRun run = Start(text, cancellationToken);
         while (await GuardAsync(run, run.NextAsync()).ConfigureAwait(false) is { } result)
@@ -49,11 +112,7 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
                     yield return new SqlPart { Rows = part };
             }
 
-            yield return new SqlPart
-            {
-                Done = Describe(result, count),
-                IsInTransaction = _session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false },
-            };
+            yield return new SqlPart { Done = Describe(result, count), IsInTransaction = IsInTransaction };
         }
     }
 
@@ -106,4 +165,21 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
         { HasRows: true, Tag: "SELECT" } => $"SELECT {rows}",
         _ => result.Tag,
     };
+
+    /// <summary>The standard input of COPY. There is no standard output.</summary>
+    private sealed class ChunkChannel(IAsyncEnumerator<ReadOnlyMemory<byte>> chunks) : ICopyChannel
+    {
+        public ValueTask BeginInputAsync(bool isBinary, int columnCount) => default;
+
+        public async ValueTask<ReadOnlyMemory<byte>> ReadAsync(CancellationToken cancellationToken) =>
+            await chunks.MoveNextAsync().ConfigureAwait(false) ? chunks.Current : default;
+
+        public void BeginOutput(bool isBinary, int columnCount) => throw NoOutput();
+
+        public ValueTask WriteAsync(ReadOnlySpan<byte> row, CancellationToken cancellationToken) => throw NoOutput();
+
+        public ValueTask EndOutputAsync(CancellationToken cancellationToken) => throw NoOutput();
+
+        private static SqlException NoOutput() => SqlException.NotSupported("COPY TO STDOUT in a call that sends data");
+    }
 }

@@ -8,11 +8,11 @@ namespace ShardForge.Admin;
 /// </summary>
 /// <remarks><code>
 /// Windows    the pipe shardforge-HASH
-/// elsewhere  the socket FOLDER/shardforge-HASH; FOLDER: the temporary one, /tmp, the data directory
+/// elsewhere  the socket FOLDER/shardforge-HASH; FOLDER: /tmp, the data directory, the temporary one
 ///   HASH     24 hexadecimal digits: SHA-256 of the directory's full path, links followed
 /// </code>
-/// Several folders, because the temporary one may be closed to the node, or another one for a service than for who types. The node takes
-/// the first in which a socket can be made, a program tries all. A path that is too long for a socket is left out: systems allow 104 bytes,
+/// The node takes the first folder in which a socket can be made, and a program tries all. The temporary folder comes last, because a
+/// service often has another TMPDIR than the person who types. A path that is too long for a socket is left out: systems allow 104 bytes,
 /// or a few more.
 /// </remarks>
 internal static class PipeAddress
@@ -26,7 +26,7 @@ internal static class PipeAddress
         string name = $"shardforge-{Convert.ToHexStringLower(hash.AsSpan(0, 12))}";
         if (OperatingSystem.IsWindows())
             return [name];
-        string[] folders = [Path.GetTempPath(), "/tmp", path];
+        string[] folders = ["/tmp", path, Path.GetTempPath()];
         return [.. folders.Select(folder => Path.Combine(folder, name)).Distinct(StringComparer.Ordinal).Where(static socket =>
             Encoding.UTF8.GetByteCount(socket) <= SocketPathBytesMax)];
     }

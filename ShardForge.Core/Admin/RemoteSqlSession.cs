@@ -5,17 +5,56 @@ namespace ShardForge.Admin;
 /// <summary>A session of SQL by a connection of its own, which ends with it: what a session has must not meet another caller.</summary>
 internal sealed class RemoteSqlSession(AdminStream stream) : IAdminSqlSession
 {
+    private const int DataBytesMax = 1024 * 1024;
+
     private bool _isLost;
 
     public async IAsyncEnumerable<SqlPart> RunAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(text);
+        Begin();
+        await foreach (SqlPart part in AskAsync(new() { Command = AdminCommand.Sql, Text = text }, cancellationToken).ConfigureAwait(false))
+            yield return part;
+    }
+
+    public async IAsyncEnumerable<SqlPart> CopyFromAsync(string statement, IAsyncEnumerable<ReadOnlyMemory<byte>> data,
+        [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(statement);
+        ArgumentNullException.ThrowIfNull(data);
+        Begin();
+        AdminRequest request = new() { Command = AdminCommand.CopyFrom, Text = statement };
+        await SendDataAsync(request, data, cancellationToken).ConfigureAwait(false);
+        await foreach (SqlPart part in AskAsync(request, cancellationToken).ConfigureAwait(false))
+            yield return part;
+    }
+
+    private void Begin()
+    {
         if (_isLost)
             throw new InvalidOperationException("The session ended with a text of which not everything was read. Open another one.");
 
         // Until the answer is complete: its rest would be taken for the answer to the next text.
         _isLost = true;
-        await stream.SendAsync(new() { Command = AdminCommand.Sql, Text = text }, cancellationToken).ConfigureAwait(false);
+    }
+
+    private async Task SendDataAsync(AdminRequest request, IAsyncEnumerable<ReadOnlyMemory<byte>> data, CancellationToken cancellationToken)
+    {
+        await foreach (ReadOnlyMemory<byte> chunk in data.WithCancellation(cancellationToken).ConfigureAwait(false))
+        {
+            for (int at = 0; at < chunk.Length; at += DataBytesMax)
+            {
+                byte[] piece = chunk.Slice(at, Math.Min(DataBytesMax, chunk.Length - at)).ToArray();
+                await stream.SendAsync(request with { Data = piece }, cancellationToken).ConfigureAwait(false);
+                if (!(await stream.ReceiveAsync(cancellationToken).ConfigureAwait(false)).Read(AdminJson.Default.Boolean))
+                    return;
+            }
+        }
+    }
+
+    private async IAsyncEnumerable<SqlPart> AskAsync(AdminRequest request, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        await stream.SendAsync(request, cancellationToken).ConfigureAwait(false);
         while (true)
         {
             AdminFrame frame;

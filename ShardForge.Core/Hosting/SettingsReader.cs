@@ -105,10 +105,11 @@ internal static class SettingsReader
             config with { Join = value.List(AddressSetting.Parse, AddressSetting.ParseList) },
         [nameof(ShardForgeConfig.AdvertisedEndPoint)] = static (config, value) =>
             config with { AdvertisedEndPoint = value.IsNull ? null : value.Parse(AddressSetting.Parse) },
-        [nameof(ShardForgeConfig.PeerTls)] = static (config, value) => config with { PeerTls = value.Read(Tls, new PeerTlsOptions()) },
+        [nameof(ShardForgeConfig.PeerTls)] = static (config, value) =>
+            config with { PeerTls = value.IsNull ? null : value.Read(Tls, new PeerTlsOptions()) },
         [nameof(ShardForgeConfig.LocalAdministration)] = static (config, value) => config with { LocalAdministration = value.Flag() },
         [nameof(ShardForgeConfig.Postgres)] = static (config, value) =>
-            config with { Postgres = value.Read(Postgres, new PostgresListenerOptions()) },
+            config with { Postgres = value.IsNull ? null : value.Read(Postgres, new PostgresListenerOptions()) },
         [nameof(ShardForgeConfig.ShardCount)] = static (config, value) => config with { ShardCount = value.Number<int>() },
         [nameof(ShardForgeConfig.MaxShardBytes)] = static (config, value) =>
             config with { MaxShardBytes = value.IsNull ? null : value.Number<long>() },
@@ -169,9 +170,10 @@ internal static class SettingsReader
         public bool Flag() => Parse(
             static text => bool.TryParse(text, out bool flag) ? flag : throw new FormatException($"'{text}' is neither true nor false."));
 
-        // TimeSpan.Parse takes 10 for ten days.
-        public TimeSpan Time() =>
-            Parse(static text => text.Contains(':') && TimeSpan.TryParse(text, CultureInfo.InvariantCulture, out TimeSpan time) ? time
+        // TimeSpan.Parse takes 10 for ten days, and 24:00:00 for 24 days. Its form with four numbers, 1:00:00:00, has one meaning.
+        public TimeSpan Time() => Parse(static text =>
+            text.Contains(':') && TimeSpan.TryParse(text, CultureInfo.InvariantCulture, out TimeSpan time)
+            && (text.AsSpan().Count(':') == 3 || TimeSpan.TryParseExact(text, "c", CultureInfo.InvariantCulture, out _)) ? time
             : throw new FormatException(
                 $"'{text}' is no time. Write hours, minutes and seconds, as 00:00:05 or 00:10:00; days come before, as 1.00:00:00."));
 

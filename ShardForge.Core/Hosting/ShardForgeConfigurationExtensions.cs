@@ -23,6 +23,13 @@ public static class ShardForgeConfigurationExtensions
     public static ShardForgeConfig GetShardForgeConfig(this IConfiguration configuration)
     {
         ArgumentNullException.ThrowIfNull(configuration);
-        return SettingsReader.Read(configuration as IConfigurationSection ?? configuration.GetSection(DefaultSection));
+        ShardForgeConfig config = SettingsReader.Read(configuration as IConfigurationSection ?? configuration.GetSection(DefaultSection));
+        return configuration is IConfigurationRoot root && IsSetToNull(root, $"{DefaultSection}:{nameof(config.Postgres)}")
+            ? config with { Postgres = null } : config;
     }
+
+    // A null in appsettings.Production.json does not hide the keys that appsettings.json has below it, so the sources are asked.
+    private static bool IsSetToNull(IConfigurationRoot root, string path) =>
+        root.Providers.LastOrDefault(source => source.TryGet(path, out _) || source.GetChildKeys([], path).Any()) is { } last
+        && !last.GetChildKeys([], path).Any();
 }

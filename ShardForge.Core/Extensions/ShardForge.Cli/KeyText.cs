@@ -53,7 +53,7 @@ internal static class KeyText
         return Prefix + Convert.ToHexStringLower(bytes);
     }
 
-    private static bool IsHex(string text) =>
+    public static bool IsHex(string text) =>
         text.StartsWith(Prefix, StringComparison.Ordinal) && text.Length % 2 == 0
             && !text.AsSpan(Prefix.Length).ContainsAnyExcept(s_hexDigits);
 

@@ -6,7 +6,7 @@ namespace ShardForge.Cli;
 /// <summary>An earlier moment, as people type it.</summary>
 internal static class Moment
 {
-    private const double UnitsMax = 1_000_000;
+    private const double SecondsMax = 1_000 * 365.0 * 86_400;
 
     // Years first: 01/02/2026 is two days, depending on who reads it.
     private static readonly string[] s_forms =
@@ -28,7 +28,7 @@ internal static class Moment
         CultureInfo culture = CultureInfo.InvariantCulture;
         if (unitSeconds > 0
             && double.TryParse(text.AsSpan(..^1), NumberStyles.AllowDecimalPoint, culture, out double count)
-            && count < UnitsMax)
+            && count * unitSeconds < SecondsMax)
         {
             return time.GetUtcNow() - TimeSpan.FromSeconds(count * unitSeconds);
         }

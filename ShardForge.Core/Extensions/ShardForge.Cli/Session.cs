@@ -1,13 +1,13 @@
 using System.CommandLine;
 using System.Globalization;
-using System.Security.Cryptography;
-using System.Text.Json;
 
 namespace ShardForge.Cli;
 
 /// <summary>One call of a command: what was asked, of which node, and how its errors end.</summary>
 internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOptions options)
 {
+    private CancellationToken _interrupted;
+
     public ToolConsole Console => console;
 
     public ToolOutput Output { get; } = new(console, parsed.GetValue(options.Json), parsed.GetValue(options.Table));
@@ -33,32 +33,37 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
         await console.Error.WriteLineAsync(message.ToString(CultureInfo.InvariantCulture));
     }
 
+    /// <summary>Says why the command failed. Only a bug of the command has a stack trace, for the report.</summary>
+    public async Task TellFailureAsync(Exception error)
+    {
+        string why = error switch
+        {
+            OperationCanceledException =>
+                (_interrupted.IsCancellationRequested ? "it was interrupted." : "it was not done in the time of --timeout.")
+                + " What was begun may still happen.",
+            NullReferenceException or IndexOutOfRangeException or InvalidCastException or KeyNotFoundException => error.ToString(),
+            _ => error.Message,
+        };
+        await console.TryFlushAsync();
+        await console.Error.WriteLineAsync($"shardforge: {why}");
+    }
+
     public async Task<int> RunAsync(Func<Session, CancellationToken, Task<int>> run, CancellationToken cancellationToken)
     {
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        _interrupted = cancellationToken;
         try
         {
             if (parsed.GetValue(options.Timeout) is { } seconds)
                 limit.CancelAfter(TimeSpan.FromSeconds(seconds));
-            return await run(this, limit.Token);
-        }
-        catch (UsageException error)
-        {
-            await TellAsync($"shardforge: {error.Message}");
-            return ExitCode.Usage;
-        }
-        catch (OperationCanceledException)
-        {
-            string why = cancellationToken.IsCancellationRequested ? "it was interrupted" : "it was not done in the time of --timeout";
-            await TellAsync($"shardforge: {why}. What was begun may still happen.");
-            return ExitCode.Failed;
+            int code = await run(this, limit.Token);
+            await console.Output.FlushAsync(CancellationToken.None);
+            return code;
         }
         catch (Exception error)
         {
-            bool isExpected = error is ShardForgeException or IOException or InvalidDataException or UnauthorizedAccessException
-                or InvalidOperationException or ArgumentException or CryptographicException or JsonException;
-            await TellAsync($"shardforge: {(isExpected ? error.Message : error.ToString())}");
-            return ExitCode.Failed;
+            await TellFailureAsync(error);
+            return error is UsageException ? ExitCode.Usage : ExitCode.Failed;
         }
     }
 }

@@ -37,8 +37,7 @@ internal static class Tool
         if (parsed.CommandResult.Parent is CommandResult { Command.Name: "archive" })
             configuration.ProcessTerminationTimeout = StayingArchive.EndLimit;
         int code = await parsed.InvokeAsync(configuration);
-        await console.Output.FlushAsync();
-        return code;
+        return await console.TryFlushAsync() ? code : ExitCode.Failed;
     }
 
     public static RootCommand Build(ToolConsole console)

@@ -35,9 +35,24 @@ internal sealed class ToolConsole : IAsyncDisposable
         Error = new StreamWriter(Console.OpenStandardError(), s_utf8) { AutoFlush = true },
     };
 
+    /// <summary>Writes what is buffered. Returns false if that fails, as it does on a full disk.</summary>
+    public async Task<bool> TryFlushAsync()
+    {
+        try
+        {
+            await Output.FlushAsync();
+            return true;
+        }
+        catch (IOException)
+        {
+            return false;
+        }
+    }
+
     public async ValueTask DisposeAsync()
     {
-        await Output.DisposeAsync();
+        if (await TryFlushAsync())
+            await Output.DisposeAsync();
         await Error.DisposeAsync();
         await Input.DisposeAsync();
     }

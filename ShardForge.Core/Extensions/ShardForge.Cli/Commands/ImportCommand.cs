@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Text.Json;
 using ShardForge.Cli.Import;
+using ShardForge.Cli.Input;
 
 namespace ShardForge.Cli.Commands;
 
@@ -9,8 +10,6 @@ namespace ShardForge.Cli.Commands;
 /// </summary>
 internal static class ImportCommand
 {
-    private const int FaultsShown = 10;
-
     public static Command Create(ToolHost host)
     {
         Argument<string> file = new("file") { Description = "CSV or JSON lines; '-': from standard input." };
@@ -23,7 +22,7 @@ internal static class ImportCommand
             HelpName = "character",
             CustomParser = Typed.As<char?>(static text => ParseSeparator(text)),
         };
-        Option<string?> encoding = new("--encoding") { Description = "Where it is not found out: windows-1251, gbk.", HelpName = "name" };
+        Option<string?> encoding = TextEncoding.CreateOption();
         Option<int?> from = new("--from")
         {
             Description = "Go on at this line, after an import that was cut off.",
@@ -43,65 +42,63 @@ internal static class ImportCommand
             CsvChoices choices = new(session.Get(key)!, session.Get(value)!, session.Get(separator), session.Get(noHeader));
             await using Target? target = session.Get(dryRun) ? null : await session.OpenTargetAsync(token);
             ImportWriter? writer = target is null ? null : new ImportWriter(target.Node, session);
-            using InputText text = await InputText.OpenAsync(session.Get(file), session.Console.Input, session.Get(encoding), token);
-            ImportFile source = ImportFile.Open(text, session.Get(csv), choices, session.Get(from) ?? 1);
-            foreach (string note in source.Notes)
-                await session.TellAsync($"{note}");
-            (long entries, long faults) = await CheckAsync(session, source, token);
-            if (faults > 0 && !session.Get(skip))
+            bool hasBegun = false;
+            try
             {
-                await session.TellAsync($"Nothing was imported. Mend these lines, or give --skip-errors to leave them out.");
-                return ExitCode.Failed;
+                using InputText text = await InputText.OpenAsync(session.Get(file), session.Console.Input, session.Get(encoding), token);
+                ImportFile source = ImportFile.Open(text, session.Get(csv), choices, session.Get(from) ?? 1);
+                foreach (string note in source.Notes)
+                    await session.TellAsync($"{note}");
+                ImportCheck check = new(session, source);
+                await check.RunAsync(token);
+                hasBegun = true;
+                return await ImportAsync(session, check, writer, session.Get(skip), token);
             }
-
-            if (writer is null)
+            catch (Exception error) when (error is InvalidDataException or JsonException && !hasBegun)
             {
-                await PrintAsync(session, source, token);
-                await session.TellAsync($"{entries:N0} entries would be imported.");
+                throw new InvalidDataException($"{error.Message} Nothing was imported.", error);
             }
-            else
-            {
-                await writer.RunAsync(source, token);
-                if (session.Output.IsJson)
-                    await session.Output.WriteJsonAsync(new(writer.Count, faults, writer.LastLine), CliJson.Default.ImportResult);
-                await session.TellAsync($"{writer.Count:N0} entries were imported.");
-            }
-
-            return faults > 0 ? ExitCode.Difference : ExitCode.Done;
         });
     }
 
     private static Option<string> ColumnOption(string name) => new($"--{name}")
     {
-        Description = $"CSV: the column of the {name}s.",
+        Description = $"The column or the JSON field of the {name}s.",
         HelpName = "name",
         DefaultValueFactory = _ => name,
     };
 
-    private static async Task<(long Entries, long Faults)> CheckAsync(
-        Session session, ImportFile source, CancellationToken cancellationToken)
+    // Without a writer it is a dry run.
+    private static async Task<int> ImportAsync(
+        Session session, ImportCheck check, ImportWriter? writer, bool skipsErrors, CancellationToken cancellationToken)
     {
-        long entries = 0, faults = 0;
-        await foreach (ImportRow row in source.ReadAsync(cancellationToken))
+        if (check.Faults > 0 && !skipsErrors)
         {
-            if (row.Fault is null)
-                entries++;
-            else if (++faults <= FaultsShown)
-                await session.TellAsync($"Line {row.Line}: {row.Fault}.");
+            await session.TellAsync($"Nothing was imported. Mend these lines, or give --skip-errors to leave them out.");
+            return ExitCode.Failed;
         }
 
-        if (faults > FaultsShown)
-            await session.TellAsync($"And {faults - FaultsShown:N0} more lines.");
-        return (entries, faults);
-    }
-
-    private static async Task PrintAsync(Session session, ImportFile source, CancellationToken cancellationToken)
-    {
-        await foreach (ImportRow row in source.ReadAsync(cancellationToken))
+        long skipped = check.Faults + check.Replaced;
+        if (writer is null)
         {
-            if (row.Fault is null)
+            long entries = 0;
+            await foreach (ImportRow row in check.ReadEntriesAsync(cancellationToken))
+            {
                 await session.Output.WriteLineAsync(JsonSerializer.Serialize(Entry.Of(row.ToEntry()), CliJson.Plain.Entry));
+                entries++;
+            }
+
+            await session.TellAsync($"{entries:N0} entries would be imported.");
         }
+        else
+        {
+            await writer.RunAsync(check.ReadEntriesAsync(cancellationToken), cancellationToken);
+            if (session.Output.IsJson)
+                await session.Output.WriteJsonAsync(new(writer.Count, skipped, writer.LastLine), CliJson.Default.ImportResult);
+            await session.TellAsync($"{writer.Count:N0} entries were imported.");
+        }
+
+        return skipped > 0 ? ExitCode.Difference : ExitCode.Done;
     }
 
     private static char ParseSeparator(string text) => text switch

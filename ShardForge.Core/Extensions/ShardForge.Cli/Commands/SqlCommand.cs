@@ -1,5 +1,7 @@
 using System.CommandLine;
+using System.Text;
 using ShardForge.Admin;
+using ShardForge.Cli.Input;
 using ShardForge.Cli.Sql;
 using ShardForge.Sql;
 
@@ -30,12 +32,13 @@ internal static class SqlCommand
             HelpName = "file",
         };
         Option<bool> single = new("--single-transaction", "-1") { Description = "For --file: all of it, or nothing." };
+        Option<string?> encoding = TextEncoding.CreateOption();
         ToolCommand command = new("sql", "Runs SQL.",
             "shardforge sql \"select * from users where id = 42\" --data /var/lib/orders",
             "shardforge sql --file schema.sql --single-transaction --data /var/lib/orders",
             "shardforge sql --data /var/lib/orders")
         {
-            statement, file, single,
+            statement, file, single, encoding,
         };
         return host.Run(command, async (session, token) =>
         {
@@ -44,81 +47,85 @@ internal static class SqlCommand
                 throw new UsageException("A statement or --file: give one of them.");
             if (session.Get(single) && path is null)
                 throw new UsageException("--single-transaction is for --file. The statements of one text are one transaction anyway.");
-            string? script = path is null ? null : await ReadAsync(session, path, token);
+            if (path is not null)
+                return await RunFileAsync(session, path, session.Get(encoding), session.Get(single), token);
+            if (session.Get(encoding) is not null && text is null)
+                throw new UsageException("--encoding is for --file; '--file -' reads standard input.");
             await using SqlTarget target = await SqlTarget.OpenAsync(session, token);
-            if (text is null && script is null)
-                return await RunShellAsync(session, target, token);
-            await using IAdminSqlSession sql = await target.Admin.OpenSqlAsync(token);
-            return script is null ? await RunTextAsync(session, sql, text!, token)
-                : await RunFileAsync(session, sql, script, session.Get(single), token);
+            return text is null ? await RunShellAsync(session, target, token)
+                : await RunTextAsync(session, target.Admin, text, session.Get(encoding), token);
         });
     }
 
-    private static async Task<string> ReadAsync(Session session, string path, CancellationToken cancellationToken)
+    private static async Task<int> RunFileAsync(Session session, string path, string? encoding, bool isSingle, CancellationToken token)
     {
-        if (path != "-")
-            return await File.ReadAllTextAsync(path, cancellationToken);
-        using StreamReader input = new(session.Console.Input, leaveOpen: true);
-        return await input.ReadToEndAsync(cancellationToken);
-    }
-
-    private static async Task<int> RunTextAsync(Session session, IAdminSqlSession sql, string text, CancellationToken cancellationToken)
-    {
-        // One document: that of the statement, or a list of them.
-        bool isList = session.Output.IsJson && StatementText.Split(text).Skip(1).Any();
-        ResultWriter writer = new(session) { IsInList = isList };
         try
         {
-            await writer.WriteAsync(sql.RunAsync(text, cancellationToken), cancellationToken);
-            await writer.EndListAsync();
-            return ExitCode.Done;
+            using InputText text = await OpenAsync(session, path, encoding, token);
+            ScriptFile script = new(session, text, isSingle);
+            await script.CheckAsync(token);
+            await using SqlTarget target = await SqlTarget.OpenAsync(session, token);
+            return await script.RunAsync(target.Admin, token);
+        }
+        catch (InvalidDataException error)
+        {
+            throw new InvalidDataException($"{(path == "-" ? "" : $"{path}: ")}{error.Message} Nothing was run.", error);
+        }
+    }
+
+    private static async Task<InputText> OpenAsync(Session session, string path, string? encoding, CancellationToken cancellationToken)
+    {
+        InputText text = await InputText.OpenAsync(path, session.Console.Input, encoding, cancellationToken);
+        if (text.Note is { } note)
+            await session.TellAsync($"{note}");
+        return text;
+    }
+
+    private static async Task<int> RunTextAsync(
+        Session session, IClusterAdmin admin, string text, string? encoding, CancellationToken cancellationToken)
+    {
+        List<ScriptItem> statements = StatementText.ItemsOf(text);
+        using InputText? data = statements is [{ ReadsStdin: true }] ? await OpenAsync(session, "-", encoding, cancellationToken) : null;
+        if (data is not null && ScriptSession.FindFault(statements[0]) is { } fault)
+            throw new InvalidDataException(fault);
+        await using IAdminSqlSession sql = await admin.OpenSqlAsync(cancellationToken);
+
+        // One document: that of the statement, or a list of them.
+        ResultWriter writer = new(session) { IsInList = session.Output.IsJson && statements.Count > 1 };
+        try
+        {
+            await writer.WriteAsync(data is null ? sql.RunAsync(text, cancellationToken)
+                : sql.CopyFromAsync(text, ReadChunks(data.ReadUtf8()).ToAsyncEnumerable(), cancellationToken), cancellationToken);
         }
         catch (ShardForgeSqlException error)
         {
+            await writer.EndListAsync();
             await session.TellAsync($"shardforge: {SqlErrorText.Describe(error, text)}");
+            if (statements.Count > 1 && error.SqlState != "40003")
+                await session.TellAsync($"{(writer.HasCommitted ? "All after the last COMMIT was rolled back" : "Nothing was changed")}.");
             return ExitCode.Failed;
         }
+
+        await writer.EndListAsync();
+        if (!writer.IsInTransaction)
+            return ExitCode.Done;
+        await session.TellAsync($"shardforge: the transaction that was begun has no COMMIT, and was rolled back.");
+        return ExitCode.Failed;
     }
 
-    private static async Task<int> RunFileAsync(
-        Session session, IAdminSqlSession sql, string script, bool isSingle, CancellationToken cancellationToken)
+    private static IEnumerable<ReadOnlyMemory<byte>> ReadChunks(Stream data)
     {
-        ResultWriter writer = new(session) { IsInList = session.Output.IsJson };
-        if (isSingle)
-            await RunQuietlyAsync("begin");
-        foreach ((string statement, int line) in StatementText.Split(script))
-        {
-            try
-            {
-                await writer.WriteAsync(sql.RunAsync(statement, cancellationToken), cancellationToken);
-            }
-            catch (ShardForgeSqlException error)
-            {
-                await session.TellAsync($"shardforge: {SqlErrorText.Describe(error, statement, line)}");
-                await session.TellAsync($"{(isSingle ? "Nothing was changed." : "What stands before it was done.")}");
-                return ExitCode.Failed;
-            }
-        }
-
-        if (isSingle)
-            await RunQuietlyAsync("commit");
-        await writer.EndListAsync();
-        return ExitCode.Done;
-
-        async Task RunQuietlyAsync(string statement)
-        {
-            await foreach (SqlPart _ in sql.RunAsync(statement, cancellationToken))
-            {
-                // Nothing that anybody asked for.
-            }
-        }
+        byte[] chunk = new byte[128 * 1024];
+        for (int bytes; (bytes = data.Read(chunk)) > 0;)
+            yield return chunk.AsMemory(0, bytes);
     }
 
     private static async Task<int> RunShellAsync(Session session, SqlTarget target, CancellationToken cancellationToken)
     {
         SqlShell? shell = null;
         bool isEdited = session.Console is { IsTerminal: true, CanAsk: true } && EditedLines.IsSupported;
-        using StreamReader input = new(session.Console.Input, leaveOpen: true);
+        using StreamReader input = new(
+            session.Console.Input, new UTF8Encoding(encoderShouldEmitUTF8Identifier: true, throwOnInvalidBytes: true), leaveOpen: true);
         ILineSource lines = isEdited ? new EditedLines(() => (shell?.Names ?? []).Concat(s_words), StatementHistory.OfUser())
             : new PlainLines(input);
         string database = (await target.Admin.GetStatusAsync(cancellationToken)).Cluster;

@@ -1,17 +1,18 @@
 using System.Runtime.CompilerServices;
 using System.Text.Json;
+using ShardForge.Cli.Input;
 
 namespace ShardForge.Cli.Import;
 
 /// <summary>The entries of a file, whatever form it has: CSV, JSON lines, or one JSON array. It can be read more than once.</summary>
-internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray, int firstLine)
+internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray, CsvChoices choices, int firstLine)
 {
     /// <summary>What had to be assumed, and what is left out; whole sentences.</summary>
     public IEnumerable<string> Notes => new[] { text.Note, layout?.Note }.OfType<string>();
 
     /// <param name="text">The file.</param>
     /// <param name="isCsv">False: its first character tells.</param>
-    /// <param name="choices">What was said of it, should it be CSV.</param>
+    /// <param name="choices">What the user said of it.</param>
     /// <param name="firstLine">What is above is left out, but for the names of the columns.</param>
     /// <exception cref="InvalidDataException">It is unclear how it is to be read.</exception>
     public static ImportFile Open(InputText text, bool isCsv, CsvChoices choices, int firstLine)
@@ -26,9 +27,9 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
 
         return first switch
         {
-            '{' or '[' when !isCsv => new ImportFile(text, layout: null, isArray: first == '[', firstLine),
-            < 0 => throw new InvalidDataException("The file is empty. Nothing was imported."),
-            _ => new ImportFile(text, CsvLayout.Find(text, choices), isArray: false, firstLine),
+            '{' or '[' when !isCsv => new ImportFile(text, layout: null, isArray: first == '[', choices, firstLine),
+            < 0 => throw new InvalidDataException("The file is empty."),
+            _ => new ImportFile(text, CsvLayout.Find(text, choices), isArray: false, choices, firstLine),
         };
     }
 
@@ -49,10 +50,17 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
             if (rows.Line <= columns.HeaderLine || cells.TrueForAll(string.IsNullOrWhiteSpace))
                 continue;
             string? fault = rows.Fault ?? FaultOf(cells, columns);
-            yield return fault is null
-                ? ImportRow.Of(rows.Line, CsvCell.Read(cells[columns.Key]), CsvCell.Read(cells[columns.Value]))
-                : new ImportRow(rows.Line) { Fault = fault };
+            yield return fault is null ? Read(cells, columns, rows.Line) : new ImportRow(rows.Line) { Fault = fault };
         }
+    }
+
+    private static ImportRow Read(List<string> cells, CsvLayout columns, int line)
+    {
+        string key = CsvCell.Read(cells[columns.Key]), value = CsvCell.Read(cells[columns.Value]);
+        bool isChanged = key != cells[columns.Key] || value != cells[columns.Value];
+        return ImportRow.Of(line, key, value)
+            .With(isChanged ? "the apostrophe that keeps a spreadsheet from calculating a cell is left out" : null)
+            .With(columns.IsHeader(cells) ? "the names of the columns come again, and are imported as an entry" : null);
     }
 
     private static string? FaultOf(List<string> cells, CsvLayout columns)
@@ -75,7 +83,7 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
         }
     }
 
-    private static ImportRow Parse(string line, int number)
+    private ImportRow Parse(string line, int number)
     {
         try
         {
@@ -96,29 +104,59 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
             yield return Read(element, ++number);
     }
 
-    private static ImportRow Read(JsonElement element, int number)
+    private ImportRow Read(JsonElement element, int number)
     {
         if (element.ValueKind != JsonValueKind.Object)
             return new ImportRow(number) { Fault = "an object with key and value is expected" };
-        string? key = null, value = null;
-        DateTimeOffset? expiresAt = null;
+        try
+        {
+            return ReadFields(element, number);
+        }
+        catch (InvalidOperationException)
+        {
+            return new ImportRow(number) { Fault = "a string has half of a surrogate pair" };
+        }
+    }
+
+    private ImportRow ReadFields(JsonElement element, int number)
+    {
+        Dictionary<string, JsonElement> fields = new(StringComparer.Ordinal);
         foreach (JsonProperty property in element.EnumerateObject())
         {
-            if (property.NameEquals("key"))
-                key = Text(property.Value);
-            else if (property.NameEquals("value"))
-                value = Text(property.Value);
-            else if (!property.NameEquals("expiresAt"))
-                return new ImportRow(number) { Fault = $"'{property.Name}' is neither key nor value nor expiresAt" };
-            else if (property.Value.ValueKind == JsonValueKind.String && property.Value.TryGetDateTimeOffset(out DateTimeOffset time))
-                expiresAt = time;
-            else if (property.Value.ValueKind != JsonValueKind.Null)
-                return new ImportRow(number) { Fault = $"expiresAt is no time: {property.Value}" };
+            if (!fields.TryAdd(property.Name, property.Value))
+                return new ImportRow(number) { Fault = $"the field '{property.Name}' comes twice" };
         }
 
-        return key is null || value is null
-            ? new ImportRow(number) { Fault = $"the {(key is null ? "key" : "value")} is missing" }
-            : ImportRow.Of(number, key, value, expiresAt);
+        string? key = Take(fields, choices.Key), value = Take(fields, choices.Value);
+        DateTimeOffset? expiresAt = null;
+        if (fields.Remove("expiresAt", out JsonElement expiry) && expiry.ValueKind != JsonValueKind.Null)
+        {
+            if (expiry.ValueKind != JsonValueKind.String || !expiry.TryGetDateTimeOffset(out DateTimeOffset time))
+                return new ImportRow(number) { Fault = $"expiresAt is no time: {expiry}" };
+            expiresAt = time;
+        }
+
+        // Who names the fields has chosen among them. Otherwise another field may be a misspelt one.
+        if (fields.Count > 0 && choices is { Key: "key", Value: "value" })
+        {
+            return new ImportRow(number)
+            {
+                Fault = $"'{fields.Keys.First()}' is neither key nor value nor expiresAt; --key and --value choose other fields",
+            };
+        }
+
+        if (key is null || value is null)
+            return new ImportRow(number) { Fault = $"the {(key is null ? "key" : "value")} is missing" };
+        return ImportRow.Of(number, key, value, expiresAt)
+            .With(fields.Count > 0 ? $"not imported: the fields '{string.Join("', '", fields.Keys)}'" : null);
+    }
+
+    // As with columns, case and blanks around a name do not matter, unless a field has exactly that name.
+    private static string? Take(Dictionary<string, JsonElement> fields, string name)
+    {
+        string? found = fields.ContainsKey(name) ? name
+            : fields.Keys.FirstOrDefault(other => CsvLayout.Normalize(other) == CsvLayout.Normalize(name));
+        return found is not null && fields.Remove(found, out JsonElement value) ? Text(value) : null;
     }
 
     // A number, an object or a list is stored as the JSON that it is.

@@ -13,13 +13,24 @@ internal readonly record struct ImportRow(int Line)
     /// <summary>What is unclear; null: nothing.</summary>
     public string? Fault { get; init; }
 
+    /// <summary>What is not stored as it stands in the file, or may not be meant; null if nothing is.</summary>
+    public string? Note { get; init; }
+
     public ScanEntry ToEntry() => new(Key, Value) { ExpiresAt = ExpiresAt };
+
+    public ImportRow With(string? note) => note is null ? this : this with { Note = Note is null ? note : $"{Note}; {note}" };
 
     public static ImportRow Of(int line, string key, string value, DateTimeOffset? expiresAt = null)
     {
         try
         {
-            return new ImportRow(line) { Key = KeyText.Parse(key), Value = KeyText.Parse(value), ExpiresAt = expiresAt };
+            return new ImportRow(line)
+            {
+                Key = KeyText.Parse(key),
+                Value = KeyText.Parse(value),
+                ExpiresAt = expiresAt,
+                Note = KeyText.IsHex(key) || KeyText.IsHex(value) ? "\\x and hexadecimal digits are read as bytes" : null,
+            };
         }
         catch (UsageException error)
         {

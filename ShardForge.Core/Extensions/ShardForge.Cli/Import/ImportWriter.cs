@@ -20,16 +20,14 @@ internal sealed class ImportWriter(IClusterAdmin admin, Session session)
     /// <summary>Everything up to here is written.</summary>
     public int LastLine { get; private set; }
 
-    public async Task RunAsync(ImportFile source, CancellationToken cancellationToken)
+    public async Task RunAsync(IAsyncEnumerable<ImportRow> entries, CancellationToken cancellationToken)
     {
         WriteBatch batch = new();
         int batchBytes = 0, line = 0;
         try
         {
-            await foreach (ImportRow row in source.ReadAsync(cancellationToken))
+            await foreach (ImportRow row in entries.WithCancellation(cancellationToken))
             {
-                if (row.Fault is not null)
-                    continue;
                 int rowBytes = row.Key.Length + row.Value.Length;
                 if (batch.Count > 0 && (batch.Count == BatchEntriesMax || batchBytes + rowBytes > BatchBytesMax))
                 {
@@ -44,9 +42,12 @@ internal sealed class ImportWriter(IClusterAdmin admin, Session session)
 
             await WriteAsync(batch, line, cancellationToken);
         }
-        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ArgumentException)
+        catch (Exception error)
         {
-            await session.TellAsync($"{Count:N0} entries were imported, all up to line {LastLine}. To go on: --from {LastLine + 1}.");
+            bool isRefused = error is ArgumentException or LimitExceededException;
+            string rest = isRefused ? $"The batch up to line {line} was refused" : $"Those up to line {line} may have been written too";
+            await session.TellAsync($"{Count:N0} entries were imported, all up to line {LastLine}. {rest}.");
+            await session.TellAsync($"To go on: --from {LastLine + 1}.");
             throw;
         }
     }

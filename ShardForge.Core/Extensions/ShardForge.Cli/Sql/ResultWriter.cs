@@ -21,7 +21,7 @@ internal sealed class ResultWriter(Session session)
     private readonly List<IReadOnlyList<string?>> _rows = [];
     private IReadOnlyList<SqlColumn> _columns = [];
     private long _count;
-    private bool _isListOpen;
+    private bool _isListOpen, _isResultOpen;
 
     /// <summary>A row is a block, with a line for each column.</summary>
     public bool IsExpanded { get; set; }
@@ -32,12 +32,17 @@ internal sealed class ResultWriter(Session session)
     /// <summary>Of the last statement.</summary>
     public bool IsInTransaction { get; private set; }
 
+    /// <summary>Whether a COMMIT was among the statements.</summary>
+    public bool HasCommitted { get; private set; }
+
     /// <summary>Writes one part after the other.</summary>
     public async Task WriteAsync(IAsyncEnumerable<SqlPart> parts, CancellationToken cancellationToken)
     {
         bool hasColumns = false;
         await foreach (SqlPart part in parts.WithCancellation(cancellationToken))
         {
+            foreach (string notice in part.Notices)
+                await session.TellAsync($"{string.Join('\n', notice.Split('\n').Select(SqlCell.Show))}");
             if (part.Columns is not null)
             {
                 (_columns, _count, hasColumns) = (part.Columns, 0, true);
@@ -51,13 +56,16 @@ internal sealed class ResultWriter(Session session)
                 continue;
             await EndAsync(part.Done, hasColumns);
             IsInTransaction = part.IsInTransaction;
+            HasCommitted |= part.Done == "COMMIT";
             hasColumns = false;
         }
     }
 
-    /// <summary>Behind the last result.</summary>
+    /// <summary>Ends the JSON after the last result, also after one that an error has cut short.</summary>
     public async Task EndListAsync()
     {
+        if (_isResultOpen)
+            await _output.WriteLineAsync("],\"command\":null}");
         if (IsInList)
             await _output.WriteLineAsync(_isListOpen ? "]" : "[]");
     }
@@ -73,7 +81,7 @@ internal sealed class ResultWriter(Session session)
     {
         if (IsInList)
             await session.Console.Output.WriteAsync(_isListOpen ? "," : "[");
-        _isListOpen = true;
+        _isListOpen = _isResultOpen = true;
         await session.Console.Output.WriteAsync(Head(columns));
     }
 
@@ -110,6 +118,7 @@ internal sealed class ResultWriter(Session session)
             if (!hasColumns)
                 await BeginJsonAsync([]);
             await _output.WriteLineAsync($"],\"command\":{JsonSerializer.Serialize(done, CliJson.Plain.String)}}}");
+            _isResultOpen = false;
         }
         else if (!hasColumns)
         {

@@ -1,127 +1,207 @@
+using System.Text;
+
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Finds where a statement ends: at a semicolon that is in no string, name or comment.</summary>
-internal static class StatementText
+/// <summary>Cuts SQL text, line by line, into statements and backslash commands. A statement ends at a semicolon that is in no string,
+/// quoted name, comment or <c>BEGIN ATOMIC</c> body.</summary>
+internal sealed class StatementText
 {
-    /// <summary>The statements of a text, each with the line in which it begins. What is behind the last semicolon is one, too.</summary>
-    public static IEnumerable<(string Statement, int Line)> Split(string text)
+    private const int HeadWordsMax = 4;
+
+    private readonly StringBuilder _text = new();
+    private readonly List<string> _head = [];
+    private Within _within;
+    private string _tag = "", _lastWord = "";
+    private int _line, _firstLine, _openLine, _commentDepth, _bodyDepth, _parenthesisDepth;
+    private bool _readsStdin;
+
+    private enum Within
     {
-        int line = 1;
-        for (int at = 0; at < text.Length;)
-        {
-            int end = FindEnd(text, at);
-            string part = text[at..(end < 0 ? text.Length : end)];
-            int blanks = CountBlanks(part);
-            if (blanks < part.Length && part[blanks] != ';')
-                yield return (part[blanks..], line + part.AsSpan(..blanks).Count('\n'));
-            line += part.AsSpan().Count('\n');
-            at += part.Length;
-        }
+        Code,
+        String,
+        EscapeString,
+        Name,
+        DollarString,
+        Comment,
     }
 
-    /// <summary>Whether nothing is in it but blanks and comments.</summary>
-    public static bool IsEmpty(string text) => CountBlanks(text) == text.Length;
+    /// <summary>Whether a statement or a comment has begun and not ended.</summary>
+    public bool IsOpen => _text.Length > 0 || _within != Within.Code;
 
-    /// <summary>Where the text goes on behind the first semicolon; -1: there is none, or it is inside of something.</summary>
-    public static int FindEnd(string text, int start = 0)
+    /// <summary>A sentence about the string, name or comment that is open, or null if none is.</summary>
+    public string? Unterminated => _within switch
     {
-        // The body of a routine between BEGIN ATOMIC and its END has semicolons, and may have CASE ... END.
-        int depth = 0;
-        string before = "";
-        for (int at = start; at < text.Length;)
+        Within.Code => null,
+        Within.Comment => $"The comment that begins in line {_openLine} is unterminated (each /* inside a comment needs its own */).",
+        Within.Name => $"The quoted name that begins in line {_openLine} is unterminated.",
+        _ => $"The quoted string that begins in line {_openLine} is unterminated.",
+    };
+
+    /// <summary>The statements of a text, each with the line in which it begins. What follows the last semicolon is one too.</summary>
+    public static IEnumerable<(string Statement, int Line)> Split(string text) =>
+        ItemsOf(text).Select(static item => (item.Text, item.Line));
+
+    public static List<ScriptItem> ItemsOf(string text)
+    {
+        StatementText statements = new();
+        List<ScriptItem> items = [];
+        using StringReader reader = new(text);
+        PlainLines lines = new(reader);
+        for (int number = 1; lines.Read() is { } line; number++)
+            items.AddRange(statements.Add(line, number));
+        return statements.TakeStatement() is { } last ? [.. items, last] : items;
+    }
+
+    /// <summary>Takes the next line, with its line end, and returns what ends in it.</summary>
+    public List<ScriptItem> Add(string line, int number)
+    {
+        _line = number;
+        List<ScriptItem> items = [];
+        for (int at = 0, next; at < line.Length; at = next)
         {
-            int next = Skip(text, at);
-            if (next < 0)
-                return -1;
-            if (next == at + 1 && text[at] == ';' && depth == 0)
-                return next;
-            if (char.IsLetter(text[at]) && !IsInName(text, at - 1))
+            bool isCode = _within == Within.Code;
+            if (isCode && line[at] == '\\')
             {
-                while (next < text.Length && IsInName(text, next))
-                    next++;
-                string word = text[at..next].ToUpperInvariant();
-                depth += (depth, before, word) switch { (0, "BEGIN", "ATOMIC") or ( > 0, _, "CASE") => 1, ( > 0, _, "END") => -1, _ => 0 };
-                before = word;
+                items.Add(new ScriptItem(line[at..].Trim(), number) { IsCommand = true });
+                if (_text.Length > 0)
+                    _text.Append('\n');
+                break;
             }
 
-            at = next;
+            // Blanks and comments before a statement are no part of it, and neither is the byte order mark of a file that was appended.
+            bool isBlank = _within == Within.Comment
+                || (isCode && (char.IsWhiteSpace(line[at]) || line[at] == '\uFEFF' || line.AsSpan(at) is ['-', '-', ..] or ['/', '*', ..]));
+            next = isCode ? ReadCode(line, at) : ReadQuoted(line, at);
+            if (_text.Length == 0 && (isBlank || line[at] == ';'))
+                continue;
+            if (_text.Length == 0)
+                _firstLine = number;
+            _text.Append(line, at, next - at);
+            if (isCode && line[at] == ';' && _bodyDepth == 0)
+                items.Add(TakeStatement()!);
         }
 
-        return -1;
+        return items;
     }
 
-    private static int CountBlanks(string text)
+    /// <summary>Ends the statement that is open; null if there is none.</summary>
+    public ScriptItem? TakeStatement()
     {
-        int at = 0;
-        while (at < text.Length)
+        ScriptItem? statement = _text.Length == 0 ? null
+            : new ScriptItem(_text.ToString(), _firstLine) { Head = [.. _head], ReadsStdin = _readsStdin };
+        _text.Clear();
+        _head.Clear();
+        (_lastWord, _bodyDepth, _parenthesisDepth, _readsStdin) = ("", 0, 0, false);
+        return statement;
+    }
+
+    private int ReadCode(string line, int at)
+    {
+        switch (line.AsSpan(at))
         {
-            if (char.IsWhiteSpace(text[at]))
-                at++;
-            else if (IsAt(text, at, "--") || IsAt(text, at, "/*"))
-                at = Skip(text, at) is var next and >= 0 ? next : text.Length;
-            else
-                break;
+            case ['-', '-', ..]:
+                return line.Length;
+            case ['/', '*', ..]:
+                _commentDepth = 1;
+                return Open(Within.Comment, at + 2);
+            case ['e' or 'E', '\'', ..]:
+                return Open(Within.EscapeString, at + 2);
+            case ['\'', ..]:
+                return Open(Within.String, at + 1);
+            case ['"', ..]:
+                return Open(Within.Name, at + 1);
+            case ['$', ..] when FindTag(line, at) is { } tag:
+                _tag = tag;
+                return Open(Within.DollarString, at + tag.Length);
+            case ['(' or ')', ..]:
+                _parenthesisDepth += line[at] == '(' ? 1 : -1;
+                return at + 1;
+            default:
+                return IsLetter(line[at]) ? ReadWord(line, at) : at + 1;
+        }
+    }
+
+    private int Open(Within within, int next)
+    {
+        (_within, _openLine) = (within, _line);
+        return next;
+    }
+
+    private int ReadWord(string line, int at)
+    {
+        int end = at + 1;
+        while (end < line.Length && (IsLetter(line[end]) || char.IsAsciiDigit(line[end]) || line[end] == '$'))
+            end++;
+        string word = line[at..end].ToUpperInvariant();
+        if (_head.Count < HeadWordsMax)
+            _head.Add(word);
+
+        // The body of a routine between BEGIN ATOMIC and its END has semicolons, and may have CASE ... END.
+        _bodyDepth += (_bodyDepth, _lastWord, word) switch
+        {
+            (0, "BEGIN", "ATOMIC") or ( > 0, _, "CASE") => 1,
+            ( > 0, _, "END") => -1,
+            _ => 0,
+        };
+        _readsStdin |= (_head[0], _lastWord, word, _parenthesisDepth) is ("COPY", "FROM", "STDIN", 0);
+        _lastWord = word;
+        return end;
+    }
+
+    // Goes to the end of the string, name or comment that is open, or to the end of the line.
+    private int ReadQuoted(string line, int at)
+    {
+        while (at < line.Length && _within != Within.Code)
+        {
+            ReadOnlySpan<char> rest = line.AsSpan(at);
+            (int length, bool ends) = _within switch
+            {
+                Within.Comment when rest is ['/', '*', ..] => (2, ++_commentDepth == 0),
+                Within.Comment when rest is ['*', '/', ..] => (2, --_commentDepth == 0),
+                Within.DollarString when rest.StartsWith(_tag, StringComparison.Ordinal) => (_tag.Length, true),
+                Within.EscapeString when rest is ['\\', _, ..] or ['\'', '\'', ..] => (2, false),
+
+                // A doubled quote reads as two strings in a row, which end at the same place.
+                Within.String or Within.EscapeString => (1, rest[0] == '\''),
+                Within.Name => (1, rest[0] == '"'),
+                _ => (1, false),
+            };
+            at += length;
+            if (ends)
+                _within = Within.Code;
         }
 
         return at;
     }
 
-    /// <summary>Behind the string, name or comment that begins here, or the next character; -1: it has no end.</summary>
-    private static int Skip(string text, int at)
-    {
-        if (text[at] is '\'' or '"')
-            return SkipQuoted(text, at, hasEscapes: text[at] == '\'' && at > 0 && text[at - 1] is 'e' or 'E' && !IsInName(text, at - 2));
-        if (IsAt(text, at, "--"))
-            return text.IndexOf('\n', at) is var end and >= 0 ? end + 1 : -1;
-        if (IsAt(text, at, "/*"))
-            return SkipComment(text, at);
-        return text[at] == '$' && !IsInName(text, at - 1) && FindTag(text, at) is { } tag
-            ? text.IndexOf(tag, at + tag.Length, StringComparison.Ordinal) is var close and >= 0 ? close + tag.Length : -1
-            : at + 1;
-    }
-
-    // A doubled quote is two strings, one behind the other: the same end.
-    private static int SkipQuoted(string text, int at, bool hasEscapes)
-    {
-        char quote = text[at++];
-        for (; at < text.Length; at++)
-        {
-            if (text[at] == quote)
-                return at + 1;
-            if (hasEscapes && text[at] == '\\')
-                at++;
-        }
-
-        return -1;
-    }
-
-    // They nest.
-    private static int SkipComment(string text, int at)
-    {
-        int depth = 0;
-        while (at < text.Length)
-        {
-            if (IsAt(text, at, "/*"))
-                (depth, at) = (depth + 1, at + 2);
-            else if (!IsAt(text, at, "*/"))
-                at++;
-            else if ((at += 2) > 0 && --depth == 0)
-                return at;
-        }
-
-        return -1;
-    }
-
-    /// <summary><c>$$</c> or <c>$body$</c>; null: a parameter, or a sign alone.</summary>
-    private static string? FindTag(string text, int at)
+    /// <summary><c>$$</c> or <c>$body$</c>; null for a parameter or a dollar sign alone.</summary>
+    private static string? FindTag(string line, int at)
     {
         int end = at + 1;
-        while (end < text.Length && (char.IsLetter(text[end]) || text[end] == '_' || (end > at + 1 && char.IsDigit(text[end]))))
+        while (end < line.Length && (IsLetter(line[end]) || (end > at + 1 && char.IsAsciiDigit(line[end]))))
             end++;
-        return end < text.Length && text[end] == '$' ? text[at..(end + 1)] : null;
+        return end < line.Length && line[end] == '$' ? line[at..(end + 1)] : null;
     }
 
-    private static bool IsInName(string text, int at) => at >= 0 && (char.IsLetterOrDigit(text[at]) || text[at] is '_' or '$');
+    private static bool IsLetter(char sign) =>
+        char.IsAsciiLetter(sign) || sign == '_' || (sign > '\u007F' && sign != '\uFEFF' && !char.IsWhiteSpace(sign));
+}
 
-    private static bool IsAt(string text, int at, string sign) => string.CompareOrdinal(text, at, sign, 0, sign.Length) == 0;
+/// <summary>A statement or a backslash command of a script.</summary>
+/// <param name="Text">As it stands there.</param>
+/// <param name="Line">The line in which it begins, from 1.</param>
+internal sealed record ScriptItem(string Text, int Line)
+{
+    public bool IsCommand { get; init; }
+
+    /// <summary>The first words of a statement, in upper case and without quoted names.</summary>
+    public string[] Head { get; init; } = [];
+
+    /// <summary>It is <c>COPY … FROM STDIN</c>: the lines after it are its data.</summary>
+    public bool ReadsStdin { get; init; }
+
+    public bool IsCommit => Head is ["COMMIT" or "END", ..] and not [_, "PREPARED", ..];
+
+    /// <summary>The name and the arguments of a command.</summary>
+    public string[] Words => Text.TrimEnd(';').Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries);
 }

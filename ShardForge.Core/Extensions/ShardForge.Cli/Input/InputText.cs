@@ -1,0 +1,120 @@
+using System.Text;
+
+namespace ShardForge.Cli.Input;
+
+/// <summary>A text file that somebody else saved, for <c>sql --file</c> and <c>import</c>. It can be read as often as needed.</summary>
+/// <remarks>All of it is known to be valid in its encoding, so no character is ever replaced. A pipe is first copied to a temporary file.
+/// </remarks>
+internal sealed class InputText : IDisposable
+{
+    private const int BufferBytes = 64 * 1024;
+
+    private readonly FileStream _file;
+    private readonly int _markBytes;
+
+    private InputText(FileStream file, FoundEncoding found) =>
+        (_file, Encoding, _markBytes, Note) = (file, found.Encoding, found.MarkBytes, found.Note);
+
+    public Encoding Encoding { get; }
+
+    /// <summary>What had to be assumed about its encoding, or null.</summary>
+    public string? Note { get; }
+
+    /// <param name="path">The file, or <c>-</c> for standard input.</param>
+    /// <param name="input">Standard input.</param>
+    /// <param name="encoding">The name of its encoding, or null to detect it.</param>
+    /// <param name="cancellationToken">Ends it.</param>
+    /// <exception cref="InvalidDataException">It is no text, or its encoding is unclear.</exception>
+    public static async Task<InputText> OpenAsync(string path, Stream input, string? encoding, CancellationToken cancellationToken)
+    {
+        Encoding? given = encoding is null ? null : TextEncoding.Find(encoding);
+        FileStream file = path == "-" ? await SpoolAsync(input, cancellationToken) : await OpenFileAsync(path, cancellationToken);
+        try
+        {
+            InputText text = new(file, TextEncoding.Detect(file, given));
+            text.Validate();
+            return text;
+        }
+        catch
+        {
+            await file.DisposeAsync();
+            throw;
+        }
+    }
+
+    /// <summary>Reads from the beginning. There is one reader at a time.</summary>
+    public TextReader Read()
+    {
+        _file.Position = _markBytes;
+        return new StreamReader(_file, Encoding, detectEncodingFromByteOrderMarks: false, leaveOpen: true);
+    }
+
+    /// <summary>The same as bytes of UTF-8.</summary>
+    public Stream ReadUtf8()
+    {
+        _file.Position = _markBytes;
+        return Encoding is UTF8Encoding ? _file : Encoding.CreateTranscodingStream(_file, Encoding, Encoding.UTF8, leaveOpen: true);
+    }
+
+    public void Dispose() => _file.Dispose();
+
+    private static async Task<FileStream> OpenFileAsync(string path, CancellationToken cancellationToken)
+    {
+        if (path.Length == 0 || Directory.Exists(path))
+            throw new IOException($"'{path}' is {(path.Length == 0 ? "no file name" : "a directory, not a file")}.");
+        FileStream file = new(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite, BufferBytes);
+        if (file.CanSeek)
+            return file;
+        await using (file)
+            return await SpoolAsync(file, cancellationToken);
+    }
+
+    private static async Task<FileStream> SpoolAsync(Stream pipe, CancellationToken cancellationToken)
+    {
+        // With FileShare.Delete it can be deleted while it is open, so that a command that is killed leaves no copy of the data.
+        FileStream file = new(Path.GetTempFileName(), FileMode.Open, FileAccess.ReadWrite, FileShare.Delete, BufferBytes);
+        try
+        {
+            File.Delete(file.Name);
+            await pipe.CopyToAsync(file, cancellationToken).WaitAsync(cancellationToken);
+            return file;
+        }
+        catch
+        {
+            await file.DisposeAsync();
+            throw;
+        }
+    }
+
+    private void Validate()
+    {
+        try
+        {
+            using TextReader reader = Read();
+            char[] buffer = new char[BufferBytes];
+            while (reader.Read(buffer) > 0)
+            {
+                // Decoding is the check.
+            }
+        }
+        catch (DecoderFallbackException error)
+        {
+            throw new InvalidDataException($"Line {FindInvalidLine()} is not valid {Encoding.WebName.ToUpperInvariant()}: the file is "
+                + "cut off or corrupt, or has another encoding (--encoding).", error);
+        }
+    }
+
+    private int FindInvalidLine()
+    {
+        // This noncharacter is in no text.
+        const string Invalid = "\uFDD0";
+        Encoding marking = (Encoding)Encoding.Clone();
+        marking.DecoderFallback = new DecoderReplacementFallback(Invalid);
+        _file.Position = _markBytes;
+        using StreamReader reader = new(_file, marking, detectEncodingFromByteOrderMarks: false, leaveOpen: true);
+        int line = 1;
+        while (reader.ReadLine() is { } text && !text.Contains(Invalid, StringComparison.Ordinal))
+            line++;
+        return line;
+    }
+}

@@ -1,0 +1,72 @@
+using System.Text;
+using System.Text.RegularExpressions;
+using ShardForge.Admin;
+using ShardForge.Cli.Input;
+
+namespace ShardForge.Cli.Sql;
+
+/// <summary>Finds the statements of a script that are about its file or about the server that pg_dump read, and not about the data.
+/// </summary>
+/// <param name="admin">The cluster that the script runs on.</param>
+/// <param name="encoding">The encoding in which the script is read.</param>
+internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encoding)
+{
+    private const RegexOptions Options = RegexOptions.IgnoreCase | RegexOptions.CultureInvariant | RegexOptions.ExplicitCapture;
+    private const int MatchMillisecondsMax = 10_000;
+
+    private string? _database;      // the database of a dump with --create
+    private bool? _hasPostgresRole;
+
+    /// <summary>Why a statement is left out, as a sentence; null if it is run.</summary>
+    /// <param name="statement">The statement.</param>
+    /// <param name="isDump">Whether pg_dump wrote the script.</param>
+    /// <param name="sql">The script's session.</param>
+    /// <param name="cancellationToken">Ends it.</param>
+    public async Task<string?> FindReasonAsync(ScriptItem statement, bool isDump, IAdminSqlSession sql, CancellationToken cancellationToken)
+    {
+        if (statement.Head is ["SET", "CLIENT_ENCODING", ..] && TextEncoding.FindDeclared(statement.Text) is not null and not UTF8Encoding)
+            return $"SET client_encoding is left out: the script is read as {encoding.WebName} and sent as UTF-8.";
+        if (!isDump || statement.Head is not ["CREATE" or "DROP" or "ALTER" or "COMMENT" or "GRANT" or "REVOKE", ..])
+            return null;
+        if (AboutDatabase().Match(statement.Text) is { Success: true } about)
+        {
+            // A new database is empty, so the cluster's only database can stand for it only while that is empty too.
+            string name = Unquote(about.Groups["name"].Value);
+            if (_database is null && statement.Head[0] is "CREATE" or "DROP" && (await admin.GetTablesAsync(cancellationToken)).Count == 0)
+                _database = name;
+            return name != _database ? null : $"Statements about the database {name} are left out: the dump goes into the cluster's own.";
+        }
+
+        // Only the superuser is replaced. Another owner's SECURITY DEFINER function must not come to run as the administrator.
+        if (!OwnerIsPostgres().IsMatch(statement.Text))
+            return null;
+        _hasPostgresRole ??= (await sql.RunAsync("select 1 from pg_catalog.pg_roles where rolname = 'postgres'", cancellationToken)
+            .ToListAsync(cancellationToken)).Exists(static part => part.Rows.Count > 0);
+        return _hasPostgresRole.Value ? null : "OWNER TO postgres is left out: there is no such role, so the administrator is the owner.";
+    }
+
+    /// <summary>Checks that <c>\connect</c> names the one database that there is, and no other user or server.</summary>
+    /// <exception cref="InvalidDataException">It names something else.</exception>
+    public async Task CheckConnectAsync(ScriptItem command, CancellationToken cancellationToken)
+    {
+        Match connect = Connect().Match(command.Text);
+        string name = Unquote(connect.Groups["name"].Value), cluster = (await admin.GetStatusAsync(cancellationToken)).Cluster;
+        if (!connect.Success || (name is not ("" or "-" or "postgres") && name != cluster && name != _database))
+            throw new InvalidDataException($"Line {command.Line}: {SqlCell.Show(command.Text)} cannot be done. The cluster has one "
+                + $"database, {cluster}. Remove the line if the script is meant for it.");
+    }
+
+    private static string Unquote(string name) => name is ['"', .. string bare, '"'] ? bare.Replace("\"\"", "\"") : name;
+
+    [GeneratedRegex("""^(CREATE|ALTER|DROP|COMMENT ON|(GRANT|REVOKE) [A-Z, ]+ ON) DATABASE (IF EXISTS )?(?<name>("[^"]*")+|[^\s;]+)""",
+        Options, MatchMillisecondsMax)]
+    private static partial Regex AboutDatabase();
+
+    [GeneratedRegex("""^ALTER .* OWNER TO "?postgres"?;$""", Options, MatchMillisecondsMax)]
+    private static partial Regex OwnerIsPostgres();
+
+    // pg_dump writes a name with unusual characters as: \connect -reuse-previous=on "dbname='my-db'"
+    [GeneratedRegex("""^\\\w+(\s+(-reuse-previous=on "dbname='(?<name>[^']*)'"|(?<name>("[^"]*")+|[^\s;]+)))?\s*;?$""",
+        Options, MatchMillisecondsMax)]
+    private static partial Regex Connect();
+}

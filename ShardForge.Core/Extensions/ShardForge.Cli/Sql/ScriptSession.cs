@@ -1,0 +1,133 @@
+using System.Diagnostics;
+using System.Text;
+using System.Text.RegularExpressions;
+using ShardForge.Admin;
+
+namespace ShardForge.Cli.Sql;
+
+/// <summary>Carries out the statements and backslash commands of a script or of the shell, in one SQL session.</summary>
+internal sealed partial class ScriptSession(Session session, IClusterAdmin admin, ResultWriter writer, Encoding encoding) : IAsyncDisposable
+{
+    public const string Help = """
+        A statement ends with a semicolon, and may have several lines.
+          \dt        tables            \d NAME   columns and indexes of a table
+          \x         a row as a block  \timing   how long statements take
+          \echo TEXT prints the text   \q        leave
+        """;
+
+    private readonly DumpStatements _dump = new(admin, encoding);
+    private readonly HashSet<string> _told = new(StringComparer.Ordinal);
+    private IAdminSqlSession? _sql;
+    private bool _showsTime, _isSingle;
+
+    /// <summary>Says why an item cannot be carried out, whatever the database holds; null if it can.</summary>
+    public static string? FindFault(ScriptItem item)
+    {
+        if (item.ReadsStdin && OtherCopyEncoding().IsMatch(item.Text))
+            return $"Line {item.Line}: the data of COPY in a script has the script's encoding. Remove the option ENCODING.";
+        bool isKnown = !item.IsCommand || item.Words is ["\\q" or "\\quit" or "\\?" or "\\dt"] or ["\\d"] or ["\\d", _]
+            or ["\\x" or "\\timing"] or ["\\x" or "\\timing", "on" or "off"] or ["\\restrict" or "\\unrestrict", _]
+            or ["\\echo" or "\\c" or "\\connect", ..] or ["\\set", "ON_ERROR_STOP", "on" or "ON" or "1" or "true"];
+        return isKnown ? null : $"Line {item.Line}: the command {SqlCell.Show(item.Text)} is not supported; psql may have it.";
+    }
+
+    /// <summary>Whether the script has said <c>\set ON_ERROR_STOP on</c>.</summary>
+    public bool StopsAtError { get; private set; }
+
+    /// <summary>Runs a statement and writes what it gives.</summary>
+    /// <returns>False if it was left out, which has been said.</returns>
+    public async Task<bool> RunStatementAsync(ScriptItem statement, ScriptReader reader, CancellationToken cancellationToken)
+    {
+        _sql ??= await admin.OpenSqlAsync(cancellationToken);
+        if (await _dump.FindReasonAsync(statement, reader.IsDump, _sql, cancellationToken) is { } reason)
+        {
+            await TellOnceAsync(statement, reason);
+            return false;
+        }
+
+        long begun = Stopwatch.GetTimestamp();
+        await writer.WriteAsync(
+            statement.ReadsStdin ? _sql.CopyFromAsync(statement.Text, reader.ReadDataAsync(cancellationToken), cancellationToken)
+            : _sql.RunAsync(statement.Text, cancellationToken), cancellationToken);
+        if (_showsTime)
+            await session.TellAsync($"{Stopwatch.GetElapsedTime(begun).TotalMilliseconds:0.0} ms");
+        return true;
+    }
+
+    /// <summary>Begins the transaction of <c>--single-transaction</c>. The session then outlasts <c>\connect</c>.</summary>
+    public Task BeginAsync(CancellationToken cancellationToken)
+    {
+        _isSingle = true;
+        return RunQuietlyAsync("begin", cancellationToken);
+    }
+
+    /// <summary>Runs a statement of the command's own, and writes only its notices.</summary>
+    public async Task RunQuietlyAsync(string statement, CancellationToken cancellationToken)
+    {
+        _sql ??= await admin.OpenSqlAsync(cancellationToken);
+        await writer.WriteAsync(
+            _sql.RunAsync(statement, cancellationToken).Select(static part => new SqlPart { Notices = part.Notices }), cancellationToken);
+    }
+
+    /// <summary>Carries out a command for which <see cref="FindFault"/> has nothing.</summary>
+    /// <returns>False if the script ends here.</returns>
+    public async Task<bool> RunCommandAsync(ScriptItem command, CancellationToken cancellationToken)
+    {
+        string[] words = command.Words;
+        switch (words[0])
+        {
+            case "\\q" or "\\quit":
+                return false;
+            case "\\x":
+                writer.IsExpanded = words is [_, { } expands] ? expands == "on" : !writer.IsExpanded;
+                await session.TellAsync($"A row is {(writer.IsExpanded ? "a block" : "a line")}.");
+                break;
+            case "\\timing":
+                _showsTime = words is [_, { } times] ? times == "on" : !_showsTime;
+                await session.TellAsync($"Times are {(_showsTime ? "shown" : "not shown")}.");
+                break;
+            case "\\dt" or "\\d":
+                await TableListing.WriteAsync(session, await admin.GetTablesAsync(cancellationToken), words.ElementAtOrDefault(1));
+                break;
+            case "\\echo":
+                string text = command.Text[words[0].Length..].Trim();
+                text = SqlCell.Show(text is ['\'', .. string quoted, '\''] ? quoted : text);
+                await (session.Output.IsJson ? session.TellAsync($"{text}") : session.Output.WriteLineAsync(text));
+                break;
+            case "\\set":
+                StopsAtError = true;
+                break;
+            case "\\restrict" or "\\unrestrict":
+                await TellOnceAsync(command, "\\restrict is not needed: no command of a script can start a program or open a file here.");
+                break;
+            case "\\c" or "\\connect":
+                await _dump.CheckConnectAsync(command, cancellationToken);
+                if (_isSingle)
+                    break;
+                if (writer.IsInTransaction)
+                    throw new InvalidDataException($"Line {command.Line}: \\connect cannot be done inside a transaction.");
+                await DisposeAsync();
+                break;
+            default:
+                await session.TellAsync($"{Help}");
+                break;
+        }
+
+        return true;
+    }
+
+    /// <summary>Says something that may apply to many lines, with the first of them.</summary>
+    public Task TellOnceAsync(ScriptItem item, string message) =>
+        _told.Add(message) ? session.TellAsync($"Line {item.Line}: {message}") : Task.CompletedTask;
+
+    /// <summary>Ends the SQL session and rolls back its transaction. The next statement opens another one.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        if (_sql is not null)
+            await _sql.DisposeAsync();
+        _sql = null;
+    }
+
+    [GeneratedRegex(@"\bstdin\b.*\bencoding\s+'(?!utf-?8')", RegexOptions.IgnoreCase | RegexOptions.Singleline, 10_000)]
+    private static partial Regex OtherCopyEncoding();
+}
