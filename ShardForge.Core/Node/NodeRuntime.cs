@@ -273,7 +273,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new OwnLabels(_core).RunAsync(),
             _core.Tasks.Watch("upkeep of leases", Sql.SweepLeasesAsync()),
-            _core.Tasks.Watch("upkeep of tables", Sql.SchemaChanges.RunAsync(_core.Loggers.CreateLogger("ShardForge.Sql"))),
+            _core.Tasks.Watch("upkeep of tables", Sql.SchemaChanges.RunAsync(Sql, _core.Loggers.CreateLogger("ShardForge.Sql"))),
             _core.Tasks.Watch(ShardSizes.TaskName, new ShardSizes(_core, _replicas).RunAsync()),
             _core.Tasks.Watch("age of snapshots", _snapshotWatch.RunAsync(_core.Stopping)));
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync);

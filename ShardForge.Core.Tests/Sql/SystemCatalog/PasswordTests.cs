@@ -1,3 +1,4 @@
+using System.Security.Cryptography;
 using ShardForge.Sql.Security;
 
 namespace ShardForge.Tests.Sql.SystemCatalog;
@@ -14,6 +15,20 @@ public sealed class PasswordTests
         Assert.That(read.StoredKey, Is.EqualTo(verifier.StoredKey));
         Assert.That(PasswordVerifier.Create("secret").Salt, Is.Not.EqualTo(verifier.Salt));
         Assert.That(verifier.ToString(), Does.Not.Contain("secret"));
+    }
+
+    [TestCase("pass\u00ADword", "password", Description = "a soft hyphen is dropped")]
+    [TestCase("a\u00A0b\u200Bc", "a b c", Description = "other spaces become plain ones")]
+    [TestCase("m\u00B2 a\u0308", "m2 \u00E4", Description = "normalized to NFKC")]
+    [TestCase("key\U0001F511\u2122", "key\U0001F511\u2122", Description = "unassigned in Unicode 3.2, so unchanged")]
+    [TestCase("\u05D0\u00B2", "\u05D0\u00B2", Description = "right-to-left text must end so")]
+    [TestCase("\u05D0\u00B2\u05D1", "\u05D02\u05D1")]
+    [TestCase("\u00AD", "\u00AD", Description = "nothing would be left")]
+    public void A_password_is_prepared_as_libpq_prepares_it(string typed, string sent)
+    {
+        PasswordVerifier verifier = PasswordVerifier.Create(typed);
+        byte[] salted = Rfc2898DeriveBytes.Pbkdf2(sent, verifier.Salt, verifier.Iterations, HashAlgorithmName.SHA256, SHA256.HashSizeInBytes);
+        Assert.That(verifier.ServerKey, Is.EqualTo(HMACSHA256.HashData(salted, "Server Key"u8)));
     }
 
     [Test]

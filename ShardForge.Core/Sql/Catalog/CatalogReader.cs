@@ -213,6 +213,7 @@ internal sealed class CatalogReader
             IsNullsNotDistinct = row[14].Boolean,
             IsHash = row[15].Boolean,
             Options = [.. row[16].Array.Elements.Select(static option => option.Text)],
+            DataVersion = row[17].IsNull ? null : row[17].Text,
         };
     }
 

@@ -34,7 +34,7 @@ internal static class CatalogRows
                     SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
                 Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
                 Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
-                SqlValue.From(index.IsHash), Texts(index.Options));
+                SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion));
         }
 
         foreach (CheckRule check in table.Checks)

@@ -42,6 +42,8 @@ internal sealed class IndexLayout
         Condition = index.Condition is { } condition ? new RowExpression(table, condition, isCondition: true) : null;
         Columns = [.. index.Columns.Select((column, i) =>
             new KeyColumn(Expressions[i]?.Value.Type ?? table.Columns[Ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
+        DataVersion = IndexDataVersion.Of([.. Expressions, Condition]);
+        DependsOnSession = Expressions.Append(Condition).Any(static each => each is { DependsOnSession: true });
         Prefix = PrefixOf(table, index);
         _head = NamespaceKey.Prefix(KeyNamespace.Tables, Prefix).Start.ToArray();
 
@@ -72,6 +74,15 @@ internal sealed class IndexLayout
     public RowExpression? Condition { get; }
 
     public KeyColumn[] Columns { get; }
+
+    /// <summary>The Unicode and time zone data with which this node computes entries, or null if it needs none.</summary>
+    public string? DataVersion { get; }
+
+    /// <summary>Entries may have been computed with other data, so no query reads the index until it is rebuilt.</summary>
+    public bool IsOutdated => DataVersion is not null && DataVersion != Index.DataVersion;
+
+    /// <summary>See <see cref="RowExpression.DependsOnSession"/>.</summary>
+    public bool DependsOnSession { get; }
 
     /// <summary>What its keys begin with.</summary>
     public byte[] Prefix { get; }

@@ -38,16 +38,24 @@ internal sealed class RowExpression
         }
 
         if (scope.Subqueries.Count > 0 || plan.Types.HasReadClock || !IsImmutable(Value))
-        {
-            throw new SqlException(RuntimeState.InvalidObjectDefinition,
-                $"functions in index {(isCondition ? "predicate" : "expression")} must be marked IMMUTABLE");
-        }
+            throw NotImmutable(isCondition);
     }
 
     public BoundExpression Value { get; }
 
     /// <summary>The user-defined functions that it calls. To them, <c>current_user</c> is the owner of the table.</summary>
     public IReadOnlyList<Routine> Routines { get; }
+
+    /// <summary>It calls a function that is not immutable by ANY or VARIADIC. A new index is refused. One that an older version has
+    /// accepted is kept up, but never read.</summary>
+    public bool DependsOnSession => HasMutableCall(Value);
+
+    public static SqlException NotImmutable(bool isCondition) => new(RuntimeState.InvalidObjectDefinition,
+        $"functions in index {(isCondition ? "predicate" : "expression")} must be marked IMMUTABLE");
+
+    private static bool HasMutableCall(BoundExpression value) => value.Operands.Any(HasMutableCall)
+        || value is ArrayComparisonValue { Comparison.Volatility: not Volatility.Immutable }
+            or VariadicValue { Function.Volatility: not Volatility.Immutable };
 
     public SqlValue Evaluate(SqlValue[] row)
     {

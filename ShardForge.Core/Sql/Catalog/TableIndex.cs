@@ -49,6 +49,10 @@ internal sealed record TableIndex
     /// <summary>See <see cref="Table.Options"/>.</summary>
     public IReadOnlyList<string> Options { get; init; } = [];
 
+    /// <summary>The Unicode and time zone data that computed its entries (<see cref="IndexDataVersion"/>). Null if it needs none, or if
+    /// a node that takes them from its host may have written entries.</summary>
+    public string? DataVersion { get; init; }
+
     public bool IsPrimary => Id == PrimaryId;
 
     public bool IsDeferrable => Timing != ConstraintTiming.Immediate;

@@ -57,6 +57,10 @@ internal sealed class TableStorage
     /// <summary>Beside the primary key.</summary>
     public TableIndex[] UniqueIndexes => field ??= [.. Table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
 
+    public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
+
+    public bool IsOutdated(TableIndex index) => index.Expressions.Any() && LayoutOf(index).IsOutdated;
+
     /// <summary>Made at the first use, when the catalog that its expressions need is complete.</summary>
     public IndexLayout LayoutOf(TableIndex index)
     {

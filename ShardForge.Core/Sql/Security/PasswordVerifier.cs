@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Security.Cryptography;
 using System.Text;
+using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Security;
 
@@ -16,7 +17,7 @@ internal sealed record PasswordVerifier(int Iterations, byte[] Salt, byte[] Stor
     public static PasswordVerifier Create(string password)
     {
         // Clients normalise what they send (RFC 4013), so that a letter with an accent is the same from every keyboard.
-        byte[] prepared = Encoding.UTF8.GetBytes(Ascii.IsValid(password) ? password : password.Normalize(NormalizationForm.FormKC));
+        byte[] prepared = Encoding.UTF8.GetBytes(SaslPrep.Prepare(password));
         byte[] salt = RandomNumberGenerator.GetBytes(SaltBytes);
         byte[] salted = Rfc2898DeriveBytes.Pbkdf2(prepared, salt, IterationCount, HashAlgorithmName.SHA256, SHA256.HashSizeInBytes);
         byte[] clientKey = HMACSHA256.HashData(salted, "Client Key"u8);

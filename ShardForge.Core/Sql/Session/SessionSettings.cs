@@ -300,7 +300,7 @@ internal sealed record SettingsView(
         string[] path = SettingValues.SplitNames(values["search_path"]);
         return new SettingsView(
             $"{values["timezone"]}|{order}|{style}|{values["search_path"]}",
-                SqlTimeZone.Find(values["timezone"]), order, style,
+                SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),

@@ -32,10 +32,10 @@ internal static partial class SettingValues
     /// <exception cref="SqlException">22023: PostgreSQL has no such value; 0A000: the value would not have its effect here.</exception>
     public static string Normalize(string key, string value) => key switch
     {
-        "timezone" when double.TryParse(value, CultureInfo.InvariantCulture, out double hours) && Math.Abs(hours) < 16 =>
-            SqlTimeZone.Fixed((int)(hours * 3_600)).Name,
+        "timezone" when double.TryParse(value, NumberStyles.Float, CultureInfo.InvariantCulture, out double hours) =>
+            Math.Abs(hours) < 168 ? SqlTimeZone.Fixed((int)(hours * 3_600)).Name : throw Invalid("TimeZone", value),
         "timezone" when value.StartsWith("INTERVAL '", StringComparison.OrdinalIgnoreCase) => ZoneOfInterval(value).Name,
-        "timezone" => SqlTimeZone.Find(value).Name,
+        "timezone" => SqlTimeZone.FindForSession(value).Name,
         "client_encoding" => NormalizeEncoding(value),
         "intervalstyle" => OneOf("IntervalStyle", value, "postgres", "postgres_verbose", "sql_standard", "iso_8601"),
         "client_min_messages" =>

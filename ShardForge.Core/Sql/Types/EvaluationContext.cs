@@ -38,6 +38,15 @@ internal sealed record EvaluationContext
     /// <summary>Microseconds since 2000-01-01 UTC, as all times here: <c>now()</c>.</summary>
     public long TransactionStart { get; init; }
 
+    /// <summary>Called when the text of a value, such as <c>'[now,)'</c>, depends on the clock. A plan must not keep that value.</summary>
+    public Action? OnLiteralReadsClock { get; init; }
+
+    public long ReadClockForLiteral()
+    {
+        OnLiteralReadsClock?.Invoke();
+        return TransactionStart;
+    }
+
     public long StatementStart { get; init; }
 
     public TimeProvider Clock { get; init; } = TimeProvider.System;

@@ -98,6 +98,9 @@ internal static class Texts
         yield return text[start..];
     }
 
+    /// <summary>White space in the text of a value is ASCII: a no-break space is data.</summary>
+    public static bool IsSpace(char character) => character is ' ' or (>= '\t' and <= '\r');
+
     public static int Compare(ReadOnlySpan<char> left, ReadOnlySpan<char> right)
     {
         int same = left.CommonPrefixLength(right);

@@ -90,6 +90,8 @@ internal sealed class TableWriter(Table table, StatementRun run)
         byte[]?[] values = !failsOnConflict ? await run.Store.GetToWriteAsync(asked, run.Cancellation).ConfigureAwait(false)
             : HasOnlyHiddenKey ? await run.Store.GetUncontendedAsync(asked, run.Cancellation).ConfigureAwait(false)
             : await run.Store.GetToInsertAsync(asked, run.Cancellation).ConfigureAwait(false);
+        if (Storage.OutdatedUniqueIndexes.Length > 0)
+            await OutdatedEntries.CompleteAsync(table, asked, values, run).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
         {
             if (values[i] is not null)

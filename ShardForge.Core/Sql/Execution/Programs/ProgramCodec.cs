@@ -24,7 +24,8 @@ namespace ShardForge.Sql.Execution.Programs;
 /// know the version, a type or a function sends entries instead. Versions of the format: 1 (this one).</remarks>
 internal static class ProgramCodec
 {
-    private const byte Version = 1, Entries = 0, Rows = 1, Top = 2, Groups = 3;
+    // Version 1 took case mapping and time zones from the host. A node declines a program of another version, and sends rows instead.
+    private const byte Version = 2, Entries = 0, Rows = 1, Top = 2, Groups = 3;
     private const int WidthMax = 65_536;
 
     // It is sent for each page: with a list of values that is longer than this, the entries are the shorter way.
@@ -100,7 +101,7 @@ internal static class ProgramCodec
             ShardReader reader = new(bytes);
             if (reader.Byte() != Version || reader.OptionalText() is not { } zone || reader.NotNegative() is not (<= WidthMax and int width))
                 return null;
-            EvaluationContext context = new() { TimeZone = SqlTimeZone.Find(zone) };
+            EvaluationContext context = new() { TimeZone = SqlTimeZone.FindForSession(zone) };
             StatementRun run = new() { Parameters = [], Context = context, Store = null!, Width = width, Cancellation = cancellationToken };
             RowDecoder decoder = ReadDecoder(ref reader);
             RowProgram program = new(decoder, ExpressionCodec.ReadAll(ref reader), ReadStage(ref reader), new SqlValue[width], run)

@@ -9,6 +9,8 @@ internal sealed class VariadicValue(ResolvedFunction resolved, BoundExpression[]
 {
     private readonly SqlFunction _function = resolved.Function;
 
+    public SqlFunction Function => _function;
+
     protected override IReadOnlyList<BoundExpression> Children => arguments;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)

@@ -66,8 +66,8 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     {
         BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
         IndexPath[] paths = [.. item.Table.Indexes.Select(index => new IndexMatch(item, index))
-            .Where(match => match.HoldsAllRowsOf(conditions)).Select(match => new IndexPath(item, match, known, order))
-            .Where(static path => path.IsUseful)];
+            .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false } && match.HoldsAllRowsOf(conditions))
+            .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
         plan.Estimates.Matter |= paths.Length > 1 && !best.IsOneRow;
 

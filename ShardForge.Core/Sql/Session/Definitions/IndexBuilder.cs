@@ -38,6 +38,8 @@ internal sealed class IndexBuilder(DefinitionContext context)
             Name = create.Name ?? context.ChooseName(table.Schema, [table.Name, .. IndexText.ColumnNamesOf(table, index), "idx"], []),
         });
         Verify(table, index);
+        if (table.Storage.LayoutOf(index) is { DependsOnSession: true } layout)
+            throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
         if (FindHidden(table, index) is { } hidden)
         {
             // Foreign keys have it already; now it has a name.

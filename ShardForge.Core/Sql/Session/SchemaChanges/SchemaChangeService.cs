@@ -66,5 +66,6 @@ internal sealed class SchemaChangeService
     }
 
     /// <summary>Ends with the node.</summary>
-    public Task RunAsync(ILogger logger) => Task.WhenAll(Dropped.RunAsync(), new JobRecovery(this, logger).RunAsync());
+    public Task RunAsync(SqlEngine engine, ILogger logger) =>
+        Task.WhenAll(Dropped.RunAsync(), new JobRecovery(this, logger).RunAsync(), new OutdatedIndexes(engine, logger).RunAsync());
 }

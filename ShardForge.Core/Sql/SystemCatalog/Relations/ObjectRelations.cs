@@ -105,7 +105,7 @@ internal static class ObjectRelations
                     ? $"{DefinitionText.List}({list})" : null),
             ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
             ["indimmediate"] = static index => Flag(!index.Index!.IsDeferrable),
-            ["indisvalid"] = static _ => Flag(true),
+            ["indisvalid"] = static index => Flag(index.Owner!.Table?.Storage.IsOutdated(index.Index!) != true),
             ["indisready"] = static _ => Flag(true),
             ["indislive"] = static _ => Flag(true),
             ["indkey"] = static index => Vector(SqlTypes.Int2,

@@ -48,12 +48,10 @@ internal static class ServerRelations
             ["spcname"] = static space => Text(space.Name),
             ["spcowner"] = static _ => Number(Role.Administrator.Oid),
         },
-        ["pg_timezone_names"] = new SystemRows<SqlTimeZone>(static _ => SqlTimeZone.Regions.Values)
+        ["pg_timezone_names"] = Zones(static _ => SqlTimeZone.Regions)
             .With("name", static (zone, _) => Text(zone.Name))
-            .With("abbrev", static (zone, context) => Text(zone.AbbreviationAt(context.TransactionStart)))
-            .With("utc_offset", static (zone, context) =>
-                SqlValue.From(new SqlInterval(zone.OffsetAt(context.TransactionStart) * TimeSpan.MicrosecondsPerSecond, 0, 0)))
-            .With("is_dst", static (zone, context) => Flag(zone.IsDaylightTime(context.TransactionStart))),
+            .With("abbrev", static (zone, context) => Text(zone.AbbreviationAt(context.TransactionStart))),
+        ["pg_timezone_abbrevs"] = Zones(static _ => ZoneAbbreviations.All).With("abbrev", static (zone, _) => Text(zone.Name)),
         ["pg_authid"] = Roles(static role => role.Password),
         ["pg_auth_members"] = new SystemRows<Membership>(static server => server.Catalog.Security.Members)
         {
@@ -117,4 +115,9 @@ internal static class ServerRelations
         };
 
     private static SqlValue Until(Role role) => role.ValidUntil is { } until ? Number(until) : SqlValue.Null;
+
+    private static SystemRows<SqlTimeZone> Zones(Func<ServerView, IEnumerable<SqlTimeZone>> zones) => new SystemRows<SqlTimeZone>(zones)
+        .With("utc_offset", static (zone, context) =>
+            SqlValue.From(new SqlInterval(zone.OffsetAt(context.TransactionStart) * TimeSpan.MicrosecondsPerSecond, 0, 0)))
+        .With("is_dst", static (zone, context) => Flag(zone.At(context.TransactionStart).IsDaylightTime));
 }

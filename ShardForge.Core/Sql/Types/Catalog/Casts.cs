@@ -208,7 +208,8 @@ internal static class Casts
             : SqlValue.Null);
         yield return Cast(SqlTypes.Time, SqlTypes.Interval, Implicit, static value => SqlValue.From(new SqlInterval(value.Integer, 0, 0)));
         yield return new SqlCast(SqlTypes.Time, SqlTypes.TimeTz, Implicit, static (arguments, context) =>
-            SqlValue.From(new TimeWithZone(arguments[0].Integer, -context.TimeZone.OffsetAt(context.TransactionStart))), Volatility.Stable);
+            SqlValue.From(new TimeWithZone(arguments[0].Integer,
+                -context.TimeZone.OffsetOfLocal(TimeFunctions.Today(context) + arguments[0].Integer))), Volatility.Stable);
         yield return Cast(SqlTypes.TimeTz, SqlTypes.Time, Assignment, static value => SqlValue.From(value.TimeWithZone.Microseconds));
         yield return Cast(SqlTypes.Interval, SqlTypes.Time, Assignment, static value =>
             SqlValue.From(Calendar.Modulo(value.Interval.Microseconds, Calendar.MicrosecondsPerDay)));

@@ -123,7 +123,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
                 ReadQuoted(value);
                 lengthMin = value.Length;
             }
-            else if (c is '"' or '{' || (isQuoted && !char.IsWhiteSpace(c)))
+            else if (c is '"' or '{' || (isQuoted && !Texts.IsSpace(c)))
             {
                 throw Malformed($"Unexpected \"{c}\" character.");
             }
@@ -138,7 +138,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
             }
         }
 
-        while (value.Length > lengthMin && char.IsWhiteSpace(value[^1]))
+        while (value.Length > lengthMin && Texts.IsSpace(value[^1]))
             value.Length--;
         string content = value.ToString();
         if (content.Length == 0 && !isQuoted)
@@ -165,7 +165,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
 
     private void SkipBlanks()
     {
-        while (_at < _text.Length && char.IsWhiteSpace(_text[_at]))
+        while (_at < _text.Length && Texts.IsSpace(_text[_at]))
             _at++;
     }
 

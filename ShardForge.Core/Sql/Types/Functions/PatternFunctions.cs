@@ -2,6 +2,7 @@ using System.Text;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Patterns;
+using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -11,7 +12,7 @@ internal static class PatternFunctions
     public static void AddTo(FunctionCatalog catalog)
     {
         AddMatch(catalog, "~~", static (text, pattern, _) => LikePattern.Matches(text, pattern));
-        AddMatch(catalog, "~~*", static (text, pattern, _) => LikePattern.Matches(text.ToLowerInvariant(), pattern.ToLowerInvariant()));
+        AddMatch(catalog, "~~*", static (text, pattern, _) => LikePattern.Matches(Characters.ToLower(text), Characters.ToLower(pattern)));
         AddMatch(catalog, "~", static (text, pattern, stop) => RegularExpression.Compile(pattern, "").IsMatch(text, stop));
         AddMatch(catalog, "~*", static (text, pattern, stop) => RegularExpression.Compile(pattern, "i").IsMatch(text, stop));
         catalog.Add("like_escape(text, text) text",

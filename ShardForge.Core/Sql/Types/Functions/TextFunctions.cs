@@ -3,6 +3,7 @@ using System.Globalization;
 using System.Text;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -222,10 +223,9 @@ internal static class TextFunctions
 
     private static void AddChanges(FunctionCatalog catalog)
     {
-        // Collation C knows the letters A to Z only.
-        Add(catalog, "lower(text) text", static text => text.ToLowerInvariant());
-        Add(catalog, "upper(text) text", static text => text.ToUpperInvariant());
-        Add(catalog, "initcap(text) text", Capitalize);
+        Add(catalog, "lower(text) text", Characters.ToLower);
+        Add(catalog, "upper(text) text", Characters.ToUpper);
+        Add(catalog, "initcap(text) text", Characters.Capitalize);
         Add(catalog, "reverse(text) text", Reverse);
         catalog.Add("repeat(text, int4) text",
             static (arguments, _) => SqlValue.From(Texts.Repeat(arguments[0].Text, Math.Max(arguments[1].Integer, 0))));
@@ -234,18 +234,12 @@ internal static class TextFunctions
             : Texts.Join(arguments[2].Text, Texts.Split(arguments[0].Text, arguments[1].Text))));
         catalog.Add("translate(text, text, text) text", static (arguments, _) =>
             SqlValue.From(Translate(arguments[0].Text, arguments[1].Text, arguments[2].Text)));
-        catalog.Add("normalize(text, text?) text", static (arguments, _) =>
-            SqlValue.From(CheckNormalizable(arguments[0].Text).Normalize(FormOf(arguments.Length > 1 ? arguments[1].Text : "nfc"))));
-        catalog.Add("is_normalized(text, text?) bool", static (arguments, _) =>
-            SqlValue.From(CheckNormalizable(arguments[0].Text).IsNormalized(FormOf(arguments.Length > 1 ? arguments[1].Text : "nfc"))));
+        catalog.Add("normalize(text, text?) text", static (arguments, _) => SqlValue.From(Normalize(arguments)));
+        catalog.Add("is_normalized(text, text?) bool", static (arguments, _) => SqlValue.From(Normalize(arguments) == arguments[0].Text));
     }
 
-    /// <summary>Without ICU, as under invariant globalization, .NET leaves every text as it is: better no answer than a wrong
-    /// one.</summary>
-    private static string CheckNormalizable(string text) =>
-        System.Text.Ascii.IsValid(text) || "ä".Normalize(NormalizationForm.FormD).Length == 2
-        ? text
-        : throw SqlException.NotSupported("Unicode normalization in a process with invariant globalization");
+    private static string Normalize(ReadOnlySpan<SqlValue> arguments) =>
+        Normalizer.Normalize(arguments[0].Text, FormOf(arguments.Length > 1 ? arguments[1].Text : "nfc"));
 
     private static NormalizationForm FormOf(string name) => name.ToLowerInvariant() switch
     {
@@ -255,19 +249,6 @@ internal static class TextFunctions
         "nfkd" => NormalizationForm.FormKD,
         _ => throw new SqlException(SqlState.InvalidParameterValue, $"invalid normalization form: {name}"),
     };
-
-    private static string Capitalize(string text)
-    {
-        StringBuilder result = new(text.Length);
-        bool isInside = false;
-        foreach (char c in text)
-        {
-            result.Append(isInside ? char.ToLowerInvariant(c) : char.ToUpperInvariant(c));
-            isInside = char.IsLetterOrDigit(c);
-        }
-
-        return result.ToString();
-    }
 
     private static string Reverse(string text) => string.Create(text.Length, text, static (result, text) =>
     {

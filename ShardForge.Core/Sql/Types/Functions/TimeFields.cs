@@ -218,15 +218,20 @@ internal static class TimeFields
         catalog.Add("date_trunc(text, timestamptz) timestamptz", static (arguments, context) =>
             SqlValue.From(TruncateIn(context.TimeZone, arguments)), Volatility.Stable);
         catalog.Add("date_trunc(text, timestamptz, text) timestamptz", static (arguments, _) =>
-            SqlValue.From(TruncateIn(SqlTimeZone.Find(arguments[2].Text), arguments)), Volatility.Stable);
+            SqlValue.From(TruncateIn(SqlTimeZone.Find(arguments[2].Text).Region, arguments)), Volatility.Stable);
         catalog.Add("date_trunc(text, interval) interval",
             static (arguments, _) => SqlValue.From(Truncate(arguments[0].Text, arguments[1].Interval)));
         catalog.Add("date_bin(interval, timestamp, timestamp) timestamp", static (arguments, _) => SqlValue.From(Bin(arguments)));
         catalog.Add("date_bin(interval, timestamptz, timestamptz) timestamptz", static (arguments, _) => SqlValue.From(Bin(arguments)));
     }
 
-    private static long TruncateIn(SqlTimeZone zone, ReadOnlySpan<SqlValue> arguments) =>
-        zone.ToUtc(Truncate(arguments[0].Text, zone.ToLocal(arguments[1].Integer), SqlTypes.TimestampTz));
+    /// <summary>Units below a day keep the offset of the value: 02:30+02 in the repeated hour becomes 02:00+02, not the later
+    /// 02:00+01.</summary>
+    private static long TruncateIn(SqlTimeZone zone, ReadOnlySpan<SqlValue> arguments)
+    {
+        long local = zone.ToLocal(arguments[1].Integer), truncated = Truncate(arguments[0].Text, local, SqlTypes.TimestampTz);
+        return UnitOf(Normalize(arguments[0].Text)) > 0 ? arguments[1].Integer - (local - truncated) : zone.ToUtc(truncated);
+    }
 
     private static long Truncate(string name, long timestamp, SqlType type)
     {

@@ -122,7 +122,7 @@ internal static class TimeFunctions
         TimeOverlaps.AddTo(catalog);
     }
 
-    private static long Today(EvaluationContext context) =>
+    public static long Today(EvaluationContext context) =>
         Calendar.Split(context.TimeZone.ToLocal(context.TransactionStart)).Days * Calendar.MicrosecondsPerDay;
 
     private static void AddTimes(FunctionCatalog catalog)
@@ -245,18 +245,21 @@ internal static class TimeFunctions
     private static void AddZones(FunctionCatalog catalog)
     {
         catalog.Add("timezone(text, timestamp) timestamptz",
-            static (arguments, _) => SqlValue.From(SqlTimeZone.Find(arguments[0].Text).ToUtc(arguments[1].Integer)));
+            static (arguments, _) => InRange(SqlTimeZone.Find(arguments[0].Text).ToUtc(arguments[1].Integer)));
         catalog.Add("timezone(text, timestamptz) timestamp",
-            static (arguments, _) => SqlValue.From(SqlTimeZone.Find(arguments[0].Text).ToLocal(arguments[1].Integer)));
+            static (arguments, _) => InRange(SqlTimeZone.Find(arguments[0].Text).ToLocal(arguments[1].Integer)));
         catalog.Add("timezone(interval, timestamp) timestamptz",
-            static (arguments, _) => SqlValue.From(ZoneOf(arguments[0].Interval).ToUtc(arguments[1].Integer)));
+            static (arguments, _) => InRange(ZoneOf(arguments[0].Interval).ToUtc(arguments[1].Integer)));
         catalog.Add("timezone(interval, timestamptz) timestamp",
-            static (arguments, _) => SqlValue.From(ZoneOf(arguments[0].Interval).ToLocal(arguments[1].Integer)));
+            static (arguments, _) => InRange(ZoneOf(arguments[0].Interval).ToLocal(arguments[1].Integer)));
         catalog.Add("timezone(text, timetz) timetz", static (arguments, context) =>
             Move(arguments[1].TimeWithZone, SqlTimeZone.Find(arguments[0].Text), context), Volatility.Stable);
         catalog.Add("timezone(interval, timetz) timetz", static (arguments, context) =>
             Move(arguments[1].TimeWithZone, ZoneOf(arguments[0].Interval), context));
     }
+
+    private static SqlValue InRange(long timestamp) => !Calendar.IsFinite(timestamp)
+        || timestamp is >= Calendar.TimestampMin and < Calendar.TimestampEnd ? SqlValue.From(timestamp) : throw Calendar.OutOfRange("timestamp");
 
     private static SqlValue Move(TimeWithZone time, SqlTimeZone zone, EvaluationContext context)
     {

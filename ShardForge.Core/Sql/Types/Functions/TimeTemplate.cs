@@ -301,7 +301,7 @@ internal static class TimeTemplate
         "tz" => zone?.ToLowerInvariant() ?? "",
         "TZH" => TimeText.FormatOffset(offset)[..3],
         "TZM" => (Math.Abs(offset) / 60 % 60).ToString("D2", CultureInfo.InvariantCulture),
-        _ => TimeText.FormatOffset(offset),
+        _ => TimeText.FormatOffset(offset / 60 * 60),
     };
 
     // ---- from text

@@ -89,7 +89,7 @@ internal sealed class CharacterReader(string pattern)
         {
             if (At > start && IsRangeNext)
                 throw BadRange();
-            if (TryReadClass() is { } members)
+            if (TryReadClass(ignoresCase) is { } members)
             {
                 set.Add(members);
                 continue;
@@ -99,7 +99,7 @@ internal sealed class CharacterReader(string pattern)
             if (IsRangeNext)
             {
                 At++;
-                last = TryReadClass() is null ? ReadMember() : throw BadRange();
+                last = TryReadClass(ignoresCase) is null ? ReadMember() : throw BadRange();
             }
 
             set.Add(first, last >= first ? last : throw BadRange());
@@ -112,8 +112,8 @@ internal sealed class CharacterReader(string pattern)
 
     private bool IsRangeNext => Rest is ['-', not ']', ..];
 
-    private Func<Rune, bool>? TryReadClass() =>
-        Accept("[:") ? CharacterSet.FindClass(ReadUpTo(":]")) ?? throw Invalid("invalid character class") : TryReadShorthand();
+    private Func<Rune, bool>? TryReadClass(bool ignoresCase) => Accept("[:")
+        ? CharacterSet.FindClass(ReadUpTo(":]"), ignoresCase) ?? throw Invalid("invalid character class") : TryReadShorthand();
 
     private int ReadMember()
     {

@@ -1,5 +1,5 @@
-using System.Globalization;
 using System.Text;
+using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Patterns;
 
@@ -7,42 +7,43 @@ namespace ShardForge.Sql.Types.Patterns;
 internal sealed class CharacterSet(bool ignoresCase)
 {
     private readonly List<(int First, int Last)> _ranges = [];
+    private readonly HashSet<int> _otherCases = [];
     private readonly List<Func<Rune, bool>> _classes = [];
 
     public bool IsNegated { get; init; }
 
-    public static bool IsWord(Rune character) => Rune.IsLetterOrDigit(character) || character.Value == '_';
+    public static bool IsWord(Rune character) => Characters.IsLetterOrDigit(character.Value) || character.Value == '_';
 
     /// <summary>By the name in <c>[:alpha:]</c>; null: there is none.</summary>
-    public static Func<Rune, bool>? FindClass(string name) => name switch
+    public static Func<Rune, bool>? FindClass(string name, bool ignoresCase = false) => name switch
     {
-        "alpha" => Rune.IsLetter,
+        "alpha" => static each => Characters.IsLetter(each.Value),
+        "upper" or "lower" when ignoresCase => FindClass("alpha"),
         "digit" => static each => each.Value is >= '0' and <= '9',
-        "alnum" => Rune.IsLetterOrDigit,
-        "upper" => Rune.IsUpper,
-        "lower" => Rune.IsLower,
-        "space" => IsSpace,
+        "alnum" => static each => Characters.IsLetterOrDigit(each.Value),
+        "upper" => static each => Characters.IsUpper(each.Value),
+        "lower" => static each => Characters.IsLower(each.Value),
+        "space" => static each => Characters.IsSpace(each.Value),
         "blank" => static each => each.Value is ' ' or '\t',
         "xdigit" => static each => each.IsAscii && char.IsAsciiHexDigit((char)each.Value),
-        "punct" => static each => IsPrintable(each) && !IsSpace(each) && !Rune.IsLetterOrDigit(each),
-        "cntrl" => Rune.IsControl,
-        "graph" => static each => IsPrintable(each) && !IsSpace(each),
-        "print" => IsPrintable,
+        "punct" => static each => IsVisible(each) && !Characters.IsLetterOrDigit(each.Value),
+        "cntrl" => static each => each.Value is < 0x20 or (>= 0x7F and < 0xA0),
+        "graph" => IsVisible,
+        "print" => static each => Characters.IsPrintable(each.Value),
         "word" => IsWord,
         "ascii" => static each => each.IsAscii,
         _ => null,
     };
 
-    // Blanks that forbid a break of the line are none for the C library.
-    private static bool IsSpace(Rune character) =>
-        Rune.IsWhiteSpace(character) && character.Value is not (0x85 or 0xA0 or 0x2007 or 0x202F);
+    private static bool IsVisible(Rune character) => Characters.IsPrintable(character.Value) && !Characters.IsSpace(character.Value);
 
-    private static bool IsPrintable(Rune character) =>
-        Rune.GetUnicodeCategory(character) is not (UnicodeCategory.Control or UnicodeCategory.OtherNotAssigned);
-
+    /// <summary>As in PostgreSQL, the pattern's characters are mapped and the text's are not: <c>s</c> takes S, but not the long ſ.</summary>
     public CharacterSet Add(int first, int last)
     {
         _ranges.Add((first, last));
+        IEnumerable<int> cased = !ignoresCase ? [] : first == last ? [first] : Characters.Cased.Where(code => code >= first && code <= last);
+        foreach (int code in cased)
+            _otherCases.UnionWith([Characters.ToLower(code), Characters.ToUpper(code)]);
         return this;
     }
 
@@ -52,9 +53,7 @@ internal sealed class CharacterSet(bool ignoresCase)
         return this;
     }
 
-    public bool Contains(Rune character) => IsNegated != (Lists(character)
-        || (ignoresCase && (Lists(Rune.ToLowerInvariant(character)) || Lists(Rune.ToUpperInvariant(character)))));
-
-    private bool Lists(Rune character) => _ranges.Exists(range => character.Value >= range.First && character.Value <= range.Last)
-        || _classes.Exists(members => members(character));
+    public bool Contains(Rune character) => IsNegated != (_otherCases.Contains(character.Value)
+        || _ranges.Exists(range => character.Value >= range.First && character.Value <= range.Last)
+        || _classes.Exists(members => members(character)));
 }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Patterns;
 
@@ -110,9 +111,11 @@ internal sealed class Dissection(Automata automata, PatternSearch search, int gr
         if (first == last || start == end)
             return start == end && (first == last || min == 0);
         (int count, int rest) = Math.DivRem(end - start, last - first);
-        StringComparison comparison = reference.IgnoresCase ? StringComparison.OrdinalIgnoreCase : StringComparison.Ordinal;
-        return rest == 0 && count >= min && count <= max && Enumerable.Range(0, count)
-            .All(i => string.Compare(search.Text, first, search.Text, start + (i * (last - first)), last - first, comparison) == 0);
+        return rest == 0 && count >= min && count <= max && Enumerable.Range(0, count).All(i => IsSame(start + (i * (last - first))));
+
+        bool IsSame(int at) => search.Text.AsSpan(first..last).SequenceEqual(search.Text.AsSpan(at, last - first))
+            || (reference.IgnoresCase
+                && Characters.ToLower(search.Text[first..last]) == Characters.ToLower(search.Text.Substring(at, last - first)));
     }
 
     private void Forget(PatternNode pattern)

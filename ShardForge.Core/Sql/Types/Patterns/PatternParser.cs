@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Types.Unicode;
 using static ShardForge.Sql.Types.Patterns.CharacterReader;
 
 namespace ShardForge.Sql.Types.Patterns;
@@ -87,7 +88,7 @@ internal sealed class PatternParser
         while (_reader.Rest is [var next, ..] rest)
         {
             int last = rest.StartsWith("(?#") ? rest.IndexOf(')') : _skipsBlanks && next == '#' ? rest.IndexOf('\n') : 0;
-            if (last == 0 && !(_skipsBlanks && char.IsWhiteSpace(next)))
+            if (last == 0 && !(_skipsBlanks && Characters.IsSpace(next)))
                 return;
             _reader.At += last < 0 ? rest.Length : last + 1;
         }

@@ -45,6 +45,10 @@ internal ref struct DateTimeParser
 
     private readonly bool HasDate => _year is not null || _month is not null || _day is not null;
 
+    /// <summary>A region whose offset has changed needs a date.</summary>
+    private readonly bool IsTimeOfDay =>
+        _time is not null && _special is null && (HasDate || _zone is null || _zone.IsFixed || _zone.HasHistory);
+
     /// <returns>With a zone: in UTC. Without: as written, whatever zone stands there.</returns>
     public static long ParseTimestamp(string text, EvaluationContext context, bool hasZone)
     {
@@ -81,22 +85,21 @@ internal ref struct DateTimeParser
         parser.ReadAll();
         if (parser._special is { } special && !parser._isSpecialLocalDate && Calendar.IsFinite(special))
             return Calendar.Split(context.TimeZone.ToLocal(special)).Time;
-        return parser._time is null || parser._special is not null ? throw parser.Invalid() : parser.GetTime();
+        return parser.IsTimeOfDay ? parser.GetTime() : throw parser.Invalid();
     }
 
     public static TimeWithZone ParseTimeTz(string text, EvaluationContext context)
     {
         DateTimeParser parser = new(text, "time with time zone", context);
         parser.ReadAll();
-        long now = context.TransactionStart;
         if (parser._special is { } special && !parser._isSpecialLocalDate && Calendar.IsFinite(special))
             return new TimeWithZone(Calendar.Split(context.TimeZone.ToLocal(special)).Time, -context.TimeZone.OffsetAt(special));
-        if (parser._time is null || parser._special is not null)
+        if (!parser.IsTimeOfDay)
             throw parser.Invalid();
         // A region's distance from UTC depends on the day: the text's own, or today.
         SqlTimeZone zone = parser._zone ?? context.TimeZone;
-        int offset = parser._offset
-            ?? (parser.HasDate ? zone.OffsetOfLocal(Calendar.ToTimestamp(parser.GetDays(), parser.GetTime())) : zone.OffsetAt(now));
+        int offset = parser._offset ?? zone.OffsetOfLocal(Calendar.ToTimestamp(
+            parser.HasDate ? parser.GetDays() : zone.IsFixed ? 0 : parser.ReadToday(), parser.GetTime()));
         return new TimeWithZone(parser.GetTime(), -offset);
     }
 
@@ -374,8 +377,8 @@ internal ref struct DateTimeParser
             Take(1);
     }
 
-    private static bool IsFiller(string word) =>
-        word is "at" or "on" || (word.Length >= 3 && Array.Exists(s_days, day => word.StartsWith(day, StringComparison.Ordinal)));
+    private static bool IsFiller(string word) => word is "at" or "on" or "tues" or "weds" or "thur" or "thurs" or "sunday" or "monday"
+        or "tuesday" or "wednesday" or "thursday" or "friday" or "saturday" || s_days.Contains(word);
 
     private bool TryReadSpecial(string word)
     {
@@ -389,7 +392,7 @@ internal ref struct DateTimeParser
                 _isAfternoon = word == "pm";
                 return true;
             case "now":
-                _special = _context.TransactionStart;
+                _special = _context.ReadClockForLiteral();
                 return true;
             case "epoch":
                 _special = EpochOfUnix;
@@ -402,7 +405,7 @@ internal ref struct DateTimeParser
                 _offset = 0;
                 return true;
             case "today" or "tomorrow" or "yesterday":
-                long days = Calendar.Split(_context.TimeZone.ToLocal(_context.TransactionStart)).Days;
+                long days = ReadToday();
                 days += word switch { "today" => 0, "tomorrow" => 1, _ => -1 };
                 (int year, int month, int day) = Calendar.ToDate(days);
                 (_year, _month, _day, _isSpecialLocalDate) = (year, month, day, true);
@@ -411,6 +414,8 @@ internal ref struct DateTimeParser
                 return false;
         }
     }
+
+    private readonly long ReadToday() => Calendar.Split(_context.TimeZone.ToLocal(_context.ReadClockForLiteral())).Days;
 
     private void ReadZone()
     {

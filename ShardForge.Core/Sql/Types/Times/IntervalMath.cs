@@ -89,8 +89,12 @@ internal static class IntervalMath
     {
         if (!Calendar.IsFinite(timestamp))
             return timestamp;
-        if (value.Months != 0 || value.Days != 0)
-            timestamp = zone.ToUtc(AddTo(zone.ToLocal(timestamp), value with { Microseconds = 0 }));
+
+        // One after the other: if the months lead into a gap, the days are added to the time after it.
+        if (value.Months != 0)
+            timestamp = zone.ToUtc(AddTo(zone.ToLocal(timestamp), new SqlInterval(0, 0, value.Months)));
+        if (value.Days != 0)
+            timestamp = zone.ToUtc(AddTo(zone.ToLocal(timestamp), new SqlInterval(0, value.Days, 0)));
         return AddTo(timestamp, new SqlInterval(value.Microseconds, 0, 0));
     }
 

@@ -1,78 +1,79 @@
 using System.Globalization;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>A time zone by any of the names that PostgreSQL takes: a region, an abbreviation, or a distance from UTC.</summary>
-/// <remarks>In names like <c>UTC+3</c> the sign counts to the west, as POSIX has it; in numbers and behind a time it counts to the
+/// <summary>What a zone's clocks show between two of its transitions.</summary>
+internal readonly record struct ZonePeriod(string Abbreviation, int SecondsEast, bool IsDaylightTime);
+
+/// <summary>A time zone by any of the names that PostgreSQL takes: a region, a POSIX zone or an abbreviation.</summary>
+/// <remarks>In names like <c>UTC+3</c> the sign counts to the west, as POSIX has it; in numbers and after a time it counts to the
 /// east.</remarks>
 internal sealed class SqlTimeZone
 {
-    private const long TicksPerMicrosecond = 10;
+    private const int NameLengthMax = 255;
 
-    private static readonly long s_ticksAtEpoch = new DateTime(2000, 1, 1, 0, 0, 0, DateTimeKind.Utc).Ticks;
+    private readonly ZonePeriod _fixed;
+    private readonly Func<long, ZonePeriod>? _rules;
 
-    private readonly TimeZoneInfo? _region;
-    private readonly int _secondsEast;
+    // Set for an abbreviation whose offset has changed over time, such as MSK: the periods in which its region used it.
+    private readonly (long Start, ZonePeriod Period)[]? _meanings;
 
-    private SqlTimeZone(string name, TimeZoneInfo? region, int secondsEast)
-    {
-        Name = name;
-        _region = region;
-        _secondsEast = secondsEast;
-    }
+    public SqlTimeZone(string name, ZonePeriod always) => (Name, _fixed) = (name, always);
 
-    public static SqlTimeZone Utc { get; } = new("UTC", null, 0);
+    public SqlTimeZone(string abbreviation, RegionZone region)
+        : this(abbreviation, region.At) => _meanings = region.FindPeriods(abbreviation);
 
-    /// <summary>The regions that the system lists, by their names in any case.</summary>
-    public static IReadOnlyDictionary<string, SqlTimeZone> Regions => field ??= TimeZoneInfo.GetSystemTimeZones(skipSorting: true)
-        .ToDictionary(static region => region.Id, static region => new SqlTimeZone(region.Id, region, 0), StringComparer.OrdinalIgnoreCase);
+    private SqlTimeZone(string name, Func<long, ZonePeriod> rules) => (Name, _rules) = (name, rules);
+
+    public static SqlTimeZone Utc { get; } = new("UTC", new ZonePeriod("UTC", 0, IsDaylightTime: false));
+
+    public static IEnumerable<SqlTimeZone> Regions => RegionZone.Names.Select(static name => FindWithoutAbbreviations(name)!);
 
     public string Name { get; }
 
-    private SeasonalZone? Seasons { get; init; }
+    /// <summary>Whether the offset is the same at all times.</summary>
+    public bool IsFixed => _rules is null;
 
-    public bool IsDaylightTime(long timestamp) =>
-        Seasons?.At(timestamp).IsSummer ?? _region?.IsDaylightSavingTime(ToDateTime(timestamp, DateTimeKind.Utc)) == true;
+    /// <summary>Whether it is an abbreviation whose offset depends on the date.</summary>
+    public bool HasHistory => _meanings is not null;
+
+    /// <summary>The region that an abbreviation with a history belongs to. Any other zone is its own region.</summary>
+    public SqlTimeZone Region => _meanings is null ? this : new SqlTimeZone(Name, _rules!);
 
     public static SqlTimeZone Fixed(int secondsEast)
     {
         // PostgreSQL shows such a zone in POSIX's notation: <+02>-02.
         string east = TimeText.FormatOffset(secondsEast);
-        return new SqlTimeZone($"<{east}>{TimeText.FormatOffset(-secondsEast)}", null, secondsEast);
+        return new SqlTimeZone($"<{east}>{(secondsEast < 0 ? '+' : '-')}{east[1..]}", new ZonePeriod(east, secondsEast, false));
     }
 
+    /// <summary>Finds the zone of AT TIME ZONE or of a value. Abbreviations come first, so <c>CET</c> is UTC+1 all year.</summary>
     /// <exception cref="SqlException">There is none of that name.</exception>
     public static SqlTimeZone Find(string name) => TryFind(name, out SqlTimeZone? zone)
         ? zone!
         : throw new SqlException(SqlState.InvalidParameterValue, $"time zone \"{name}\" not recognized");
 
-    public static bool TryFind(string name, out SqlTimeZone? zone)
-    {
-        zone = null;
-        if (ZoneAbbreviations.Find(name) is { } secondsEast)
-            zone = new SqlTimeZone(name, null, secondsEast);
-        else if (name.Contains('/', StringComparison.Ordinal) && TimeZoneInfo.TryFindSystemTimeZoneById(name, out TimeZoneInfo? region))
-            zone = new SqlTimeZone(region.Id, region, 0);
-        else if (TryParsePosix(name, out int secondsWest))
-            zone = new SqlTimeZone(name, null, -secondsWest);
-        else if (name.Length > 2 && char.IsAsciiLetter(name[0]) && TimeZoneInfo.TryFindSystemTimeZoneById(name, out region))
-            zone = new SqlTimeZone(region.Id, region, 0);
-        else if (SeasonalZone.TryParse(name) is { } seasons)
-            zone = new SqlTimeZone(name.ToUpperInvariant(), null, 0) { Seasons = seasons };
-        else if (name.Contains('/', StringComparison.Ordinal))
-            zone = Regions.GetValueOrDefault(name);
-        return zone is not null;
-    }
+    public static bool TryFind(string name, out SqlTimeZone? zone) =>
+        (zone = ZoneAbbreviations.Find(name) ?? FindWithoutAbbreviations(name)) is not null;
 
-    /// <summary><c>UTC+3</c>, <c>+02:30</c>, <c>&lt;+02&gt;-02</c>.</summary>
-    private static bool TryParsePosix(string name, out int seconds)
+    /// <summary>Finds a session's zone. That is never an abbreviation, so <c>CET</c> is the region with daylight time.</summary>
+    /// <exception cref="SqlException">There is none of that name.</exception>
+    public static SqlTimeZone FindForSession(string name) => FindWithoutAbbreviations(name)
+        ?? throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"TimeZone\": \"{name}\"");
+
+    private static SqlTimeZone? FindWithoutAbbreviations(string name)
     {
-        int start = name.StartsWith('<') ? name.IndexOf('>', StringComparison.Ordinal) + 1 : 0;
-        while (start < name.Length && char.IsAsciiLetter(name[start]))
-            start++;
-        return TryParseOffset(start < name.Length && char.IsAsciiDigit(name[start])
-            ? $"+{name[start..]}" : name.AsSpan(start), out seconds);
+        if (name.Length > NameLengthMax)
+            return null;
+        if (name.Equals(Utc.Name, StringComparison.OrdinalIgnoreCase))
+            return Utc;
+        if (RegionZone.Find(name.StartsWith("posix/", StringComparison.Ordinal) ? name["posix/".Length..] : name) is { } region)
+            return region.IsFixed ? new SqlTimeZone(region.Name, region.At(0)) : new SqlTimeZone(region.Name, region.At);
+        name = Characters.ToUpper(name);
+        return PosixZone.TryParse(name) is not { } posix ? null
+            : posix.HasDaylightTime ? new SqlTimeZone(name, posix.At) : new SqlTimeZone(name, posix.Standard);
     }
 
     /// <summary><c>+02</c>, <c>-0330</c>, <c>+2:30:15</c>.</summary>
@@ -108,10 +109,16 @@ internal sealed class SqlTimeZone
         return true;
     }
 
+    /// <summary>An abbreviation with a history means what it last meant before the time, or else what it first meant.</summary>
+    public ZonePeriod At(long timestamp) => _rules is null ? _fixed
+        : _meanings is null ? _rules(timestamp)
+        : _meanings is [] ? _rules(timestamp) with { SecondsEast = Region.OffsetOfLocal(Region.ToLocal(timestamp)) }
+        : _meanings[Math.Max(Array.FindLastIndex(_meanings, meaning => meaning.Start <= timestamp), 0)].Period;
+
     /// <returns>Seconds east of UTC.</returns>
-    public int OffsetAt(long timestamp) => _region is null
-        ? Seasons?.At(timestamp).SecondsEast ?? _secondsEast
-        : (int)_region.GetUtcOffset(ToDateTime(timestamp, DateTimeKind.Utc)).TotalSeconds;
+    public int OffsetAt(long timestamp) => _rules is null ? _fixed.SecondsEast : At(timestamp).SecondsEast;
+
+    public string AbbreviationAt(long timestamp) => At(timestamp).Abbreviation;
 
     public long ToLocal(long timestamp) =>
         Calendar.IsFinite(timestamp) ? timestamp + (OffsetAt(timestamp) * Calendar.MicrosecondsPerSecond) : timestamp;
@@ -121,27 +128,14 @@ internal sealed class SqlTimeZone
 
     public int OffsetOfLocal(long local)
     {
+        if (_meanings is not null)
+            return _meanings is [] ? Region.OffsetOfLocal(local) : OffsetAt(Region.ToUtc(local));
         int after = OffsetAt(local + Calendar.MicrosecondsPerDay);
         return OffsetAt(local - (after * Calendar.MicrosecondsPerSecond)) == after ? after : OffsetAt(local - Calendar.MicrosecondsPerDay);
     }
 
-    /// <summary><c>CEST</c>, or the offset where the system knows only a long name.</summary>
-    public string AbbreviationAt(long timestamp)
-    {
-        string name = _region is null ? Seasons?.At(timestamp).Name ?? string.Concat(Name.TakeWhile(char.IsAsciiLetter))
-            : IsDaylightTime(timestamp) ? _region.DaylightName : _region.StandardName;
-        return name.Length is > 0 and <= 6 ? name.ToUpperInvariant() : TimeText.FormatOffset(OffsetAt(timestamp));
-    }
-
     /// <summary>Where a bare number counts to the east: in <c>make_timestamptz</c>.</summary>
-    public static SqlTimeZone FindByOffsetOrName(string name) => TryParseOffset(name, out int seconds) ? Fixed(seconds) : Find(name);
-
-    /// <summary>Far from our time the rules of a year count that .NET knows: the calendar comes again after 400 years.</summary>
-    private static DateTime ToDateTime(long timestamp, DateTimeKind kind)
-    {
-        const long Cycle = 146_097 * Calendar.MicrosecondsPerDay;
-        timestamp = timestamp > 2 * Cycle ? Cycle + (timestamp % Cycle) : timestamp;
-        Int128 ticks = ((Int128)timestamp * TicksPerMicrosecond) + s_ticksAtEpoch;
-        return new DateTime((long)Int128.Clamp(ticks, TimeSpan.TicksPerDay, DateTime.MaxValue.Ticks - TimeSpan.TicksPerDay), kind);
-    }
+    public static SqlTimeZone FindByOffsetOrName(string name) => TryParseOffset(name, out int seconds) ? Fixed(seconds)
+        : name is [>= '0' and <= '9', ..] || (name is ['+' or '-', ..] && !name.AsSpan().ContainsAnyExcept(Texts.NumberSigns))
+        ? throw new SqlException(SqlState.InvalidParameterValue, $"invalid numeric time zone: \"{name}\"") : Find(name);
 }

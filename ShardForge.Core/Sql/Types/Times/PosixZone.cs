@@ -3,35 +3,44 @@ using System.Text.RegularExpressions;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>A zone with summer time as POSIX writes it, <c>CET-1CEST,M3.5.0,M10.5.0/3</c>: appendix B.5 of PostgreSQL's manual.</summary>
-internal sealed partial class SeasonalZone
+/// <summary>A zone as POSIX writes it: <c>UTC+3</c>, <c>&lt;+02&gt;-02</c>, <c>CET-1CEST,M3.5.0,M10.5.0/3</c>. The sign counts to the
+/// west. See appendix B.5 of PostgreSQL's manual.</summary>
+internal sealed partial class PosixZone
 {
     private const int SecondsPerHour = 3_600;
 
-    private readonly (string Name, int SecondsEast) _winter, _summer;
-    private readonly Change _begin, _end;
+    private readonly ZonePeriod _summer;
+    private readonly Change? _begin, _end;
 
-    private SeasonalZone(Match parts)
+    private PosixZone(Match parts)
     {
         CaptureCollection names = parts.Groups["name"].Captures;
-        _winter = (names[0].Value.Trim('<', '>'), -Seconds(parts.Groups["winter"].Value));
-        _summer = (names[1].Value.Trim('<', '>'),
-            parts.Groups["summer"] is { Success: true } given ? -Seconds(given.Value) : _winter.SecondsEast + SecondsPerHour);
+        Standard = new(names[0].Value.Trim('<', '>'), -Seconds(parts.Groups["standard"].Value), IsDaylightTime: false);
+        if (names.Count == 1)
+            return;
+        int offset = parts.Groups["summer"] is { Success: true } given ? -Seconds(given.Value) : Standard.SecondsEast + SecondsPerHour;
+        _summer = new(names[1].Value.Trim('<', '>'), offset, IsDaylightTime: true);
+
         // Without dates, those of the United States count.
         (_begin, _end) = parts.Groups["change"].Captures is [var begin, var end]
             ? (Change.Of(begin.Value), Change.Of(end.Value)) : (Change.Of("M3.2.0"), Change.Of("M11.1.0"));
     }
 
-    /// <returns>Null: the name is of another kind.</returns>
-    public static SeasonalZone? TryParse(string name) => Syntax().Match(name) is { Success: true } parts ? new SeasonalZone(parts) : null;
+    public ZonePeriod Standard { get; }
 
-    public (string Name, int SecondsEast, bool IsSummer) At(long timestamp)
+    public bool HasDaylightTime => _begin is not null;
+
+    /// <summary>Reads a name in upper case, or returns null if it is of another kind.</summary>
+    public static PosixZone? TryParse(string name) => Syntax().Match(name) is { Success: true } parts ? new PosixZone(parts) : null;
+
+    public ZonePeriod At(long timestamp)
     {
+        if (_begin is null || _end is null)
+            return Standard;
         int year = Calendar.ToDate(Calendar.Split(timestamp).Days).Year;
         long second = Calendar.FloorDivide(timestamp, Calendar.MicrosecondsPerSecond);
-        long begin = _begin.SecondIn(year) - _winter.SecondsEast, end = _end.SecondIn(year) - _summer.SecondsEast;
-        bool isSummer = begin < end ? second >= begin && second < end : second >= begin || second < end;
-        return isSummer ? (_summer.Name, _summer.SecondsEast, true) : (_winter.Name, _winter.SecondsEast, false);
+        long begin = _begin.SecondIn(year) - Standard.SecondsEast, end = _end.SecondIn(year) - _summer.SecondsEast;
+        return (begin < end ? second >= begin && second < end : second >= begin || second < end) ? _summer : Standard;
     }
 
     private static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
@@ -41,10 +50,10 @@ internal sealed partial class SeasonalZone
         * text.TrimStart('+', '-').Split(':').Concat(["0", "0"]).Take(3).Aggregate(0, static (sum, part) => (sum * 60) + Number(part));
 
     [GeneratedRegex("""
-        ^(?<name>[A-Z]+|<[^>]*>)(?<winter>[+-]?(1?[0-9]|2[0-4]|0[0-9])(:[0-5]?[0-9]){0,2})
-        (?<name>[A-Z]+|<[^>]*>)(?<summer>[+-]?(1?[0-9]|2[0-4]|0[0-9])(:[0-5]?[0-9]){0,2})?
-        ((,(?<change>(M([1-9]|1[0-2])\.[1-5]\.[0-6]|J?[0-3]?[0-9]{1,2})(/[+-]?1?[0-9]{1,2}(:[0-5]?[0-9]){0,2})?)){2})?\z
-        """, RegexOptions.IgnorePatternWhitespace | RegexOptions.ExplicitCapture | RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
+        ^(?<name><[^>]*>|[^<0-9,+-]*)(?<standard>[+-]?0*(1[0-5][0-9]|16[0-7]|[0-9]{1,2})(:[0-5]?[0-9]){0,2})
+        ((?<name><[^>]+>|[^<:0-9,+-]+)(?<summer>[+-]?0*(1[0-5][0-9]|16[0-7]|[0-9]{1,2})(:[0-5]?[0-9]){0,2})?
+         ((,(?<change>(M([1-9]|1[0-2])\.[1-5]\.[0-6]|J?[0-3]?[0-9]{1,2})(/[+-]?1?[0-9]{1,2}(:[0-5]?[0-9]){0,2})?)){2})?)?\z
+        """, RegexOptions.IgnorePatternWhitespace | RegexOptions.ExplicitCapture)]
     private static partial Regex Syntax();
 
     /// <summary><c>M3.5.0</c>: the last Sunday of March; <c>J60</c>: March 1 in any year; <c>59</c>: so many days after
@@ -53,7 +62,7 @@ internal sealed partial class SeasonalZone
     {
         public static Change Of(string text)
         {
-            string[] parts = text.ToUpperInvariant().Split('/');
+            string[] parts = text.Split('/');
             return new Change(parts[0][0], Array.ConvertAll(parts[0].TrimStart('M', 'J').Split('.'), Number),
                 parts.Length > 1 ? Seconds(parts[1]) : 2 * SecondsPerHour);
         }

@@ -1,0 +1,70 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Session;
+using ShardForge.Transactions;
+
+namespace ShardForge.Tests.Sql.SchemaChanges;
+
+/// <summary>Indexes whose entries were computed with other Unicode or time zone data than this build has.</summary>
+public sealed class OutdatedIndexTests
+{
+    private const string Invalid = "select indexrelid::regclass::text from pg_index where not indisvalid order by 1";
+
+    [Test]
+    public async Task An_index_of_an_older_build_gives_no_wrong_answer_and_is_rebuilt()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        node.Hurry();
+        await node.RunAsync("""
+            create table t (id int primary key, name text); create unique index names on t ((name || ''));
+            insert into t values (1, 'µ'), (2, 'I'), (3, 'ı'); insert into t select i, i from generate_series(4, 900) i
+            """);
+
+        // These are the entries of an upper() that leaves µ and ı alone. The rebuild fails as long as rows 2 and 3 are both there.
+        await ReplaceIndexesAsync(node, static index => index.WithExpressions(static _ => "upper(name)"));
+        Assert.That(await node.RunAsync(Invalid), Is.EqualTo("names"));
+        Assert.That(await node.RunAsync("select id from t where upper(name) = upper('µ')"), Is.EqualTo("1"));
+        Assert.That(await node.RunAsync("select id from t where upper(name) = 'I' order by id"), Is.EqualTo("2 3"));
+        Assert.That(await node.RunAsync("insert into t values (0, 'µ')").StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await node.RunAsync("update t set name = 'µ' where id = 4").StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await node.RunAsync("insert into t values (0, 'µ') on conflict (upper(name)) do update set name = 'µ' returning id"),
+            Is.EqualTo("1"));
+        Assert.That(await node.RunAsync("reindex index names").StateAsync(), Is.EqualTo("23505"));
+
+        await node.RunAsync("delete from t where id = 3");
+        await SqlCalls.UntilAsync(async () => await node.RunAsync(Invalid) == "", "the rebuild");
+        await node.AssertIndexesAgreeAsync();
+        Assert.That(await node.RunAsync("explain select id from t where upper(name) = 'I'"), Does.Contain("names"));
+    }
+
+    [Test]
+    public async Task Only_indexes_that_need_Unicode_or_zone_data_record_its_version()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("""
+            create table t (id int primary key, s text, at timestamptz, r int4range, j jsonb);
+            create function folded(text) returns text immutable return lower($1);
+            create index plain on t (s, (id + 1), lower(r), substring(s, 2), (j ->> 'a')) where s like 'a%';
+            create index cased on t (initcap(s)); create index matched on t (id) where s ilike any (array['a%']);
+            create index words on t (regexp_replace(s, '\W', '')); create index called on t (folded(s));
+            create index zoned on t ((at at time zone 'Europe/Amsterdam'));
+            alter table t alter id type numeric; create table twin (like t including indexes)
+            """);
+        Assert.That(await node.RunAsync(Invalid), Is.Empty);
+        Table table = await ReplaceIndexesAsync(node, static index => index);
+        Assert.That(table.Indexes.Where(static index => index.DataVersion is not null).Select(static index => index.Name),
+            Is.EquivalentTo(new[] { "cased", "matched", "words", "called", "zoned" }));
+    }
+
+    /// <summary>Changes the definitions of the indexes of <c>t</c>, and leaves their entries as they are.</summary>
+    private static async Task<Table> ReplaceIndexesAsync(ShardForgeCluster node, Func<TableIndex, TableIndex> change)
+    {
+        ClientTransaction transaction = await node.Node.Client.BeginTransactionAsync(new() { Timeout = SqlCalls.Limit }, default);
+        CatalogImage catalog = await node.Node.Sql.Catalogs.ReadAsync(new SnapshotStore(transaction, default), default);
+        Table table = catalog.Tables.Single(static each => each.Name == "t");
+        foreach (StoredEntry row in CatalogRows.Of(table with { Indexes = [.. table.Indexes.Select(change)] })
+            .Append(CatalogRows.OfVersion(Guid.NewGuid(), catalog.NextId)))
+            transaction.Put(row.Key, row.Value);
+        await transaction.CommitAsync(default);
+        return table;
+    }
+}

@@ -1,0 +1,43 @@
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Times;
+using ShardForge.Sql.Types.Unicode;
+
+namespace ShardForge.Sql.Catalog;
+
+/// <summary>Tells which Unicode and time zone data the expressions of an index depend on, as <c>unicode 15.0.0, tzdb 2025b</c>.</summary>
+/// <remarks>An entry for <c>upper(name)</c> or <c>at at time zone 'Asia/Almaty'</c> is found only with the data that computed it. This is
+/// the problem for which PostgreSQL records collation versions.</remarks>
+internal static class IndexDataVersion
+{
+    /// <returns>Null if the expressions need neither.</returns>
+    public static string? Of(IEnumerable<RowExpression?> expressions)
+    {
+        SqlFunction[] calls = [.. expressions.OfType<RowExpression>().SelectMany(static each => CallsOf(each.Value))];
+        string? unicode = calls.Any(NeedsUnicode) ? $"unicode {Characters.UnicodeVersion}" : null;
+        string? zones = calls.Any(NeedsZones) ? $"tzdb {RegionZone.DatabaseVersion}" : null;
+        return unicode is not null && zones is not null ? $"{unicode}, {zones}" : unicode ?? zones;
+    }
+
+    private static IEnumerable<SqlFunction> CallsOf(BoundExpression value) => value.Operands.SelectMany(CallsOf).Concat(value switch
+    {
+        FunctionValue call => [call.Function],
+        ArrayComparisonValue any => [any.Comparison],
+        _ => (SqlFunction[])[],
+    });
+
+    // The body of a user-defined function may call anything.
+    private static bool NeedsUnicode(SqlFunction function) => function.Schema is not null
+        || function.Arguments.Contains(SqlTypes.JsonPath) || function.Name.Contains("regex", StringComparison.Ordinal)
+        || function.Name.Contains("iclike", StringComparison.Ordinal)
+        || (function.Arguments is [{ IsString: true }, ..] && function.Name switch
+        {
+            "lower" or "upper" or "initcap" or "normalize" or "is_normalized" or "~~*" or "!~~*" or "~" or "!~" or "~*" or "!~*" => true,
+            "substring" => function.Arguments is [_, { IsString: true }, ..],
+            _ => false,
+        });
+
+    private static bool NeedsZones(SqlFunction function) => function.Schema is not null
+        || function is { Name: "timezone", Arguments: [{ IsString: true }, _] } or { Name: "date_trunc", Arguments.Count: 3 };
+}

@@ -1,0 +1,32 @@
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Session.SchemaChanges;
+
+namespace ShardForge.Sql.Execution.Changes;
+
+/// <summary>Keeps a unique index unique while it waits to be rebuilt (<see cref="IndexLayout.IsOutdated"/>).</summary>
+/// <remarks>An old entry for <c>upper('µ')</c> has another key than a new one, so a look-up misses it. The table is scanned instead.
+/// That is skipped during a rolling upgrade, which can last long, and in which the older nodes miss the new entries anyway. The rebuild
+/// reports a duplicate from that time.</remarks>
+internal static class OutdatedEntries
+{
+    /// <summary>Fills in the values that the keys would have if the indexes were rebuilt.</summary>
+    public static async ValueTask CompleteAsync(Table table, List<ReadOnlyMemory<byte>> keys, byte[]?[] values, StatementRun run)
+    {
+        if (run.Context.Server?.Session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks) != true)
+            return;
+        Dictionary<byte[], int> places = new(ByteOrder.Instance);
+        for (int i = 0; i < keys.Count; i++)
+            places[keys[i].ToArray()] = i;
+        await foreach ((byte[] key, byte[] value) in run.Store.ScanAsync(RowSnapshot.RowsOf(table), new ScanOptions(), run.Cancellation)
+            .ConfigureAwait(false))
+        {
+            await run.YieldIfDue(1);
+            foreach (TableIndex index in table.Storage.OutdatedUniqueIndexes)
+            {
+                if (table.Storage.EntryOf(index, table.Storage.Read(key, value)) is { } entry && places.TryGetValue(entry.Key, out int place))
+                    values[place] ??= entry.Value;
+            }
+        }
+    }
+}
