@@ -85,13 +85,13 @@ internal sealed class SubqueryBinder(PlanContext plan)
         {
             case ScalarQuery scalar:
                 QueryPlan one = PlanSingle(scalar.Query, scope);
-                return Add(scope, SubqueryKind.Scalar, one, one.Columns[0].Value.Type, one.Columns[0].Value.Modifier);
+                return Add(scope, SubqueryKind.Scalar, scalar.Query, one, one.Columns[0].Value.Type, one.Columns[0].Value.Modifier);
             case ExistsQuery exists:
-                return Add(scope, SubqueryKind.Exists, plan.Queries.Plan(exists.Query, scope), SqlTypes.Boolean);
+                return Add(scope, SubqueryKind.Exists, exists.Query, plan.Queries.Plan(exists.Query, scope), SqlTypes.Boolean);
             case ArrayQuery array:
                 QueryPlan elements = PlanSingle(array.Query, scope);
                 SqlType element = elements.Columns[0].Value.Type;
-                return Add(scope, SubqueryKind.Array, elements, element.IsArray ? element : element.Array);
+                return Add(scope, SubqueryKind.Array, array.Query, elements, element.IsArray ? element : element.Array);
             case InQuery within:
                 BoundExpression found = BindComparison(
                     within.Operand, new OperatorName(within.Position, null, "="), isAll: false, within.Query, scope, expressions);
@@ -107,7 +107,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
     public BoundExpression[] BindRow(Query query, Scope scope)
     {
         QueryPlan inner = plan.Queries.Plan(query, scope);
-        SlotValue row = Add(scope, SubqueryKind.Row, inner, SqlTypes.Record);
+        SlotValue row = Add(scope, SubqueryKind.Row, query, inner, SqlTypes.Record);
         return [.. inner.Columns.Select((column, i) => new FieldValue(column.Value.Type, column.Value.Modifier, row, i))];
     }
 
@@ -130,6 +130,8 @@ internal sealed class SubqueryBinder(PlanContext plan)
                 inner.Columns.Count > operands.Length ? "subquery has too many columns" : "subquery has too few columns", symbol.Position);
         }
 
+        SubqueryKind kind = isAll ? SubqueryKind.All : SubqueryKind.Any;
+        WrittenSubquery written = new(scope, (kind, symbol.Symbol), query, [.. operands]) { HasSideEffects = inner.HasSideEffects };
         List<(BoundExpression Value, int Slot)> outer = [];
         for (int i = 0; i < operands.Length; i++)
         {
@@ -144,20 +146,23 @@ internal sealed class SubqueryBinder(PlanContext plan)
             : expressions.CompareRows(symbol, operands, [.. inner.Columns.Select(static column => column.Value)]);
         if (comparison.Type != SqlTypes.Boolean)
             throw new SqlException(SqlState.WrongObjectType, "operator must return boolean", symbol.Position);
-        Subquery membership = new(isAll ? SubqueryKind.All : SubqueryKind.Any, inner, plan.Layout.Allocate())
+        Subquery membership = new(kind, inner, plan.Layout.Allocate())
         {
             Comparison = comparison,
             Outer = outer
         };
         scope.Subqueries.Add(membership);
-        return new SlotValue(SqlTypes.Boolean, TypeModifier.None, membership.Slot);
+        return new SlotValue(SqlTypes.Boolean, TypeModifier.None, membership.Slot) { Subquery = written };
     }
 
-    private SlotValue Add(Scope scope, SubqueryKind kind, QueryPlan query, SqlType type, int modifier = TypeModifier.None)
+    private SlotValue Add(Scope scope, SubqueryKind kind, Query syntax, QueryPlan query, SqlType type, int modifier = TypeModifier.None)
     {
         int slot = plan.Layout.Allocate();
         scope.Subqueries.Add(new Subquery(kind, query, slot));
-        return new SlotValue(type, modifier, slot);
+        return new SlotValue(type, modifier, slot)
+        {
+            Subquery = new WrittenSubquery(scope, (kind, null), syntax, []) { HasSideEffects = query.HasSideEffects },
+        };
     }
 
     /// <summary>Puts the inner queries that the last expressions have before the step that needs their values.</summary>

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
@@ -11,11 +12,10 @@ namespace ShardForge.Sql.Plan;
 /// <summary>Finds types by name, and brings expressions into them.</summary>
 internal sealed class TypeBinder(PlanContext plan)
 {
-    private static readonly System.Buffers.SearchValues<string> s_clockWords =
-        System.Buffers.SearchValues.Create(["now", "today", "tomorrow", "yesterday"], StringComparison.OrdinalIgnoreCase);
-
     /// <summary>A literal like 'today' was turned into a value, which is good for this execution only.</summary>
     public bool HasReadClock { get; private set; }
+
+    private EvaluationContext ForLiterals => field ??= plan.Evaluation with { OnLiteralReadsClock = () => HasReadClock = true };
 
     public DomainBinder Domains => field ??= new DomainBinder(plan);
 
@@ -121,10 +121,9 @@ internal sealed class TypeBinder(PlanContext plan)
     {
         if (literal.Value.IsNull)
             return new ConstantValue(type, SqlValue.Null, modifier);
-        HasReadClock |= type.Category == TypeCategory.DateTime && literal.Value.Text.AsSpan().ContainsAny(s_clockWords);
         try
         {
-            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, plan.Evaluation);
+            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, ForLiterals);
             NoteLiteral(literal, type, value);
             return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
         }
@@ -138,10 +137,8 @@ internal sealed class TypeBinder(PlanContext plan)
     private void NoteLiteral(ConstantValue literal, SqlType type, SqlValue value)
     {
         // How far the minus of an interval reaches depends on IntervalStyle.
-        bool isTime = type.IsUserDefined
-            ? type.Contains(SqlTypes.Date.Oid) || type.Contains(SqlTypes.Timestamp.Oid) || type.Contains(SqlTypes.TimestampTz.Oid)
-            : (type.Element ?? type.RangeElement ?? type).Category == TypeCategory.DateTime
-                || (type == SqlTypes.Interval && literal.Value.Text.AsSpan().TrimStart() is ['-', ..]);
+        bool isTime = Holds(type, TypeCategory.DateTime)
+            || (Holds(type, TypeCategory.TimeSpan) && literal.Value.Text.Contains('-', StringComparison.Ordinal));
         if (isTime || type.IsUserDefined)
         {
             plan.Objects.Add(
@@ -152,7 +149,20 @@ internal sealed class TypeBinder(PlanContext plan)
         {
             plan.Objects.Add(new UsedObject(named.Oid, named.Schema.Name, named.Name, literal.Position) { LiteralType = type });
         }
+        else if (type == SqlTypes.RegType && plan.Catalog.Types.Find((uint)value.Integer) is { IsUserDefined: true, IsArray: false } other)
+        {
+            plan.Objects.Add(new UsedObject(CatalogTypes.SourceOf(other.Oid), other.Schema, other.Name, literal.Position) { LiteralType = type });
+        }
+        else if (type == SqlTypes.RegProc && plan.Catalog.Defined.Routines.TryGetValue((uint)value.Integer, out Routine? routine))
+        {
+            plan.Objects.Add(new UsedObject(routine.Oid, routine.Schema, routine.Name, literal.Position) { LiteralType = type });
+        }
     }
+
+    /// <summary>Whether the type is of the category, or is an array, range, domain or composite type with such a part.</summary>
+    private static bool Holds(SqlType type, TypeCategory category) => type.Category == category
+        || (type.IsUserDefined || type.Fields is not null ? type.Contains(part => part.Category == category)
+            : (type.Element ?? type.RangeElement) is { } part && Holds(part, category));
 
     /// <summary>Computes now what no row can change. An error waits for a row that needs the value.</summary>
     public static BoundExpression Fold(BoundExpression expression)

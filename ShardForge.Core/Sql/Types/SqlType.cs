@@ -82,10 +82,12 @@ internal sealed class SqlType : IEquatable<SqlType>
     public int ModifierOr(int modifier) => Parent is null ? modifier : ParentModifier;
 
     /// <summary>Whether it is the type with that oid, or is built of it.</summary>
-    public bool Contains(uint oid) => Contains(oid, []);
+    public bool Contains(uint oid) => Contains(part => part.Oid == oid);
 
-    private bool Contains(uint oid, HashSet<uint> seen) => Oid == oid
-        || (seen.Add(Oid) && ((Element ?? Parent)?.Contains(oid, seen) ?? Fields?.Any(each => each.Type.Contains(oid, seen)) ?? false));
+    public bool Contains(Func<SqlType, bool> isWanted) => Contains(isWanted, []);
+
+    private bool Contains(Func<SqlType, bool> isWanted, HashSet<uint> seen) => isWanted(this) || (seen.Add(Oid)
+        && ((Element ?? Parent ?? RangeElement)?.Contains(isWanted, seen) ?? Fields?.Any(each => each.Type.Contains(isWanted, seen)) ?? false));
 
     /// <summary>With its schema, unless that is in the search path.</summary>
     public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName.Replace("\"bit\"", "bit", StringComparison.Ordinal)

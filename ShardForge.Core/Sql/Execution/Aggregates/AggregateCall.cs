@@ -1,4 +1,5 @@
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Procedures;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Functions;
@@ -50,8 +51,11 @@ internal sealed class AggregateCall
     public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreSteady(Arguments)
         && (Filter is null || PureExpressions.IsSteady(Filter)) ? (Create() as PartialAccumulator)?.PartialType : null;
 
+    /// <summary>Whether one accumulator can serve both. Each call with a volatile argument draws its own values.</summary>
     public bool IsSame(AggregateCall other)
     {
+        if (Reads.Any(static value => value is not null && IsVolatile(value)))
+            return false;
         if (Function != other.Function || IsDistinct != other.IsDistinct || OrderBy.Count + other.OrderBy.Count > 0
             || Arguments.Count != other.Arguments.Count || Filter is null != other.Filter is null
                 || Filter?.Matches(other.Filter!) == false)
@@ -64,4 +68,8 @@ internal sealed class AggregateCall
 
         return true;
     }
+
+    private static bool IsVolatile(BoundExpression value) => value.Operands.Any(IsVolatile)
+        || value is FunctionValue { Function.Volatility: Volatility.Volatile } or RoutineValue { Routine.Volatility: Volatility.Volatile }
+            or SlotValue { Subquery.HasSideEffects: true };
 }

@@ -31,7 +31,9 @@ internal sealed class QueryParser(Grammar grammar)
     public Query ParseInBrackets()
     {
         _tokens.Expect("(");
+        int start = _tokens.Current.Start;
         Query query = _tokens.Is("(") ? Parse(_tokens.Position, null) : Parse();
+        query = query with { Text = _tokens.Text.AsMemory(start.._tokens.EndOfPrevious) };
         _tokens.Expect(")");
         return query;
     }

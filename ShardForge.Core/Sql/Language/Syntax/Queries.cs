@@ -21,6 +21,9 @@ internal sealed record Query(int Position, QueryBody Body) : Statement(Position)
 
     public IReadOnlyList<RowLock> Locks { get; init; } = [];
 
+    /// <summary>The text between its brackets, or empty if it had none.</summary>
+    public ReadOnlyMemory<char> Text { get; init; }
+
     /// <summary>It was written as CALL.</summary>
     public bool IsCall { get; init; }
 

@@ -1,3 +1,4 @@
+using System.Buffers;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
@@ -117,10 +118,21 @@ internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier =
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) => Value;
 
+    /// <summary>Compares binary forms, not sort order: <c>'1 month'</c> equals <c>'30 days'</c> and 1.0 equals 1.00, yet an expression
+    /// gives different results with each.</summary>
     protected override bool HasSameData(BoundExpression other)
     {
-        SqlValue theirs = ((ConstantValue)other).Value;
-        return Value.IsNull ? theirs.IsNull : !theirs.IsNull && Type.Format.HasOrder && Type.Format.Compare(Value, theirs) == 0;
+        ConstantValue theirs = (ConstantValue)other;
+        return Value.IsIdentical(theirs.Value) || (!Value.IsNull && !theirs.Value.IsNull && Binary.AsSpan().SequenceEqual(theirs.Binary));
+    }
+
+    private byte[] Binary => field ??= Encode();
+
+    private byte[] Encode()
+    {
+        ArrayBufferWriter<byte> bytes = new();
+        Type.Format.Write(Value, bytes);
+        return bytes.WrittenSpan.ToArray();
     }
 }
 
@@ -147,10 +159,14 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
     /// <summary>Null: it is no column of an inner query.</summary>
     public InnerColumn? Definition { get; init; }
 
+    /// <summary>The subquery whose result the slot holds, or null.</summary>
+    public WrittenSubquery? Subquery { get; init; }
+
     /// <summary>In the statement's text.</summary>
     public int Position { get; init; }
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) => row[Slot];
 
-    protected override bool HasSameData(BoundExpression other) => ((SlotValue)other).Slot == Slot;
+    protected override bool HasSameData(BoundExpression other) => (SlotValue)other is var theirs
+        && (theirs.Slot == Slot || (Subquery is not null && theirs.Subquery is not null && Subquery.Matches(theirs.Subquery)));
 }

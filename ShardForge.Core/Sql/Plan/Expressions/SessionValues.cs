@@ -45,4 +45,6 @@ internal sealed class RowValue(IReadOnlyList<BoundExpression> fields, SqlType? t
             values[i] = fields[i].Evaluate(row, run);
         return SqlValue.From(new SqlRecord(_types, values) { Names = _names });
     }
+
+    protected override bool HasSameData(BoundExpression other) => (_names ?? []).SequenceEqual(((RowValue)other)._names ?? []);
 }

@@ -9,25 +9,35 @@ namespace ShardForge.Sql.Plan.Groups;
 /// <summary>Whether everything that a grouped query shows is the same for all rows of a group.</summary>
 internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinItem> items, Scope scope)
 {
+    private readonly List<BoundExpression> _grouped = [];
+
     public void Check(IEnumerable<BoundExpression> values)
     {
         foreach (BoundExpression value in values)
             Check(value);
 
-        // An inner query that is itself a value of GROUP BY may look at any column.
+        // A subquery inside an expression of GROUP BY may look at any column, also where the select list repeats that expression.
         foreach (Subquery query in scope.Subqueries)
         {
-            if (groups is not null && groups.Values.Any(group => SlotFinder.Any(group, slot => slot == query.Slot)))
+            if (groups is not null && groups.Values.Concat(_grouped).Any(group => Reads(group, query)))
                 continue;
-            foreach (SlotValue column in query.References)
-                Check(column);
+            foreach (BoundExpression value in query.References.Concat(query.Outer.Select(static each => each.Value)))
+                Check(value);
         }
     }
+
+    private bool Reads(BoundExpression value, Subquery query) => SlotFinder.Any(value, slot => slot == query.Slot)
+        || scope.Subqueries.Exists(around => around.Outer.Count > 0 && SlotFinder.Any(value, slot => slot == around.Slot)
+            && around.Outer.Any(each => Reads(each.Value, query)));
 
     private void Check(BoundExpression value)
     {
         if (groups is not null && groups.Values.Any(group => group.Matches(value) || IsSameColumn(group, value)))
+        {
+            _grouped.Add(value);
             return;
+        }
+
         if (value is SlotValue { ColumnName: { } name } slot && scope.Tables.Exists(table => Owns(table, slot.Slot)) && !IsDetermined(slot))
         {
             throw new SqlException(SqlState.GroupingError,

@@ -50,10 +50,10 @@ internal sealed class GroupList
 
     public BoundExpression Replace(BoundExpression value)
     {
-        if (Sets is null || value is SlotValue)
+        if (Sets is null || value is SlotValue { Subquery: null })
             return value;
         int index = _values.FindIndex(other => other.Matches(value));
-        return index < 0 ? value : new SlotValue(value.Type, value.Modifier, _slots[index]);
+        return index < 0 ? value : _values[index] as SlotValue ?? new SlotValue(value.Type, value.Modifier, _slots[index]);
     }
 
     /// <summary><c>grouping(a, b)</c>: a bit for each argument, set where the row's set leaves it out.</summary>

@@ -57,6 +57,7 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         int order = bound.Type.Format.Compare(bound.Value, limit.Value);
         return (have.Function.Name, need.Function.Name) switch
         {
+            ("=", "=") or ("<>", "<>") => order == 0,
             ("=", "<>") => order != 0,
             ("=" or ">=", ">") or (">=", "<>") => order > 0,
             ("=" or ">=", ">=") or (">", ">" or ">=" or "<>") => order >= 0,
