@@ -34,8 +34,14 @@ internal static class ExpressionColumns
             bool isCall = i + 1 < tokens.Count && (tokens[i + 1].Is("(") || tokens[i + 1].Is(".") || tokens[i + 1].Is("=>"));
             bool isType = i > 0 && (tokens[i - 1].Is("::") || tokens[i - 1].Is("."));
             bool isCollation = i > 0 && tokens[i - 1].Is("collate");
-            if (isName && !isCall && !isType && !isCollation)
+            bool isSyntax = tokens[i].Kind == TokenKind.Keyword && char.IsAsciiLetterUpper(expression[tokens[i].Start]);
+            if (isName && !isCall && !isType && !isCollation && !isSyntax)
                 yield return tokens[i];
+
+            // The fields in ::interval day to second are no columns.
+            while (isType && tokens[i].Text is "interval" or "to" && tokens[i + 1].Text is "year" or "month" or "day" or "hour" or "minute"
+                or "second" && tokens[i + 1].Kind == TokenKind.Keyword)
+                i += tokens[i + 2].Is("to") ? 2 : 1;
         }
     }
 }

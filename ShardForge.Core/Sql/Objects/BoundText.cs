@@ -1,4 +1,3 @@
-using System.Text;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Parsing;
@@ -19,6 +18,10 @@ internal sealed record NewName(uint Oid, string Schema, string Name)
 /// <summary>SQL that a definition keeps, with what its names mean.</summary>
 internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects, IReadOnlyList<UsedRelation> Relations)
 {
+    public BoundText(string text, PlanContext plan) : this(text, plan.Objects, plan.Relations) => Names = plan.Names ?? Names;
+
+    public UsedNames Names { get; init; } = new();
+
     public IEnumerable<uint> Needs => Objects.Where(static used => used.Time is null || used.LiteralType!.IsUserDefined)
         .Select(static used => CatalogTypes.SourceOf(used.Oid))
         .Concat(Relations.Select(static used => CatalogObjects.OidOf(used.Id)));
@@ -27,30 +30,85 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
     public string Qualify() => Rename([]);
 
     /// <summary>The same, with other names for some objects.</summary>
-    /// <remarks>A relation without an alias keeps its old name as one, since the rest of the text may say <c>users.id</c>.</remarks>
     public string Rename(IReadOnlyList<NewName> moved)
     {
-        Dictionary<int, string> names = [];
+        TokenEdits edits = Edit(Text, (tokens, at) => FixLiteral(tokens, at, moved));
         foreach (UsedObject used in Objects.Where(static used => used.LiteralType is null))
         {
             string prefix = (used.Oid & UserTypes.ArrayBit) == 0 ? "" : "_";
-            names[used.Position] = NewName.Find(moved, CatalogTypes.SourceOf(used.Oid)) is { } now
-                ? Join(now.Schema, prefix + now.Name) : Join(used.Schema, used.Name);
+            if (edits.Find(used.Position) is { } at)
+            {
+                edits.ReplaceName(at, NewName.Find(moved, CatalogTypes.SourceOf(used.Oid)) is { } now
+                    ? Join(now.Schema, prefix + now.Name) : Join(used.Schema, used.Name));
+            }
         }
 
         foreach (UsedRelation used in Relations)
+            Rename(edits, used, NewName.Find(moved, CatalogObjects.OidOf(used.Id)) ?? new(0, used.Schema, used.Name));
+        return edits.ToString();
+    }
+
+    /// <summary>A relation without an alias keeps its old name as one, since the rest of the text may say <c>users.id</c>.</summary>
+    /// <remarks>An alias has no schema. So where the text says <c>public.users.id</c>, or has another relation of the old or the new
+    /// name, the references are rewritten to a name that the text does not use.</remarks>
+    private void Rename(TokenEdits edits, UsedRelation used, NewName now)
+    {
+        UsedColumn[] references = [.. Names.Columns.Where(each => used.Source.Alias is null && each.Qualifiers > 0
+            && each.Table.Schema is not null && each.Table.RelationOid == CatalogObjects.OidOf(used.Id))];
+        bool needsAlias = used.Source.Alias is null && now.Name != used.Name;
+        string alias = used.Name;
+        if (needsAlias && (references.Any(static each => each.Qualifiers > 1)
+            || Relations.Any(other => other.Id != used.Id && (other.Source.Alias?.Name ?? other.Name) == used.Name)))
         {
-            NewName now = NewName.Find(moved, CatalogObjects.OidOf(used.Id)) ?? new(0, used.Schema, used.Name);
-            string alias = used.Source.Alias is null && now.Name != used.Name ? $" AS {Identifiers.Quote(used.Name)}" : "";
-            names[used.Source.Name.Position] = Join(now.Schema, now.Name) + alias;
+            alias = Enumerable.Range(0, int.MaxValue).Select(number => number == 0 ? now.Name : $"t{number}").First(each => !edits.HasName(each));
         }
 
-        return Replace(Text, (tokens, at) => names.GetValueOrDefault(tokens[at].Position) ?? FixLiteral(tokens, at, moved));
+        if (edits.Find(used.Source.Name.Position) is { } name)
+            ReplaceRelation(edits, name, Join(now.Schema, now.Name), needsAlias ? alias : null);
+        foreach (UsedColumn reference in references.Where(each => each.Qualifiers > 1 || alias != used.Name))
+        {
+            if (edits.Find(reference.Position) is { } at)
+                edits.Replace(at, (2 * reference.Qualifiers) - 1, needsAlias ? Identifiers.Quote(alias) : Join(now.Schema, now.Name));
+        }
+    }
+
+    /// <summary>An alias follows <c>ONLY (t)</c> and <c>t *</c>, and cannot follow <c>TABLE t</c>.</summary>
+    private static void ReplaceRelation(TokenEdits edits, int first, string name, string? alias)
+    {
+        List<Token> tokens = edits.Tokens;
+        int last = first + edits.CountParts(first) - 1;
+        if (tokens[first - 1].Is("(") && tokens[first - 2].Is("only"))
+            (first, last) = (first - 1, last + 1);
+        else if (tokens[last + 1].Is("*"))
+            last++;
+        int before = first - (tokens[first - 1].Is("only") ? 2 : 1);
+        if (tokens[before].Is("table"))
+            edits.Replace(before, 1, "SELECT * FROM");
+        edits.Replace(first, last - first + 1, alias is null ? name : $"{name} AS {Identifiers.Quote(alias)}");
+    }
+
+    /// <summary>The body of a routine that is renamed: <c>f.n</c> names its parameter <c>n</c>.</summary>
+    public string WithOwnName(string name)
+    {
+        TokenEdits edits = new(Text);
+        foreach (int position in Names.RoutineNames)
+            edits.Replace(edits.Find(position)!.Value, 1, Identifiers.Quote(name));
+        return edits.ToString();
+    }
+
+    /// <summary>Renames a field of the row type that belongs to the table or composite type <paramref name="source"/>.</summary>
+    public void RenameField(TokenEdits edits, uint source, string old, string name)
+    {
+        foreach (UsedField field in Names.Fields.Where(field => CatalogTypes.SourceOf(field.Row.Oid) == source && field.Name == old))
+        {
+            if (edits.Find(field.Position) is { } at)
+                edits.Replace(at + field.Offset, 1, Identifiers.Quote(name));
+        }
     }
 
     /// <summary>The text with dates, times and names in strings spelled so that no time zone, date style, search path or later day
     /// changes what they mean.</summary>
-    public string FixLiterals() => Replace(Text, (tokens, at) => FixLiteral(tokens, at, []));
+    public string FixLiterals() => Edit(Text, (tokens, at) => FixLiteral(tokens, at, [])).ToString();
 
     /// <summary>Whether a text that the catalog keeps may name a relation in a string.</summary>
     public static bool MayNameRelation(string? text) =>
@@ -66,20 +124,20 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
 
         if (used.Time is { } time)
             return ExpressionText.Write(new StringLiteral(0, type.Format.Format(time, EvaluationContext.Default)));
-        if (type != SqlTypes.RegClass)
+        if (type != SqlTypes.RegClass && type != SqlTypes.RegType && type != SqlTypes.RegProc)
             return null;
         NewName now = NewName.Find(moved, used.Oid) ?? new(0, used.Schema, used.Name);
         return ExpressionText.Write(new StringLiteral(0, Join(now.Schema, now.Name))) + (tokens[at + 1].Is("::") ? "" : $"::{type.Name}");
     }
 
-    public string ReplaceLiterals(Func<SqlType, string, string> change) => Replace(Text, (tokens, at) =>
+    public TokenEdits ReplaceLiterals(Func<SqlType, string, string> change) => Edit(Text, (tokens, at) =>
         tokens[at].Kind == TokenKind.String && Objects.FirstOrDefault(used => used.Position == tokens[at].Position)?.LiteralType is { } type
             ? ExpressionText.Write(new StringLiteral(0, change(type, tokens[at].Text)))
             : null);
 
     /// <summary>Qualifies the types and functions in what <see cref="ExpressionText"/> has written, where their places tell what they
     /// are.</summary>
-    public static string Qualify(string expression, PlanContext plan) => Replace(expression, (tokens, at) =>
+    public static string Qualify(string expression, PlanContext plan) => Edit(expression, (tokens, at) =>
     {
         if (!TokenReader.IsName(tokens[at]) || tokens[at + 1].Is(".") || (at > 0 && tokens[at - 1].Is(".")))
             return null;
@@ -89,31 +147,20 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
                 ? Join(type.Schema, name.Name) : null;
         return tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name.Name).Count == 0
             && plan.FindRoutines(name) is [var first, ..] ? Join(first.Schema, name.Name) : null;
-    });
+    }).ToString();
 
     private static string Join(string schema, string name) => $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
 
     /// <summary><paramref name="replacementAt"/> gives what takes the place of a token and the dotted names behind it, or null.</summary>
-    private static string Replace(string text, Func<List<Token>, int, string?> replacementAt)
+    private static TokenEdits Edit(string text, Func<List<Token>, int, string?> replacementAt)
     {
-        List<Token> tokens = Lexer.Read(text, null, out _);
-        StringBuilder result = new();
-        int copied = 0;
-        for (int at = 0; at < tokens.Count - 1; at++)
+        TokenEdits edits = new(text);
+        for (int at = 0; at < edits.Tokens.Count - 1; at++)
         {
-            if (replacementAt(tokens, at) is not { } replacement)
-                continue;
-            result.Append(text, copied, tokens[at].Start - copied);
-            if (result.Length > 0 && char.IsLetterOrDigit(result[^1]))
-                result.Append(' ');
-            result.Append(replacement);
-            while (tokens[at + 1].Is("."))
-                at += 2;
-            copied = tokens[at].End;
-            if (copied < text.Length && char.IsLetterOrDigit(text[copied]))
-                result.Append(' ');
+            if (replacementAt(edits.Tokens, at) is { } replacement)
+                edits.ReplaceName(at, replacement);
         }
 
-        return result.Append(text, copied, text.Length - copied).ToString();
+        return edits;
     }
 }

@@ -17,7 +17,7 @@ internal sealed class CompositeDefinitions(DefinitionContext context)
     {
         foreach (AlterAction action in actions)
             type = action is AddColumn add ? Add(type, add.Column) : Rename(type, (RenameColumn)action);
-        new StoredTexts(context).RewriteValues(type);
+        new StoredTexts(context).RewriteValues(type, actions[0] as RenameColumn);
         context.Change.Put(type);
     }
 

@@ -168,6 +168,8 @@ internal sealed class ObjectRunner(DefinitionContext context)
             throw SqlException.NotSupported("A new name for a function of an extension");
         RequireFree(moved);
         new StoredTexts(context).Follow(new NewName(moved.Oid, moved.Schema, moved.Name));
+        if (moved is Routine { BodyKind: not RoutineBodyKind.Text } routine)
+            moved = routine with { Body = new StoredTexts(context).Bind(context.Catalog.Defined.Routines[routine.Oid]).WithOwnName(routine.Name) };
         context.Change.Put(moved);
         await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
     }

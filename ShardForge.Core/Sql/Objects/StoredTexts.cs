@@ -72,10 +72,10 @@ internal sealed class StoredTexts(DefinitionContext context)
     public static BoundText BindBody(Routine routine, CatalogImage catalog, EvaluationContext evaluation)
     {
         RoutineInstance instance = RoutineInstance.Create(routine, catalog, [.. routine.InputTypes.Select(catalog.Types.Get)]);
-        PlanContext plan = new(catalog, evaluation.As(Role.Administrator), RoutinePlan.CreateParameters(instance));
+        PlanContext plan = new(catalog, evaluation.As(Role.Administrator), RoutinePlan.CreateParameters(instance)) { Names = new() };
         foreach (Statement statement in RoutinePlan.Parse(routine))
             StatementPlan.Create(statement, plan);
-        return new BoundText(routine.Body, plan.Objects, plan.Relations);
+        return new BoundText(routine.Body, plan);
     }
 
     /// <summary>Of texts that could not be bound to their end. One such text must not keep unrelated objects from being dropped.</summary>
@@ -86,6 +86,7 @@ internal sealed class StoredTexts(DefinitionContext context)
 
     private BoundText Collect(string text, PlanContext plan, Action bind)
     {
+        plan.Names = new UsedNames();
         try
         {
             bind();
@@ -95,7 +96,7 @@ internal sealed class StoredTexts(DefinitionContext context)
             Faults.Add(error);
         }
 
-        return new BoundText(text, plan.Objects, plan.Relations);
+        return new BoundText(text, plan);
     }
 
     /// <summary>Gives objects their new names in all texts that name them. Their own texts are among those, so the objects themselves are
@@ -107,17 +108,28 @@ internal sealed class StoredTexts(DefinitionContext context)
     public void RenameSchema(string old, string name)
     {
         _renamed = (old, name);
-        Rewrite(text => new BoundText(text.Text, [.. text.Objects.Select(used => used with { Schema = Move(used.Schema) })],
-            [.. text.Relations.Select(used => used with { Schema = Move(used.Schema) })]).Qualify(), static (_, value) => value);
+        Rewrite(text => (text with
+        {
+            Objects = [.. text.Objects.Select(used => used with { Schema = Move(used.Schema) })],
+            Relations = [.. text.Relations.Select(used => used with { Schema = Move(used.Schema) })],
+        }).Qualify(), static (_, value) => value);
     }
 
     private string Move(string schema) => schema == _renamed.Old ? _renamed.New : schema;
 
-    /// <summary>Spells the constants of a type as its new definition does.</summary>
-    public void RewriteValues(UserType changed)
+    /// <summary>Spells the constants of a type, and the names of its attributes, as its new definition does.</summary>
+    public void RewriteValues(UserType changed, RenameColumn? attribute = null)
     {
         UserTypes after = _catalog.Defined.Types.With(changed);
-        Rewrite(text => text.ReplaceLiterals(Respell), Respell);
+        Rewrite(Follow, Respell);
+
+        string Follow(BoundText text)
+        {
+            TokenEdits edits = text.ReplaceLiterals(Respell);
+            if (attribute is not null)
+                text.RenameField(edits, changed.Oid, attribute.Column, attribute.NewName);
+            return edits.ToString();
+        }
 
         string Respell(SqlType type, string value)
         {

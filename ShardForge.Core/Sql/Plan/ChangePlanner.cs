@@ -193,7 +193,11 @@ internal sealed class ChangePlanner(PlanContext plan)
         // A view may know the columns by other names.
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable(table.Name, [.. table.Columns.Select((column, i) =>
-            new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { Original = names.Columns[i] })]));
+            new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)
+            {
+                Original = names.Columns[i],
+                IsHidden = column.IsHidden,
+            })]));
         (int, BoundExpression)[] generated = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
             .Select(each => (each.Index,
                 BindStored(each.Item, plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope), position: 0)))];

@@ -94,13 +94,18 @@ internal sealed class ChangeTarget
     }
 
     /// <summary>The column of the table that a name means, if the user and the owners of the views may write it.</summary>
-    public int Find(AssignmentTarget target, Privileges wanted) =>
-        Find(Names.Columns.FirstOrDefault(each => each.IsShown && each.Name == target.Column)
-        ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{target.Column}\" of relation \"{Names.Name}\" does not exist",
-            target.Position), wanted);
+    public int Find(AssignmentTarget target, Privileges wanted)
+    {
+        ScopeColumn column = Names.Columns.FirstOrDefault(each => each.IsShown && each.Name == target.Column)
+            ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{target.Column}\" of relation \"{Names.Name}\" does not exist",
+                target.Position);
+        _plan.Names?.Columns.Add(new UsedColumn(target.Position, Qualifiers: 0, Names, column) { IsTarget = true });
+        return Find(column, wanted);
+    }
 
     public int Find(ScopeColumn column, Privileges wanted)
     {
+        _plan.Names?.Assigned.Add(column);
         int place = Names.Columns.TakeWhile(each => each != column).Count();
         if (_view is null ? place >= Item.Table.Columns.Count : column.Original is null)
             throw new SqlException(SqlState.FeatureNotSupported,

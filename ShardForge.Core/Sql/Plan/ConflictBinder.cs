@@ -40,7 +40,10 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Ch
 
         ScopeTable excluded = new("excluded",
             [.. table.Columns.Select(column =>
-                new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })]);
+                new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })])
+        {
+            RelationOid = target.Item.Names.RelationOid,
+        };
         Scope both = new(scope.Outer);
         both.Tables.AddRange([target.Names, target.Rename(excluded)]);
         BoundExpression?[] assigned = new ChangePlanner(plan).BindAssignments(target, clause.Assignments, both);

@@ -42,10 +42,16 @@ internal sealed class ExpressionBinder
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_plan.Evaluation.GetCancellation());
         StackGuard.Check();
+        int firstSubquery = scope.Subqueries.Count;
         BoundExpression bound = BindAsWritten(expression, scope);
         if (expression is FunctionCall && (VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsCall: true }]))
             _plan.SideEffects++;
-        return scope.Groups?.Replace(bound) ?? bound;
+        if (scope.Groups?.Replace(bound) is not { } grouped || grouped == bound)
+            return bound;
+
+        // The grouping set has the value, so the subqueries of this copy never run.
+        scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
+        return grouped;
     }
 
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch
@@ -80,7 +86,8 @@ internal sealed class ExpressionBinder
         ExtremeExpression extreme => BindExtreme(extreme, scope),
         ArrayConstructor array => BindArray(array, scope),
         ArrayElement or ArraySlice => new SubscriptBinder(_plan).Bind(expression, scope),
-        FieldSelection selection => RowBinder.GetField(Bind(selection.Operand, scope), selection.Field, selection.Position),
+        FieldSelection selection =>
+            new RowBinder(_plan).BindField(Bind(selection.Operand, scope), selection.Field, selection.Position, offset: 1),
         BitStringLiteral bits => new ConstantValue(SqlTypes.Bit, BitFormat.Parse(bits)),
         RowConstructor row => new RowBinder(_plan).Bind(row, scope),
         CollateExpression collate => BindCollate(collate, scope),
@@ -100,7 +107,8 @@ internal sealed class ExpressionBinder
     /// <summary>A column, else the whole row of a table, else a variable.</summary>
     private BoundExpression? BindName(ColumnReference name, Scope scope)
     {
-        BoundExpression? column = scope.TryResolve(name) ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
+        BoundExpression? column = scope.TryResolve(name, _plan.Names)
+            ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
         if (column is null)
             return name.IsStored ? null : BindVariable(name.Parts, name.Position);
         return name is { IsStored: false, Parts: [var only] }
@@ -114,9 +122,16 @@ internal sealed class ExpressionBinder
         if (_plan.Parameters.Variables is not { } variables || parts.Count == 0)
             return null;
         int first = parts.Count > 1 && parts[0] == variables.Qualifier && variables.ContainsKey(parts[1]) ? 1 : 0;
-        return variables.TryGetValue(parts[first], out int number)
-            ? parts.Skip(first + 1).Aggregate(BindParameter(number, position), (row, field) => RowBinder.GetField(row, field, position))
-            : null;
+        if (!variables.TryGetValue(parts[first], out int number))
+            return null;
+        if (parts.Count == 1)
+            _plan.Names?.Parameters[position] = number;
+        else if (first > 0)
+            _plan.Names?.RoutineNames.Add(position);
+        BoundExpression value = BindParameter(number, position);
+        for (int i = first + 1; i < parts.Count; i++)
+            value = new RowBinder(_plan).BindField(value, parts[i], position, offset: 2 * i);
+        return value;
     }
 
     private BoundExpression BindParameter(int number, int position)

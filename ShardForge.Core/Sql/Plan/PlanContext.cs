@@ -99,6 +99,9 @@ internal sealed class PlanContext
     /// <summary>User-defined types and routines that were named.</summary>
     public List<UsedObject> Objects { get; } = [];
 
+    /// <summary>Collects what names mean, for a text that the catalog keeps. Null for other statements, and inside other texts.</summary>
+    public UsedNames? Names { get => IsInStoredText ? null : field; set; }
+
     /// <summary>Tables of which the statement updates or deletes rows.</summary>
     public HashSet<long> ChangedTables { get; } = [];
 

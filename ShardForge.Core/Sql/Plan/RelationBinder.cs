@@ -65,6 +65,7 @@ internal sealed class RelationBinder(PlanContext plan)
             bound[index] = new ScopeColumn(plan.Layout, name, column.DeclaredType, column.Modifier)
             {
                 IsHidden = column.IsHidden || place < 0,
+                IsNewerThanView = place < 0 && !column.IsHidden,
                 Origin = column.IsHidden ? default : new ColumnOrigin(CatalogObjects.OidOf(relation), ++number),
             };
         }

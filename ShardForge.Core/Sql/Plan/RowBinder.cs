@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -27,7 +28,7 @@ internal sealed class RowBinder(PlanContext plan)
 
     public BoundExpression[] BindList(IReadOnlyList<Expression> list, Scope scope) =>
         [.. list.SelectMany(field => field is AllColumns or AllFields
-        ? Expand(plan.Expressions.Bind(field, scope), field.Position).Select(static column => column.Value)
+        ? BindAllFields(plan.Expressions.Bind(field, scope), field.Position).Select(static column => column.Value)
         : [plan.Expressions.Bind(field, scope)])];
 
     /// <returns>Null: no table has that name.</returns>
@@ -36,9 +37,12 @@ internal sealed class RowBinder(PlanContext plan)
         if (name.Count == 0 || scope.FindOwner(name) is not { } owner)
             return null;
         ScopeTable table = owner.FindTable(name)!;
-        ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsShown)];
+        plan.Names?.Columns.Add(new UsedColumn(position, name.Count, table, Column: null));
+        ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsShown || column.IsNewerThanView)];
         if (table.IsScalar && !hasStar)
             return Read(columns[0]);
+        if (table.WholeRow is { } whole)
+            return Read(whole);
         SqlType? named = table.RelationOid == 0 ? null : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
         SqlType type = named?.Fields!.Count == columns.Length
             ? named : SqlTypes.RecordOf([.. columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]);
@@ -50,7 +54,35 @@ internal sealed class RowBinder(PlanContext plan)
         BoundExpression isMissing = new NullTestValue(table.NeverNull is { } marker ? Read(marker) : row, isNegated: false);
         return new CaseValue(type, TypeModifier.None, [isMissing, new ConstantValue(type, SqlValue.Null), row]);
 
-        BoundExpression Read(ScopeColumn column) => scope.Read(owner, table, column, position);
+        BoundExpression Read(ScopeColumn column) => scope.ReadForWholeRow(owner, table, column, position);
+    }
+
+    /// <summary>A field that the text names, <paramref name="offset"/> tokens after the position.</summary>
+    public BoundExpression BindField(BoundExpression row, string name, int position, int offset)
+    {
+        BoundExpression field = FindViewFields(row)?.FirstOrDefault(each => each.Name == name)?.Value ?? GetField(row, name, position);
+        plan.Names?.Fields.Add(new UsedField(position, offset, row.Type, name));
+        return field;
+    }
+
+    /// <summary>The fields of a written <c>(value).*</c>.</summary>
+    public IEnumerable<OutputColumn> BindAllFields(BoundExpression row, int position)
+    {
+        OutputColumn[] fields = [.. FindViewFields(row) ?? Expand(row, position)];
+        plan.Names?.Fields.AddRange(fields.Select(field => new UsedField(0, 0, row.Type, field.Name)));
+        return fields;
+    }
+
+    /// <summary>Inside a view, a row type has the fields that it had when the view was created. Those of a table also keep their names;
+    /// a renamed attribute of a composite type is rewritten in the text instead.</summary>
+    private IEnumerable<OutputColumn>? FindViewFields(BoundExpression row)
+    {
+        uint oid = CatalogTypes.SourceOf(row.Type.Oid);
+        if (row.Type.Fields is null || plan.View?.Reads.Where(each => CatalogObjects.OidOf(each.Relation) == oid).ToArray() is not [_, ..] known
+            || !plan.Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation))
+            return null;
+        return known.Join(relation.Columns.Index(), static then => then.Column, static now => now.Item.Id,
+            (then, now) => new OutputColumn(relation.Kind == 'c' ? now.Item.Name : then.Name, FieldAt(row, now.Index)));
     }
 
     /// <summary>What <c>(value).*</c> stands for.</summary>

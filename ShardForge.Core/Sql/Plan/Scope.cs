@@ -46,15 +46,25 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     /// <summary>The statement itself reads it, and not only a check or an index of its table.</summary>
     public bool IsNamed { get; private set; }
 
+    /// <summary>It is read by itself, and not only as part of a whole row. A view that does so keeps it from being dropped.</summary>
+    public bool IsNeeded { get; private set; }
+
+    /// <summary>It was added after the view that is being bound. Only the whole row shows it.</summary>
+    public bool IsNewerThanView { get; init; }
+
     /// <summary>The message for a statement that reads it; null: the user may.</summary>
     public string? Denial { get; set; }
 
     /// <summary>Every way in which a statement can name a column leads here.</summary>
     /// <exception cref="SqlException">42501.</exception>
-    public SlotValue Read(string? table, int position = 0, bool isStored = false)
+    public SlotValue Read(string? table, int position = 0, bool isStored = false, bool isOfWholeRow = false)
     {
         for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
+        {
             column.IsNamed = column.Denial is null ? true : throw SecurityRunner.Denied(column.Denial);
+            column.IsNeeded |= !isOfWholeRow;
+        }
+
         return new SlotValue(DeclaredType, Modifier, Slot)
         {
             ColumnName = table is null ? null : $"{table}.{Name}",
@@ -104,6 +114,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
 
     /// <summary>It is a function that gives one value a row, and its name means that value.</summary>
     public bool IsScalar { get; set; }
+
+    /// <summary>A hidden column that holds the whole row, or null if that is put together from the columns.</summary>
+    public ScopeColumn? WholeRow { get; init; }
 
     /// <summary>An outer join may give rows without it.</summary>
     public bool IsNullable { get; set; }
@@ -206,11 +219,11 @@ internal sealed class Scope(Scope? outer)
     }
 
     /// <returns>Null: no column has that name.</returns>
-    public SlotValue? TryResolve(ColumnReference name)
+    public SlotValue? TryResolve(ColumnReference name, UsedNames? names = null)
     {
         for (Scope? scope = this; scope is not null; scope = scope.Outer)
         {
-            if (scope.Find(name.Parts, name.Position, name.IsStored) is { } found)
+            if (scope.Find(name.Parts, name.Position, name.IsStored, names) is { } found)
                 return Refer(scope, found);
         }
 
@@ -226,8 +239,9 @@ internal sealed class Scope(Scope? outer)
         return scope;
     }
 
-    public SlotValue Read(Scope owner, ScopeTable table, ScopeColumn column, int position) =>
-        Refer(owner, column.Read(column.IsHidden ? null : table.Name, position, isStored: column.IsHidden));
+    public SlotValue ReadForWholeRow(Scope owner, ScopeTable table, ScopeColumn column, int position) => Refer(owner,
+        column.Read(column.IsHidden ? null : table.Name, position, column is { IsHidden: true, IsNewerThanView: false },
+            isOfWholeRow: table.RelationOid != 0));
 
     /// <summary>Notes that this query reads a place of the row of <paramref name="owner"/>: itself, or one around it.</summary>
     public SlotValue Refer(Scope owner, SlotValue found)
@@ -246,7 +260,7 @@ internal sealed class Scope(Scope? outer)
             scope.OuterUses++;
     }
 
-    private SlotValue? Find(IReadOnlyList<string> parts, int position, bool isStored)
+    private SlotValue? Find(IReadOnlyList<string> parts, int position, bool isStored, UsedNames? names)
     {
         SlotValue? found = null;
         foreach (ScopeTable table in Tables)
@@ -260,6 +274,7 @@ internal sealed class Scope(Scope? outer)
                 if (found is not null)
                     throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{parts[^1]}\" is ambiguous", position);
                 found = column.Read(table.Name, position, isStored);
+                names?.Columns.Add(new UsedColumn(position, parts.Count - 1, table, column));
             }
         }
 

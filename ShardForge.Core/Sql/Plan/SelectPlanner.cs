@@ -49,6 +49,12 @@ internal sealed class SelectPlanner(PlanContext plan)
 
         bool isVolatile = plan.SideEffects > sideEffects;
         LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan, output.IsGrouped || isDistinct);
+        foreach (ObjectName name in plan.Names is null ? [] : syntax.Locks.SelectMany(static clause => clause.Tables))
+        {
+            if (scope.FindTable([name.Name]) is { } locked)
+                plan.Names!.Columns.Add(new UsedColumn(name.Position, Qualifiers: 1, locked, Column: null));
+        }
+
         Subquery[] shownQueries = [.. scope.Subqueries];
         scope.Subqueries.Clear();
         DerivedItem.DropUnread(plan, items);
@@ -113,10 +119,12 @@ internal sealed class SelectPlanner(PlanContext plan)
         List<OutputColumn> columns = [];
         foreach (SelectItem item in items)
         {
+            if (item is { Value: ColumnReference, Alias: null })
+                plan.Names?.OutputNames.Add(item.Value.Position);
             if (item.Value is AllColumns all && (all.Qualifier.Count == 0 || scope.FindTable(all.Qualifier) is not null))
                 columns.AddRange(Expand(all, scope));
             else if (item.Value is AllColumns or AllFields)
-                columns.AddRange(RowBinder.Expand(Bind(item.Value), item.Position));
+                columns.AddRange(new RowBinder(plan).BindAllFields(Bind(item.Value), item.Position));
             else
                 columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)));
         }
@@ -128,23 +136,27 @@ internal sealed class SelectPlanner(PlanContext plan)
                 ? plan.Expressions.Bind(value, scope) : plan.Expressions.BindValue(value, scope);
     }
 
-    private static IEnumerable<OutputColumn> Expand(AllColumns all, Scope scope)
+    private IEnumerable<OutputColumn> Expand(AllColumns all, Scope scope)
     {
+        (ScopeTable Table, ScopeColumn Column)[] columns;
         if (all.Qualifier.Count > 0)
         {
             ScopeTable table = scope.FindTable(all.Qualifier)
                 ?? throw new SqlException(SqlState.UndefinedTable, $"missing FROM-clause entry for table \"{all.Qualifier[^1]}\"",
                     all.Position);
-            return table.Columns.Where(static column => !column.IsHidden).Select(column => Read(table, column));
+            plan.Names?.Columns.Add(new UsedColumn(all.Position, all.Qualifier.Count, table, Column: null));
+            columns = [.. table.Columns.Where(static column => !column.IsHidden).Select(column => (table, column))];
+        }
+        else
+        {
+            columns = scope.Tables.Count > 0
+                ? [.. scope.ShownColumns.Select(column => (scope.Tables.Find(table => table.Columns.Contains(column))!, column))]
+                : throw new SqlException(SqlState.SyntaxError, "SELECT * with no tables specified is not valid", all.Position);
         }
 
-        if (scope.Tables.Count == 0)
-            throw new SqlException(SqlState.SyntaxError, "SELECT * with no tables specified is not valid", all.Position);
-        return scope.ShownColumns.Select(column => Read(scope.Tables.Find(table => table.Columns.Contains(column))!, column));
+        plan.Names?.Stars[all.Position] = columns;
+        return columns.Select(static each => new OutputColumn(each.Column.Name, each.Column.Read(each.Table.Name)));
     }
-
-    private static OutputColumn Read(ScopeTable table, ScopeColumn column) => new(column.Name,
-        column.Read(table.Name));
 
     // ---- order
 

@@ -23,6 +23,9 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         /// <summary>The table or view whose rows it gives, and the ids of the columns there.</summary>
         public (long Id, int[] Columns)? Relation { get; init; }
 
+        /// <summary>Inside a view: the type of the row as it is now, which follows the columns as one more value.</summary>
+        public SqlType? WholeRow { get; init; }
+
         /// <summary>Of the types of its columns.</summary>
         public IEnumerable<int> Modifiers { get; init; } = Columns.Select(static _ => TypeModifier.None);
     }
@@ -44,6 +47,13 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         ScopeTable table = new(name, [.. shown.Select((column, i) => new ScopeColumn(
             plan.Layout, source.Alias is { } alias && i < alias.Columns.Count
                 ? alias.Columns[i] : column.Name, column.Type, modifiers[i]))]);
+
+        if (functions is [{ WholeRow: { } rowType } only] && !source.WithOrdinality)
+        {
+            ScopeColumn row = new(plan.Layout, "", rowType, TypeModifier.None) { IsHidden = true };
+            table = new ScopeTable(name, [.. table.Columns, row]) { WholeRow = row };
+            functions[0] = only with { Call = only.Call with { ColumnCount = only.Call.ColumnCount + 1 } };
+        }
 
         table.IsScalar = shown.Count == 1 && functions[0].IsScalar;
         for (int i = 0, first = 0; i < functions.Length; first += functions[i++].Columns.Count)
@@ -122,9 +132,9 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             Body = (arguments, context) =>
                 function.Call.Body(arguments, context).Select(each => each[0].IsNull ? new SqlValue[fields.Count] : each[0].Record.Values),
         };
-        return (row.Type.Base.Oid & CatalogTypes.RowBit) != 0
+        return row.Type.Base.IsUserDefined
             && plan.Catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Type.Base.Oid), out RelationEntry? relation)
-            ? WithColumnsOf(relation, spread, fields) : WithColumns(spread, fields);
+            ? WithColumnsOf(relation, spread, row.Type.Base) : WithColumns(spread, fields);
     }
 
     private static Bound WithColumns(SetCall call, IReadOnlyList<TypeField> fields) =>
@@ -136,19 +146,27 @@ internal sealed class TableFunctionBinder(PlanContext plan)
 
     /// <summary>Inside a view, the rows have the columns and the names that they had when the view was created. One that is gone was
     /// not used, and only keeps its place.</summary>
-    private Bound WithColumnsOf(RelationEntry relation, SetCall call, IReadOnlyList<TypeField> fields)
+    private Bound WithColumnsOf(RelationEntry relation, SetCall call, SqlType type)
     {
-        long id = relation.View?.Id ?? relation.Table!.Id;
+        IReadOnlyList<TypeField> fields = type.Fields!;
+        long id = CatalogObjects.IdOf(relation.Oid);
         int[] ids = [.. relation.Columns.Select(static column => column.Id)];
         if (plan.View?.Reads.Where(each => each.Relation == id).ToArray() is not [_, ..] known)
             return WithColumns(call, fields) with { Relation = (id, ids) };
         int[] places = Array.ConvertAll(known, each => Array.IndexOf(ids, each.Column));
-        return WithColumns(call with
+        SqlRecord shape = new([.. fields.Select(static field => field.Type.Base)], []) { Names = [.. fields.Select(static field => field.Name)] };
+        SetCall asThen = call with { Body = (arguments, context) => call.Body(arguments, context).Select(ToOldColumns) };
+        return WithColumns(asThen, [.. known.Select((each, i) => places[i] < 0
+            ? new TypeField(each.Name, SqlTypes.Text, TypeModifier.None) : fields[places[i]] with { Name = each.Name })]) with
         {
-            Body = (arguments, context) =>
-                call.Body(arguments, context).Select(row => Array.ConvertAll(places, place => place < 0 ? SqlValue.Null : row[place])),
-        }, [.. known.Select((each, i) => places[i] < 0
-            ? new TypeField(each.Name, SqlTypes.Text, TypeModifier.None) : fields[places[i]] with { Name = each.Name })]);
+            WholeRow = type,
+        };
+
+        SqlValue[] ToOldColumns(SqlValue[] row) =>
+        [
+            .. places.Select(place => place < 0 ? SqlValue.Null : row[place]),
+            SqlValue.From(new SqlRecord(shape.Types, row) { Names = shape.Names }),
+        ];
     }
 
     /// <summary><c>json_to_record(…) as x(a int, b text)</c>.</summary>

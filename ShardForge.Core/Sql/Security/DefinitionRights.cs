@@ -128,7 +128,8 @@ internal sealed class DefinitionRights(DefinitionContext context)
                 Authorization.Check(_evaluation, source, Privileges.Select);
                 break;
             case ForeignKeyConstraint key when FindTable(key.ReferencedTable)?.Relation is { Table: { } parent } relation:
-                foreach (int column in key.ReferencedColumns.Count > 0 ? key.ReferencedColumns.Select(name => relation.GetColumn(name).Id)
+                foreach (int column in key.ReferencedColumns.Count > 0
+                    ? relation.Columns.Where(each => key.ReferencedColumns.Contains(each.Name)).Select(static each => each.Id)
                     : parent.PrimaryKey.Columns.Select(static each => each.ColumnId))
                     Authorization.CheckColumn(context.CreatePlan(), parent.Id, column, Privileges.References);
                 break;

@@ -159,6 +159,8 @@ internal sealed class CatalogObjects
 
     public static uint OidOf(long number) => (uint)(FirstUserOid + number - SystemTables.FirstUserId);
 
+    public static long IdOf(uint oid) => (long)oid - FirstUserOid + SystemTables.FirstUserId;
+
     public static bool IsSystem(SchemaEntry schema) => schema == s_pgCatalog || schema == s_information;
 
     public bool TryGetRelation(uint oid, [NotNullWhen(true)] out RelationEntry? relation) =>

@@ -76,6 +76,8 @@ internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, 
     /// <summary>The one value for which it holds; null: that is NULL, or there are two.</summary>
     public bool? Only => _isNegated ? null : _expected;
 
+    public string Words => $"IS {(_isNegated ? "NOT " : "")}{_expected switch { true => "TRUE", false => "FALSE", null => "UNKNOWN" }}";
+
     protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)

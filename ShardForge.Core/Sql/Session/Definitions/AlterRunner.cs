@@ -13,7 +13,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>ALTER TABLE: one action after the other, each on what the one before has left.</summary>
+/// <summary>ALTER TABLE: one action after the other (<see cref="AlterSteps"/>), each on what the one before has left.</summary>
 internal sealed class AlterRunner(DefinitionContext context)
 {
     private readonly TableChange _change = new(context);
@@ -40,12 +40,15 @@ internal sealed class AlterRunner(DefinitionContext context)
 
         AlterAction[] actions = [.. alter.Actions.SelectMany(action => WithGenerated(table, action))];
 
-        // Views go first, in steps of their own.
+        // Views and routines go first, in steps of their own.
+        RoutineColumns routines = new(context, table.Id);
         NamedObject[] views = [.. actions.OfType<DropColumn>().Where(drop => drop.IsCascade && table.FindColumn(drop.Column) >= 0)
             .SelectMany(drop => new ViewBuilder(context).FindUsers(table.Id, drop.Column))
             .Concat(alter.Actions.OfType<DropConstraint>().Where(drop => drop.IsCascade && drop.Constraint == table.PrimaryKey.Name)
                 .SelectMany(_ => new ViewBuilder(context).FindKeyUsers(table.Id)))
-            .Select(view => NamedObject.Of(context.Catalog.Objects.GetRelation(view.Id)))];
+            .Select(view => NamedObject.Of(context.Catalog.Objects.GetRelation(view.Id)))
+            .Concat(actions.OfType<DropColumn>().Where(static drop => drop.IsCascade).SelectMany(drop => routines.FindUsers(drop.Column))
+                .Select(NamedObject.Of))];
         if (views.Length > 0)
         {
             await new ObjectDrops(context).DropAsync(views, isCascade: true).ConfigureAwait(false);
@@ -54,36 +57,33 @@ internal sealed class AlterRunner(DefinitionContext context)
             return;
         }
 
-        RefuseUseOfChangedColumns([.. alter.Actions.OfType<SetColumnType>()]);
-        foreach (AlterAction action in actions)
-            table = await RunAsync(table, action).ConfigureAwait(false);
+        AlterSteps steps = new(actions);
+        if (actions is [RenameColumn renamed])
+            routines.Follow(renamed.Column, renamed.NewName);
+        else if (actions.OfType<AddColumn>().Select(static add => add.Column.Name).ToArray() is [_, ..] added)
+            routines.Follow(old: null, added);
+        while (steps.Take() is var (action, column))
+            table = await RunAsync(table, action, column, steps).ConfigureAwait(false);
         context.Change.Finish();
+
+        // What could not be rewritten, as a renamed column in USING of a routine's body, refuses the change.
+        if (actions is [RenameColumn] && routines.HasUsers)
+            StoredTexts.Verify(context, await context.ReloadAsync().ConfigureAwait(false));
     }
 
     /// <summary>CASCADE takes the columns along that are computed from the dropped one.</summary>
     private static IEnumerable<AlterAction> WithGenerated(Table table, AlterAction action) => action is DropColumn { IsCascade: true } drop
         ? [.. GeneratedFrom(table, drop.Column).Select(each => drop with { Column = each.Name, IfExists = true }), drop] : [action];
 
-    private static IEnumerable<Column> GeneratedFrom(Table table, string column) =>
+    public static IEnumerable<Column> GeneratedFrom(Table table, string column) =>
         table.Columns.Where(each => each.Generated is { } value && ExpressionColumns.Mentions(value, column));
 
-    /// <summary>In PostgreSQL every USING of a statement reads the old row. Here it would read what an earlier action has made of it.</summary>
-    private static void RefuseUseOfChangedColumns(SetColumnType[] changes)
-    {
-        for (int i = 1; i < changes.Length; i++)
-        {
-            if (changes[i].Using is { } value && ExpressionText.Write(value) is var text
-                && Array.Exists(changes[..i], earlier => ExpressionColumns.Mentions(text, earlier.Column)))
-                throw SqlException.NotSupported("USING with a column whose type the same statement changes", value.Position);
-        }
-    }
-
-    private async ValueTask<Table> RunAsync(Table table, AlterAction action)
+    private async ValueTask<Table> RunAsync(Table table, AlterAction action, string? newColumn, AlterSteps steps)
     {
         switch (action)
         {
             case AddColumn add:
-                return await AddAsync(table, add).ConfigureAwait(false);
+                return await AddAsync(table, add, steps).ConfigureAwait(false);
             case DropColumn drop:
                 return await DropAsync(table, drop).ConfigureAwait(false);
             case RenameColumn rename:
@@ -93,12 +93,16 @@ internal sealed class AlterRunner(DefinitionContext context)
                     throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{rename.NewName}\" already exists");
                 new StoredTexts(context).Follow(new NewName(CatalogObjects.OidOf(table.Id), table.Schema, rename.NewName));
                 table = context.Change.GetCurrent(table.Id);
-                return Replace(table, table with { Name = rename.NewName });
+
+                // Where no column has the table's name, that name means the whole row.
+                return Replace(table, (table.FindColumn(table.Name) < 0 ? RenameInExpressions(table, table.Name, rename.NewName) : table) with
+                {
+                    Name = rename.NewName,
+                });
             case SetSchema set:
                 return Move(table, set);
-            case SetColumnType set:
-                return await new ColumnTypeChange(context, _change).RunAsync(table, Find(table, set.Column, set.Position), set)
-                    .ConfigureAwait(false);
+            case SetColumnType:
+                return await new ColumnTypeChange(context, _change).RunAsync(table, steps.TypeChanges).ConfigureAwait(false);
             case DropExpression drop:
                 return DropGenerated(table, drop);
             case SetPersistence or SetColumnOption:
@@ -116,7 +120,7 @@ internal sealed class AlterRunner(DefinitionContext context)
             case SetColumnNullable set:
                 return await SetNullableAsync(table, set).ConfigureAwait(false);
             case AddConstraint add:
-                return await Constraints.AddAsync(table, add.Constraint).ConfigureAwait(false);
+                return await Constraints.AddAsync(table, add.Constraint, newColumn).ConfigureAwait(false);
             case DropConstraint drop:
                 return await Constraints.DropAsync(table, drop).ConfigureAwait(false);
             case RenameConstraint rename:
@@ -182,7 +186,7 @@ internal sealed class AlterRunner(DefinitionContext context)
     // ---- columns
 
     /// <summary>Rows that are there get the value by not having it: the default as it is now is kept with the column.</summary>
-    private async ValueTask<Table> AddAsync(Table table, AddColumn add)
+    private async ValueTask<Table> AddAsync(Table table, AddColumn add, AlterSteps steps)
     {
         if (table.FindColumn(add.Column.Name) >= 0)
         {
@@ -213,12 +217,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         changed = column.Generated is not null || differs ? await _change.RebuildAsync(table, changed, rewrite).ConfigureAwait(false)
             : column is { IsNotNull: true, Missing: null }
             ? await RebuildAsync(table, changed).ConfigureAwait(false) : Replace(table, changed);
-        foreach (Constraint constraint in add.Column.Constraints)
-        {
-            if (constraint is KeyConstraint or CheckConstraint or ForeignKeyConstraint)
-                changed = await Constraints.AddAsync(changed, constraint, column.Name).ConfigureAwait(false);
-        }
-
+        steps.AddConstraintsOf(add.Column);
         return changed;
     }
 
@@ -267,9 +266,14 @@ internal sealed class AlterRunner(DefinitionContext context)
         string what = $"column {drop.Column} of table {table.Name}";
         if (views.Length > 0)
             throw Dependents.StillNeeded(what, Dependents.Describe(views, what, context));
-        string[] generated = [.. GeneratedFrom(table, drop.Column).Select(each => $"column {each.Name} of table {table.Name} depends on {what}")];
-        if (generated.Length > 0)
-            throw Dependents.StillNeeded(what, generated);
+        string[] users =
+        [
+            .. GeneratedFrom(table, drop.Column).Select(each => $"column {each.Name} of table {table.Name} depends on {what}"),
+            .. new RoutineColumns(context, table.Id).FindUsers(drop.Column)
+                .Select(each => $"function {each.Describe(context.Catalog, context.Evaluation)} depends on {what}"),
+        ];
+        if (users.Length > 0)
+            throw Dependents.StillNeeded(what, users);
 
         // What needs the column goes with it; only foreign keys of others have to be asked for.
         TableIndex[] gone = [.. table.Indexes.Where(index => index.DependsOn(table.Columns[ordinal]))];
@@ -300,21 +304,23 @@ internal sealed class AlterRunner(DefinitionContext context)
                 rename.Position);
         }
 
-        Table renamed = With(table, ordinal, table.Columns[ordinal] with { Name = rename.NewName });
+        Table renamed = RenameInExpressions(
+            With(table, ordinal, table.Columns[ordinal] with { Name = rename.NewName }), rename.Column, rename.NewName);
         return Replace(table, renamed with
         {
             Options = StorageOptions.RenameColumn(table.Options, rename.Column, rename.NewName),
-            Indexes = [.. table.Indexes.Select(index =>
-                index.WithExpressions(text => ExpressionColumns.Rename(text, rename.Column, rename.NewName)) with
-                {
-                    Options = StorageOptions.RenameColumn(index.Options, rename.Column, rename.NewName),
-                })],
-            Columns = [.. renamed.Columns.Select(column => column.Generated is null ? column
-                : column with { Generated = ExpressionColumns.Rename(column.Generated, rename.Column, rename.NewName) })],
-            Checks = [.. table.Checks.Select(
-                check => check with { Condition = ExpressionColumns.Rename(check.Condition, rename.Column, rename.NewName) })],
+            Indexes = [.. renamed.Indexes.Select(
+                index => index with { Options = StorageOptions.RenameColumn(index.Options, rename.Column, rename.NewName) })],
         });
     }
+
+    private static Table RenameInExpressions(Table table, string old, string name) => table with
+    {
+        Indexes = [.. table.Indexes.Select(index => index.WithExpressions(text => ExpressionColumns.Rename(text, old, name)))],
+        Columns = [.. table.Columns.Select(column =>
+            column.Generated is null ? column : column with { Generated = ExpressionColumns.Rename(column.Generated, old, name) })],
+        Checks = [.. table.Checks.Select(check => check with { Condition = ExpressionColumns.Rename(check.Condition, old, name) })],
+    };
 
     private Table SetDefault(Table table, SetColumnDefault set)
     {

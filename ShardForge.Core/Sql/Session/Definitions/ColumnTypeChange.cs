@@ -2,9 +2,11 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -13,53 +15,47 @@ namespace ShardForge.Sql.Session.Definitions;
 /// <summary>ALTER COLUMN … TYPE. Rows are written anew, unless the old values are good ones of the new type.</summary>
 internal sealed class ColumnTypeChange(DefinitionContext context, TableChange change)
 {
-    public async ValueTask<Table> RunAsync(Table table, int ordinal, SetColumnType set)
+    /// <summary>Makes all changes of one statement at once: each USING reads the old row, and a check sees all new types.</summary>
+    public async ValueTask<Table> RunAsync(Table table, IReadOnlyList<SetColumnType> sets)
     {
-        Column column = table.Columns[ordinal];
-        if (new ViewBuilder(context).FindUsers(table.Id, column.Name).FirstOrDefault() is { } view)
-        {
-            throw new SqlException(SqlState.FeatureNotSupported, "cannot alter type of a column used by a view or rule")
-            {
-                Detail = $"rule _RETURN on view {Dependents.NameOf(view.Schema, view.Name, context.Evaluation)} depends on column "
-                    + $"\"{column.Name}\"",
-            };
-        }
-
-        SqlType type = context.CreatePlan().Types.Resolve(set.Type);
-        Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
         PlanContext plan = context.CreatePlan();
         ScopeTable names = new(table.Name,
             [.. table.Columns.Select(each => new ScopeColumn(plan.Layout, each.Name, each.Type, each.Modifier))]);
-        Scope scope = new(outer: null);
-        scope.Tables.Add(names);
-        BoundExpression value = plan.Expressions.Bind(set.Using ?? new ColumnReference(set.Position, [column.Name]), scope);
-        BoundExpression? converted = plan.Types.Convert(value, type, changed.Modifier, CastContext.Assignment, set.Position);
-        if (converted is null)
-            throw CannotCast(column, type, changed.Modifier, set);
-        Table after = table with
+        Column[] columns = [.. table.Columns];
+        Dictionary<int, BoundExpression> values = [];
+        bool keepsRows = true;
+        foreach (SetColumnType set in sets)
         {
-            Columns = [.. table.Columns.Select((each, i) => i == ordinal ? changed : each)],
-        };
-        if (column.Default is not null && !CastTable.CanCast(column.Type, type, CastContext.Assignment))
-        {
-            throw new SqlException(SqlState.DatatypeMismatch,
-                $"default for column \"{column.Name}\" cannot be cast automatically to type {type}");
+            int ordinal = AlterRunner.Find(table, set.Column, set.Position);
+            Column column = table.Columns[ordinal];
+            if (values.ContainsKey(ordinal))
+                throw new SqlException(SqlState.FeatureNotSupported, $"cannot alter type of column \"{column.Name}\" twice");
+            SqlType type = plan.Types.Resolve(set.Type);
+            Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
+            BoundExpression value = plan.Expressions.Bind(
+                set.Using ?? new ColumnReference(set.Position, [column.Name]), new Scope(outer: null) { Tables = { names } });
+            values[ordinal] = plan.Types.Convert(value, type, changed.Modifier, CastContext.Assignment, set.Position)
+                ?? throw CannotCast(column, type, changed.Modifier, set);
+            columns[ordinal] = ConvertDefault(column, changed);
+            RequireNoUsers(table, column);
+            BoundExpression source = value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
+            keepsRows &= source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot && IsWider(column, changed)
+                && !table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
         }
 
-        if (column.Default is not null)
-            new ChangePlanner(context.CreatePlan()).BindDefault(changed);
+        Table after = KeepTypesInExpressions(table, [.. values.Keys.Where(i => !AreAlike(table.Columns[i].Type, columns[i].Type))]) with
+        {
+            Columns = columns,
+        };
         TableBuilder.Verify(context, after);
-        AlterSequence(changed);
-        Reference[] references = FindReferences(after, column.Id);
-        bool isInExpression = table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
-        BoundExpression source = value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
-        bool isSameValue = source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot;
-        if (isSameValue && !isInExpression && IsWider(column, changed))
+        Reference[] references = [.. values.Keys.SelectMany(ordinal => FindReferences(after, columns[ordinal].Id))
+            .DistinctBy(static reference => (reference.Table.Id, reference.Key.Id))];
+        if (keepsRows)
             return change.Replace(table, after);
 
         after = after with { Columns = [.. after.Columns.Select(static each => each with { Missing = null })] };
         StatementRun run = context.CreateRun(plan);
-        await change.RebuildAsync(table, after, new RowRewrite(Convert) { IsRepeatable = !VolatilityCheck.IsVolatile(converted) })
+        await change.RebuildAsync(table, after, new RowRewrite(Convert) { IsRepeatable = !values.Values.Any(VolatilityCheck.IsVolatile) })
             .ConfigureAwait(false);
 
         // Values may have changed, so the foreign keys of the column are checked as new ones are.
@@ -81,20 +77,80 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
                     shown[slot] = row[i];
             }
 
-            row[ordinal] = converted.Evaluate(shown, run);
+            foreach ((int ordinal, BoundExpression value) in values)
+                row[ordinal] = value.Evaluate(shown, run);
             return new(row);
         }
     }
 
-    private void AlterSequence(Column column)
+    private void RequireNoUsers(Table table, Column column)
     {
-        if (column.SequenceId is not { } id)
-            return;
-        if (column.Identity != IdentityKind.None)
-            context.Change.Put(SequenceBuilder.WithType(context.Change.GetSequence(id), column.Type));
-        else if (WidthOf(column.Type) == 0)
-            throw SqlException.NotSupported("A type other than an integer for a column whose default is a sequence");
+        if (new ViewBuilder(context).FindUsers(table.Id, column.Name).FirstOrDefault() is { } view)
+            throw InUse("a view or rule", $"rule _RETURN on view {Dependents.NameOf(view.Schema, view.Name, context.Evaluation)}");
+        if (new RoutineColumns(context, table.Id).FindUsers(column.Name).FirstOrDefault() is { } routine)
+            throw InUse("a function or procedure", $"function {routine.Describe(context.Catalog, context.Evaluation)}");
+        if (AlterRunner.GeneratedFrom(table, column.Name).FirstOrDefault() is { } generated)
+            throw InUse("a generated column", $"generated column \"{generated.Name}\"");
+
+        SqlException InUse(string kind, string user) => new(SqlState.FeatureNotSupported, $"cannot alter type of a column used by {kind}")
+        {
+            Detail = $"{user} depends on column \"{column.Name}\"",
+        };
     }
+
+    /// <summary>A default keeps its value, and is converted by an assignment cast: <c>'007'</c> of an integer becomes the text 7.</summary>
+    private Column ConvertDefault(Column column, Column changed)
+    {
+        if (column.SequenceId is { } id)
+        {
+            Sequence sequence = context.Change.GetSequence(id);
+            if (column.Identity != IdentityKind.None)
+                context.Change.Put(SequenceBuilder.WithType(sequence, changed.Type));
+            if (column.Identity != IdentityKind.None || WidthOf(changed.Type) > 0)
+                return changed;
+            StringLiteral name = new(0, $"{Identifiers.Quote(sequence.Schema)}.{Identifiers.Quote(sequence.Name)}");
+            changed = changed with { SequenceId = null, Default = $"nextval({ExpressionText.Write(name)}::regclass)" };
+        }
+
+        if (changed.Default is not { } text || (column.Type, column.Modifier) == (changed.Type, changed.Modifier))
+            return changed;
+        Expression written = SqlParser.ParseExpression(text);
+        SqlType type = written is StringLiteral ? column.Type : context.CreatePlan().Expressions.Bind(written, new Scope(outer: null)).Type;
+        if (!CastTable.CanCast(type, changed.Type, CastContext.Assignment))
+        {
+            throw new SqlException(SqlState.DatatypeMismatch,
+                $"default for column \"{column.Name}\" cannot be cast automatically to type {changed.DeclaredType}");
+        }
+
+        // An interval's fields decide what '5' means.
+        SqlType single = type.Element ?? type;
+        return written is not StringLiteral ? changed : changed with
+        {
+            Default = $"({text})::" + (single == SqlTypes.Interval ? TypeModifier.Format(type, column.Modifier)
+                : $"{Identifiers.Quote(single.Schema)}.{Identifiers.Quote(single.Name)}{(type.IsArray ? "[]" : "")}"),
+        };
+    }
+
+    /// <summary>Spells out the casts and the types of literals in checks and indexes, as PostgreSQL does before it binds them again.
+    /// <c>code &gt; '10'</c> of a varchar stays a comparison of text when the column becomes an integer.</summary>
+    private Table KeepTypesInExpressions(Table table, int[] ordinals)
+    {
+        EvaluationContext neutral = EvaluationContext.Default with { Server = context.Evaluation.Server, SearchPath = [] };
+        return table with
+        {
+            Checks = [.. table.Checks.Select(check => check with { Condition = SpellOut(check.Condition) })],
+            Indexes = [.. table.Indexes.Select(index => index.WithExpressions(SpellOut))],
+        };
+
+        string SpellOut(string text) => !ordinals.Any(ordinal => ExpressionColumns.Mentions(text, table.Columns[ordinal].Name)) ? text
+            : ExpressionText.Write(SqlParser.ParseExpression(StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral)));
+    }
+
+    /// <summary>An expression means the same with either type.</summary>
+    private static bool AreAlike(SqlType old, SqlType type) =>
+        old == type || (WidthOf(old) > 0 && WidthOf(type) > 0) || (IsText(old) && IsText(type));
+
+    private static bool IsText(SqlType type) => type == SqlTypes.VarChar || type == SqlTypes.Text;
 
     /// <summary>The foreign keys that lead from or to a column. They must fit its new type.</summary>
     private Reference[] FindReferences(Table table, int column)
@@ -138,9 +194,8 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
         int width = WidthOf(column.Type);
         if (width > 0)
             return WidthOf(changed.Type) >= width;
-        bool isText = (column.Type == SqlTypes.VarChar || column.Type == SqlTypes.Text)
-            && (changed.Type == SqlTypes.VarChar || changed.Type == SqlTypes.Text);
-        return isText && (changed.Modifier < 0 || (column.Modifier >= 0 && column.Modifier <= changed.Modifier));
+        return IsText(column.Type) && IsText(changed.Type)
+            && (changed.Modifier < 0 || (column.Modifier >= 0 && column.Modifier <= changed.Modifier));
     }
 
     private static int WidthOf(SqlType type) =>

@@ -86,8 +86,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
     /// <summary>The statement may have dropped an index of that name.</summary>
     private void RequireFreeIndex(Table table, string name)
     {
-        bool wasOwn = context.Catalog.TryGetIndexOwner(table.Schema, name, out Table? owner) && owner.Id == table.Id;
-        if (table.Indexes.Any(index => index.Name == name) || (!wasOwn && context.Catalog.IsTaken(table.Schema, name)))
+        if (table.Indexes.Any(index => index.Name == name) || context.IsTaken(table.Schema, name))
             throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{name}\" already exists");
     }
 

@@ -134,10 +134,16 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
         {
             Cancellation.ThrowIfCancellationRequested();
             string name = Join(parts, number == 0 ? label : $"{label}{number}");
-            if (!taken.Contains(name) && !Catalog.IsTaken(schema, name))
+            if (!taken.Contains(name) && !IsTaken(schema, name))
                 return name;
         }
     }
+
+    /// <summary>The name of an index or a sequence is free again once this statement has dropped it.</summary>
+    public bool IsTaken(string schema, string name) => Catalog.TryGetIndexOwner(schema, name, out Table? owner)
+        ? Change.AllTables.Any(table => table.Id == owner.Id && table.Indexes.Any(index => index.Name == name))
+        : Catalog.TryGetSequence(schema, name, out Sequence? sequence) ? Change.AllSequences.Any(each => each.Id == sequence.Id)
+        : Catalog.IsTaken(schema, name);
 
     /// <summary>The longer of table and columns gives way first.</summary>
     private static string Join(IReadOnlyList<string> parts, string label)

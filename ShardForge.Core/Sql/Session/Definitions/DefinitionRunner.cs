@@ -33,7 +33,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
             throw new SqlException(RuntimeState.ActiveTransaction, $"{context.Command} cannot run inside a transaction block");
         string tag = await ChangeAsync(statement).ConfigureAwait(false);
         new SequenceRunner(context).ReleaseDropped(statement is Drop { IsCascade: true }
-            or Alter { Actions: [DropColumn { IsCascade: true }] });
+            || (statement is Alter alter && alter.Actions.Any(static action => action is DropColumn { IsCascade: true })));
         await context.CompleteAsync().ConfigureAwait(false);
         return tag;
     }
@@ -114,6 +114,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         }
 
         context.Change.Replace(null, table);
+        builder.WriteComments();
         ForeignKeyBuilder references = new(context);
         foreach (long target in table.ForeignKeys.Select(static key => key.ReferencedTable).Where(target => target != table.Id).Distinct())
             references.AnnounceTo(target);

@@ -22,7 +22,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
         string[] taken = [.. context.Change.AllSequences.Where(each => each.Schema == table.Schema).Select(static each => each.Name)];
         string name = options.FirstOrDefault(static option => option.Kind == SequenceOptionKind.SequenceName)?.Object!.Name
             ?? context.ChooseName(table.Schema, [table.Name, column.Name, "seq"], taken);
-        if (context.Catalog.IsTaken(table.Schema, name) || taken.Contains(name) || name == table.Name)
+        if (context.IsTaken(table.Schema, name) || taken.Contains(name) || name == table.Name)
             throw new SqlException(RuntimeState.DuplicateTable, $"relation \"{name}\" already exists");
         Sequence sequence = new()
         {

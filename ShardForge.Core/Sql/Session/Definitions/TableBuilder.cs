@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.SystemCatalog.Texts;
 using ShardForge.Sql.Types;
 
@@ -17,6 +18,7 @@ internal sealed class TableBuilder
     private readonly List<Column> _columns = [];
     private readonly List<TableIndex> _indexes = [];
     private readonly List<CheckRule> _checks = [];
+    private readonly List<(Func<Table, CommentKey> FindTarget, string Text)> _comments = [];
     private readonly long _id;
     private int _nextPartId = TableIndex.PrimaryId + 1;
 
@@ -135,6 +137,8 @@ internal sealed class TableBuilder
                 throw new SqlException(SqlState.DuplicateColumn, $"column \"{column.Name}\" specified more than once", like.Position);
             bool isIdentity = column.Identity != IdentityKind.None && like.Including.Contains("identity");
             ids[column.Id] = _nextPartId;
+            NoteComment(like, new CommentKey("pg_class", _context.Finder.Get(ObjectKind.Table, like.Name).Oid, column.Id),
+                table => new CommentKey("pg_class", CatalogObjects.OidOf(table.Id), ids[column.Id]));
             _columns.Add(new Column
             {
                 Id = _nextPartId++,
@@ -145,19 +149,26 @@ internal sealed class TableBuilder
                 Default = like.Including.Contains("defaults") ? column.Default : null,
                 Generated = like.Including.Contains("generated") ? column.Generated : null,
                 Identity = isIdentity ? column.Identity : IdentityKind.None,
-                SequenceId = isIdentity ? AddSequence(ids[column.Id], column.Name, column.Type, [])
+                SequenceId = isIdentity ? CopySequence(column, ids[column.Id])
                     : column.Identity == IdentityKind.None && like.Including.Contains("defaults") ? column.SequenceId : null,
             });
         }
 
         if (source is null)
             return;
-        if (like.Including.Contains("constraints"))
-            _checks.AddRange(source.Checks.Select(check => new CheckRule(_nextPartId++, check.Name, check.Condition)));
+        foreach (CheckRule check in like.Including.Contains("constraints") ? source.Checks : [])
+        {
+            AddCheck(check.Name, check.Condition, like.Position);
+            NoteComment(like, new CommentKey("pg_constraint", CatalogObjects.OidOf(check.Oid)),
+                table => new CommentKey("pg_constraint", CatalogObjects.OidOf(table.Checks.First(each => each.Name == check.Name).Oid)));
+        }
+
         if (!like.Including.Contains("indexes"))
             return;
         foreach (TableIndex index in source.Indexes.Where(static index => !index.IsHidden))
         {
+            if (index.IsPrimary)
+                RequireNoPrimaryKey(like.Position);
             List<string> names = IndexText.ColumnNamesOf(source, index);
             string[] parts = index.IsPrimary ? [_table, "pkey"] : [_table, .. names, index.IsConstraint ? "key" : "idx"];
             _indexes.Add(index with
@@ -169,6 +180,42 @@ internal sealed class TableBuilder
                 Included = [.. index.Included.Select(id => ids[id])],
                 StorageId = 0,
             });
+            int id = _indexes[^1].Id;
+            NoteComment(like, new CommentKey("pg_class", CatalogObjects.OidOf(index.Oid)),
+                table => new CommentKey("pg_class", CatalogObjects.OidOf(table.Indexes.First(each => each.Id == id).Oid)));
+        }
+    }
+
+    /// <summary>The new identity starts again, with the options of the old one.</summary>
+    private long CopySequence(Column source, int id)
+    {
+        Sequence model = _context.Change.GetSequence(source.SequenceId!.Value);
+        Sequence sequence = _context.Change.GetSequence(AddSequence(id, source.Name, source.Type, []));
+        _context.Change.Put(sequence with
+        {
+            Start = model.Start,
+            Increment = model.Increment,
+            Min = model.Min,
+            Max = model.Max,
+            IsCycle = model.IsCycle,
+            Cache = model.Cache,
+        });
+        return sequence.Id;
+    }
+
+    private void NoteComment(LikeTable like, CommentKey source, Func<Table, CommentKey> findTarget)
+    {
+        if (like.Including.Contains("comments") && _context.Catalog.Defined.Comments.TryGetValue(source, out string? text))
+            _comments.Add((findTarget, text));
+    }
+
+    /// <summary>Writes the comments that LIKE copies. The table is stored by now, so its checks and indexes have their oids.</summary>
+    public void WriteComments()
+    {
+        foreach ((Func<Table, CommentKey> findTarget, string text) in _comments)
+        {
+            StoredEntry row = ObjectTables.RowOf(findTarget(_context.Change.GetCurrent(_id)), text);
+            _context.Store.Put(row.Key, row.Value);
         }
     }
 
@@ -271,15 +318,16 @@ internal sealed class TableBuilder
                 string condition = ExpressionText.Write(check.Condition);
                 string name = check.Name
                     ?? _context.ChooseName(_schema, NameOfCheck(SoFar, condition), _checks.Select(static other => other.Name));
-                if (_checks.Exists(other => other.Name == name))
-                {
-                    throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for relation \"{_table}\" already exists",
-                        check.Position);
-                }
-
-                _checks.Add(new CheckRule(_nextPartId++, name, condition));
+                AddCheck(name, condition, check.Position);
                 break;
         }
+    }
+
+    private void AddCheck(string name, string condition, int position)
+    {
+        if (_checks.Exists(other => other.Name == name))
+            throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for relation \"{_table}\" already exists", position);
+        _checks.Add(new CheckRule(_nextPartId++, name, condition));
     }
 
     /// <summary>As PostgreSQL names a check: by its column, if it reads one alone, wherever it is written.</summary>
@@ -287,14 +335,19 @@ internal sealed class TableBuilder
         table.Columns.Where(column => ExpressionColumns.Mentions(condition, column.Name)).ToArray() is [var only]
             ? [table.Name, only.Name, "check"] : [table.Name, "check"];
 
-    private void AddKey(KeyConstraint key, IReadOnlyList<string> names)
+    private void RequireNoPrimaryKey(int position)
     {
-        if (key.IsPrimary && _indexes.Exists(static index => index.IsPrimary))
+        if (_indexes.Exists(static index => index.IsPrimary))
         {
             throw new SqlException(RuntimeState.InvalidTableDefinition, $"multiple primary keys for table \"{_table}\" are not allowed",
-                key.Position);
+                position);
         }
+    }
 
+    private void AddKey(KeyConstraint key, IReadOnlyList<string> names)
+    {
+        if (key.IsPrimary)
+            RequireNoPrimaryKey(key.Position);
         _indexes.Add(new IndexBuilder(_context).Build(SoFar, key with { Columns = names }, key.IsPrimary ? 0 : _nextPartId++));
         foreach (int ordinal in key.IsPrimary ? names.Select(SoFar.FindColumn) : [])
             _columns[ordinal] = _columns[ordinal] with { IsNotNull = true };

@@ -41,6 +41,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
     {
         // The rights on what it reads are checked whenever it is read.
         PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator));
+        UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(text)[0].Statement, outer: null);
         foreach (string schema in plan.Relations.Select(static used => used.Schema)
             .Concat(plan.Objects.Where(static used => used.LiteralType is null).Select(static used => used.Schema)))
@@ -56,14 +57,24 @@ internal sealed class ViewBuilder(DefinitionContext context)
             Id = 0,
             Schema = context.SchemaOf(name),
             Name = name.Name,
-            Text = new BoundText(text, plan.Objects, plan.Relations).Qualify(),
+            Text = new BoundText(text, plan).Qualify(),
             Columns = BuildColumns(query, names),
             Sources = [.. plan.Relations.Select(static relation => relation.Id).Distinct()],
-            Reads = [.. plan.Relations.Select(static used => new UsedRowType(used.Id, used.Columns)).Concat(plan.RowTypes)
-                .GroupBy(static used => used.Id).SelectMany(uses => ColumnsOf(uses.Key).Select(column =>
-                new ViewSource(uses.Key, column.Id, column.Name,
-                    uses.Any(used => used.Columns.Any(each => each.Id == column.Id && each.Column.IsNamed)))))],
+            Reads = FindReads(plan, bound),
         };
+    }
+
+    /// <summary>The columns of each relation and row type that the query has, and which of them it needs.</summary>
+    private ViewSource[] FindReads(PlanContext plan, UsedNames names)
+    {
+        ILookup<long, (int Id, ScopeColumn Column)> columns = plan.Relations.Select(static used => new UsedRowType(used.Id, used.Columns))
+            .Concat(plan.RowTypes).SelectMany(static used => used.Columns, static (used, column) => (used.Id, column))
+            .ToLookup(static each => each.Id, static each => each.column);
+        ILookup<long, string> fields = names.Fields.Where(static field => field.Row.IsUserDefined)
+            .ToLookup(static field => CatalogObjects.IdOf(CatalogTypes.SourceOf(field.Row.Oid)), static field => field.Name);
+        return [.. columns.Select(static each => each.Key).Union(fields.Select(static each => each.Key)).SelectMany(ColumnsOf, (id, column) =>
+            new ViewSource(id, column.Id, column.Name,
+                fields[id].Contains(column.Name) || columns[id].Any(each => each.Id == column.Id && each.Column.IsNeeded)))];
     }
 
     private IReadOnlyList<ColumnEntry> ColumnsOf(long relation) => context.Catalog.Objects.GetRelation(relation).Columns;
@@ -125,6 +136,8 @@ internal sealed class ViewBuilder(DefinitionContext context)
     public void Alter(RelationEntry relation, AlterAction action)
     {
         View view = relation.View!;
+        if (action is RenameColumn renamed)
+            new RoutineColumns(context, view.Id).Follow(renamed.Column, renamed.NewName);
         context.Change.Put(action is RenameColumn rename && relation.GetColumn(rename.Column).Name is var name
             ? view with
             {

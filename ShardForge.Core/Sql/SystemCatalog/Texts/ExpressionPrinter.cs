@@ -56,6 +56,12 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(each => PrintCondition(each, logic)))),
         NotValue not => Bracket($"NOT {PrintCondition(not.Operands[0], not)}"),
         NullTestValue test => Bracket($"{PrintOperand(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
+        BooleanTestValue test => Bracket($"{PrintOperand(test.Operands[0])} {test.Words}"),
+        DistinctTestValue test when (test.Operands[2] is FunctionValue equality ? equality.Operands : test.Operands) is var sides =>
+            Bracket($"{PrintOperand(sides[0])} IS {(test.IsNegated ? "NOT " : "")}DISTINCT FROM {PrintOperand(sides[1])}"),
+        NullIfValue { Operands: [_, FunctionValue equality] } => $"NULLIF({PrintAll(equality.Operands)})",
+        ArrayElementValue { Operands: [var array, ..] } element => (array is SlotValue ? Print(array) : $"({Print(array)})")
+            + string.Concat(element.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
         ArrayComparisonValue any => Bracket(
             $"{PrintOperand(any.Operands[0])} {any.Comparison.Name} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
@@ -76,7 +82,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private static bool IsClosed(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         DomainValue { DeclaredType.Parent: null } => IsClosed(expression.Operands[0]),
-        LogicValue or NotValue or NullTestValue or ArrayComparisonValue => false,
+        LogicValue or NotValue or NullTestValue or BooleanTestValue or DistinctTestValue or ArrayComparisonValue => false,
         _ => SymbolOf(expression) is null,
     };
 

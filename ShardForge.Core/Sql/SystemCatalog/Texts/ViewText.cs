@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
@@ -18,23 +19,27 @@ internal static class ViewText
     {
         CatalogImage catalog = context.Server!.Catalog;
         PlanContext plan = new(catalog, context.As(Role.Administrator) with { ChecksNothing = true }, new ParameterTable([], names: null));
+        UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = ViewExpander.Plan(plan, view);
-        List<Token> tokens = Lexer.Read(view.Text, parameterNames: null, out _);
+        TokenEdits edits = new(view.Text);
+        List<Token> tokens = edits.Tokens;
         bool readsAll = tokens.Index().Any(each => each.Item.Is("natural") || (each.Item.Is("*") && IsBeforeStar(tokens[each.Index - 1])));
-        string text = view.Text;
-
-        // From the end, so that the places of earlier tokens stay valid. A stored name has three tokens: schema, dot, name.
-        for (int i = tokens.Count - 3; i > 0; i--)
+        foreach (UsedRelation used in plan.Relations.Where(each => view.Sources.Contains(each.Id)))
         {
-            UsedRelation? used = plan.Relations.Find(each => each.Source.Name.Position == tokens[i].Position
-                && each.Name == tokens[i + 2].Text && view.Sources.Contains(each.Id));
-            if (used is null || FindOldColumns(view, used, catalog, readsAll) is not { } columns)
+            // A stored name has three tokens: schema, dot, name.
+            UsedColumn[] references = [.. bound.Columns.Where(each => each.Table.RelationOid == CatalogObjects.OidOf(used.Id))];
+            bool hasWholeRow = used.Columns.Any(static each => each.Column is { IsNamed: true, IsNeeded: false });
+            if (edits.Find(used.Source.Name.Position) is not { } at || tokens[at + 2].Text != used.Name
+                || FindOldColumns(view, used, catalog, readsAll, hasWholeRow) is not { } columns)
                 continue;
-            (int start, int end) = (tokens[i].Start, tokens[i + 2].End);
-            string alias = used.Source.Alias is null ? $" {Identifiers.Quote(used.Name)}" : "";
-            text = $"{text[..start]}(SELECT {columns} FROM {text[start..end]}){alias}{text[end..]}";
+            string name = Identifiers.Quote(used.Name);
+            edits.Replace(at, 3, $"(SELECT {columns} FROM {view.Text[tokens[at].Start..tokens[at + 2].End]})"
+                + (used.Source.Alias is null ? $" {name}" : ""));
+            foreach (UsedColumn reference in references.Where(static each => each.Qualifiers > 1))
+                edits.Replace(edits.Find(reference.Position)!.Value, (2 * reference.Qualifiers) - 1, name);
         }
 
+        string text = edits.ToString();
         string[] names = [.. view.Columns.Select(static column => column.Name)];
         if (!query.Columns.Select(static column => column.Name).SequenceEqual(names))
             text = $"SELECT * FROM ({text}) {Identifiers.Quote(view.Name)} ({string.Join(", ", names.Select(Identifiers.Quote))})";
@@ -47,11 +52,16 @@ internal static class ViewText
         token.Is("select") || token.Is("distinct") || token.Is("all") || token.Is(",") || token.Is(".") || token.Is(")");
 
     /// <returns>Null: the relation still looks to the view as it did.</returns>
-    private static string? FindOldColumns(View view, UsedRelation used, CatalogImage catalog, bool readsAll)
+    private static string? FindOldColumns(View view, UsedRelation used, CatalogImage catalog, bool readsAll, bool hasWholeRow)
     {
-        catalog.Objects.TryGetRelation(CatalogObjects.OidOf(used.Id), out RelationEntry? relation);
+        RelationEntry relation = catalog.Objects.GetRelation(used.Id);
+
+        // The whole row shows the columns of today, which a list of the old ones would hide.
+        if (hasWholeRow && view.Reads.Where(read => read.Relation == used.Id && read.IsUsed)
+            .All(read => relation.FindColumn(read.Column)?.Name == read.Name))
+            return null;
         (string Now, string Then)[] columns = [.. view.Reads.Where(read => read.Relation == used.Id).Join(
-            relation!.Columns, static read => read.Column, static column => column.Column?.Id ?? column.Number,
+            relation.Columns, static read => read.Column, static column => column.Column?.Id ?? column.Number,
             static (read, column) => (Identifiers.Quote(column.Name), Identifiers.Quote(read.Name)))];
         return Array.Exists(columns, static column => column.Now != column.Then) || (readsAll && columns.Length < relation.Columns.Count)
             ? string.Join(", ", columns.Select(static column => column.Now == column.Then ? column.Now : $"{column.Now} AS {column.Then}"))
