@@ -16,7 +16,16 @@ public sealed class ShardForgeBatch : DbBatch
     protected override DbBatchCommandCollection DbBatchCommands => BatchCommands;
 
     /// <summary>Seconds until the batch is ended with 57014; 0: none. Default 30.</summary>
-    public override int Timeout { get; set; } = 30;
+    /// <exception cref="ArgumentOutOfRangeException">The value is negative.</exception>
+    public override int Timeout
+    {
+        get;
+        set
+        {
+            ArgumentOutOfRangeException.ThrowIfNegative(value);
+            field = value;
+        }
+    } = 30;
 
     /// <summary>The session in which it runs.</summary>
     public new ShardForgeConnection? Connection { get; set; }
@@ -44,7 +53,8 @@ public sealed class ShardForgeBatch : DbBatch
     }
 
     /// <inheritdoc/>
-    public override Task PrepareAsync(CancellationToken cancellationToken = default) => Task.CompletedTask;
+    public override Task PrepareAsync(CancellationToken cancellationToken = default) =>
+        cancellationToken.IsCancellationRequested ? Task.FromCanceled(cancellationToken) : Task.CompletedTask;
 
     /// <inheritdoc/>
     protected override DbBatchCommand CreateDbBatchCommand() => new ShardForgeBatchCommand();
@@ -52,14 +62,17 @@ public sealed class ShardForgeBatch : DbBatch
     private Task<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
     {
         ShardForgeBatchCommand[] commands = [.. BatchCommands.All];
+        (string, ShardForgeParameterCollection)[] texts =
+            Array.ConvertAll(commands, static command => (ShardForgeCommand.RequireText(command.CommandText), command.Parameters));
+        cancellationToken.ThrowIfCancellationRequested();
         foreach (ShardForgeBatchCommand command in commands)
             command.ChangedCount = -1;
         ShardForgeConnection connection =
             Connection ?? Source?.OpenConnection() ?? throw new InvalidOperationException("The batch has no connection.");
         if (Connection is null)
             behavior |= CommandBehavior.CloseConnection;
-        return ShardForgeCommand.RunAsync(connection, Array.ConvertAll(commands, static command => (command.CommandText, command.Parameters)),
-            Timeout, behavior, texts => (_running = texts).Counted = commands, cancellationToken).AsTask();
+        return ShardForgeCommand.RunAsync(connection, texts, Timeout, behavior, started => _running = started, commands, cancellationToken)
+            .AsTask();
     }
 
     /// <inheritdoc/>

@@ -38,7 +38,16 @@ public sealed class ShardForgeCommand : DbCommand
 
     /// <summary>Seconds that a caller waits for a result, or for its next rows, before the statement is ended with 57014; 0: as long as
     /// it takes. Default 30.</summary>
-    public override int CommandTimeout { get; set; } = 30;
+    /// <exception cref="ArgumentOutOfRangeException">The value is negative.</exception>
+    public override int CommandTimeout
+    {
+        get;
+        set
+        {
+            ArgumentOutOfRangeException.ThrowIfNegative(value);
+            field = value;
+        }
+    } = 30;
 
     /// <summary>Text is all there is.</summary>
     public override CommandType CommandType
@@ -77,10 +86,11 @@ public sealed class ShardForgeCommand : DbCommand
     public override void Cancel() => _running?.Cancel();
 
     /// <inheritdoc/>
-    public override void Prepare()
-    {
-        // Plans are kept by their text, prepared or not.
-    }
+    /// <remarks>Plans are kept by their text, prepared or not.</remarks>
+    public override void Prepare() => RequireText(CommandText);
+
+    internal static string RequireText(string text) =>
+        text.Length > 0 ? text : throw new InvalidOperationException("CommandText property has not been initialized.");
 
     /// <inheritdoc/>
     protected override DbParameter CreateDbParameter() => new ShardForgeParameter();
@@ -109,7 +119,8 @@ public sealed class ShardForgeCommand : DbCommand
     {
         try
         {
-            using StatementTexts texts = _running = new(connection, [(CommandText, Parameters)], CommandTimeout, cancellationToken);
+            using StatementTexts texts = _running =
+                new(connection, [(CommandText, Parameters)], CommandTimeout, batch: null, cancellationToken);
             texts.StartClock();
             int count = 0;
             while (await texts.NextAsync().ConfigureAwait(false) is { } result)
@@ -193,6 +204,9 @@ public sealed class ShardForgeCommand : DbCommand
     private ValueTask<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
     {
         ShardForgeConnection connection = _connection ?? throw new InvalidOperationException("The command has no connection.");
+        RequireText(CommandText);
+        if (cancellationToken.IsCancellationRequested)
+            return ValueTask.FromCanceled<ShardForgeDataReader>(cancellationToken);
         if (_ownsConnection)
         {
             // Each run has a session of its own, so a command of the data source can be run again while an earlier result is read.
@@ -200,7 +214,7 @@ public sealed class ShardForgeCommand : DbCommand
             behavior |= CommandBehavior.CloseConnection;
         }
 
-        bool mayRunNow = !cancellationToken.IsCancellationRequested && !behavior.HasFlag(CommandBehavior.SchemaOnly);
+        bool mayRunNow = !behavior.HasFlag(CommandBehavior.SchemaOnly);
         if (mayRunNow && FindPrepared(connection)?.KeyQuery is { } query && Parameters.TryLend() is { } parameters
             && ShortWays.TryQuery(connection.Session, query, parameters, connection.RoomForRows) is { } rows)
         {
@@ -208,7 +222,7 @@ public sealed class ShardForgeCommand : DbCommand
         }
 
         _started ??= texts => _running = texts;
-        return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, _started, cancellationToken);
+        return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, _started, batch: null, cancellationToken);
     }
 
     /// <summary>Null: the text has not run of late, or the connection takes no command.</summary>
@@ -217,16 +231,15 @@ public sealed class ShardForgeCommand : DbCommand
 
     /// <summary>Runs texts up to the first result that has rows, or the last one.</summary>
     internal static async ValueTask<ShardForgeDataReader> RunAsync(
-        ShardForgeConnection connection, (string Text, ShardForgeParameterCollection Parameters)[] commands,
-            int timeoutSeconds,
-        CommandBehavior behavior, Action<StatementTexts> started, CancellationToken cancellationToken)
+        ShardForgeConnection connection, (string Text, ShardForgeParameterCollection Parameters)[] commands, int timeoutSeconds,
+        CommandBehavior behavior, Action<StatementTexts> started, ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)
     {
         StatementTexts? texts = null;
         try
         {
             if (connection.Reader is not null)
                 throw new InvalidOperationException("A reader of the connection is open. Close it before the next command.");
-            texts = new StatementTexts(connection, commands, timeoutSeconds, cancellationToken)
+            texts = new StatementTexts(connection, commands, timeoutSeconds, batch, cancellationToken)
             {
                 OnlyDescribes = behavior.HasFlag(CommandBehavior.SchemaOnly),
             };

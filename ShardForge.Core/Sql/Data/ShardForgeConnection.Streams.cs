@@ -81,11 +81,12 @@ public sealed partial class ShardForgeConnection
         ArgumentNullException.ThrowIfNull(statement);
         if (Reader is not null)
             throw new InvalidOperationException("A reader of the connection is open. Close it before the next command.");
+        cancellationToken.ThrowIfCancellationRequested();
         SqlSession session = Session;
         try
         {
             using ShardForgeCommand command = CreateCommand();
-            using StatementTexts texts = new(this, [(statement, command.Parameters)], timeoutSeconds: 0, cancellationToken);
+            using StatementTexts texts = new(this, [(statement, command.Parameters)], timeoutSeconds: 0, batch: null, cancellationToken);
             if (session.Engine.Statements.Get(statement, parameterNames: null).Statements is not [{ Statement: Copy copy }]
                 || copy.IsFrom != isFrom)
                 throw new ArgumentException($"Expected one COPY {(isFrom ? "FROM STDIN" : "TO STDOUT")} statement.", nameof(statement));

@@ -24,8 +24,15 @@ public sealed partial class ShardForgeConnection : DbConnection
     public override string ConnectionString
     {
         get => "";
-        set => throw new NotSupportedException("A connection belongs to the data source that made it.");
+        set
+        {
+            if (!string.IsNullOrEmpty(value))
+                throw new NotSupportedException("A connection belongs to the data source that made it.");
+        }
     }
+
+    /// <summary>Makes commands, parameters, and further connections to the same database.</summary>
+    protected override DbProviderFactory DbProviderFactory => _source.Factory;
 
     /// <summary>The cluster's name.</summary>
     public override string Database => _source.Engine.DatabaseName;
@@ -99,6 +106,7 @@ public sealed partial class ShardForgeConnection : DbConnection
     public new async ValueTask<ShardForgeDbTransaction> BeginTransactionAsync(
         System.Data.IsolationLevel isolationLevel, CancellationToken cancellationToken = default)
     {
+        cancellationToken.ThrowIfCancellationRequested();
         if (Session.Transaction.Status != TransactionStatus.Idle)
             throw new InvalidOperationException("A transaction is open already.");
         SqlIsolationLevel? level = isolationLevel switch

@@ -86,6 +86,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     /// <returns>False: there is none; all have run.</returns>
     public override async Task<bool> NextResultAsync(CancellationToken cancellationToken)
     {
+        cancellationToken.ThrowIfCancellationRequested();
         using CancellationTokenRegistration caller = Register(cancellationToken);
         return await MoveToResultAsync().ConfigureAwait(false);
     }
@@ -156,7 +157,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     /// <inheritdoc/>
     public override Task<bool> ReadAsync(CancellationToken cancellationToken) =>
-        _at + 1 < _rows.Count ? Task.FromResult(MoveWithinBatch())
+        cancellationToken.IsCancellationRequested ? Task.FromCanceled<bool>(cancellationToken)
+        : _at + 1 < _rows.Count ? Task.FromResult(MoveWithinBatch())
         : _isClosed || (_rows.Count > 0 && _texts is not null) ? ReadNextBatchAsync(cancellationToken) : Task.FromResult(MoveBehindLast());
 
     private bool MoveWithinBatch()

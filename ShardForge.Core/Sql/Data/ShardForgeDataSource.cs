@@ -13,6 +13,8 @@ public sealed class ShardForgeDataSource : DbDataSource
 
     internal SqlEngine Engine => _engine;
 
+    internal ProviderFactory Factory => field ?? Interlocked.CompareExchange(ref field, new(this), null) ?? field;
+
     internal RecentTexts Texts { get; } = new();
 
     /// <summary>Empty: the database is in this process.</summary>

@@ -51,6 +51,7 @@ public sealed class ShardForgeDbTransaction : DbTransaction
         CheckOpen();
         if (_connection.Reader is not null)
             throw new InvalidOperationException("A reader of the connection is open. Close it before the commit.");
+        cancellationToken.ThrowIfCancellationRequested();
         _hasEnded = true;
         try
         {
@@ -73,6 +74,8 @@ public sealed class ShardForgeDbTransaction : DbTransaction
     public override Task RollbackAsync(CancellationToken cancellationToken = default)
     {
         CheckOpen();
+        if (cancellationToken.IsCancellationRequested)
+            return Task.FromCanceled(cancellationToken);
         _hasEnded = true;
         return _connection.Session.RollbackAsync();
     }

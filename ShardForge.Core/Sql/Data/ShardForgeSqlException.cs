@@ -12,8 +12,12 @@ public sealed class ShardForgeSqlException : DbException
 {
     private readonly SqlException _error;
 
-    internal ShardForgeSqlException(SqlException error)
-        : base($"{error.SqlState}: {error.Message}{(error.Where is null ? "" : $" ({error.Where})")}", error) => _error = error;
+    internal ShardForgeSqlException(SqlException error, ShardForgeBatchCommand? command = null)
+        : base($"{error.SqlState}: {error.Message}{(error.Where is null ? "" : $" ({error.Where})")}", error) =>
+        (_error, DbBatchCommand) = (error, command);
+
+    /// <summary>The command of a batch that failed, or null outside a batch.</summary>
+    protected override DbBatchCommand? DbBatchCommand { get; }
 
     /// <summary>Five characters: <c>23505</c> for a duplicate key.</summary>
     public override string SqlState => _error.SqlState;

@@ -17,14 +17,16 @@ internal sealed class StatementTexts : IDisposable
     private readonly CancellationTokenRegistration _caller;
     private readonly ScriptRun[] _scripts;
     private readonly SqlSession _session;
+    private readonly ShardForgeBatchCommand[]? _batch;
     private int _current, _describedCount;
     private bool _isCancelledByCaller;
 
     /// <summary><paramref name="timeoutSeconds"/>: for each wait of the caller; 0: none. The session's own limit counts for all.</summary>
     public StatementTexts(
         ShardForgeConnection connection, ReadOnlySpan<(string Text, ShardForgeParameterCollection Parameters)> commands, int timeoutSeconds,
-        CancellationToken cancellationToken)
+        ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)
     {
+        _batch = batch;
         SqlSession session = _session = connection.Session;
         _scripts = new ScriptRun[commands.Length];
         _clock = connection.Clock;
@@ -34,24 +36,26 @@ internal sealed class StatementTexts : IDisposable
             _caller = cancellationToken.UnsafeRegister(static texts => ((StatementTexts)texts!).Cancel(), this);
         try
         {
-            for (int i = 0; i < _scripts.Length; i++)
-                _scripts[i] = Start(connection.Source.Texts, commands[i].Text, commands[i].Parameters, i == 0, i == _scripts.Length - 1);
+            for (; _current < _scripts.Length; _current++)
+            {
+                (string text, ShardForgeParameterCollection parameters) = commands[_current];
+                _scripts[_current] = Start(connection.Source.Texts, text, parameters, _current == 0, _current == _scripts.Length - 1);
+            }
+
+            _current = 0;
         }
         catch (Exception error)
         {
             _caller.Dispose();
             _clock.Stop();
-            if (error is OperationCanceledException or OutOfMemoryException)
-                throw Translate(error)!;
+            if (error is OperationCanceledException or OutOfMemoryException or SqlException)
+                throw End(error)!;
             throw;
         }
     }
 
     /// <summary>Nothing runs: results have their columns and no rows.</summary>
     public bool OnlyDescribes { get; init; }
-
-    /// <summary>Of a batch: each is told how many rows its text has changed.</summary>
-    public ShardForgeBatchCommand[]? Counted { get; set; }
 
     private ScriptRun Start(RecentTexts recent, string text, ShardForgeParameterCollection given, bool isFirst, bool isLast)
     {
@@ -92,7 +96,7 @@ internal sealed class StatementTexts : IDisposable
                     ? await DescribeNextAsync(script).ConfigureAwait(false) : await script.NextAsync().ConfigureAwait(false);
                 if (result is null)
                     continue;
-                if (result.ChangedCount >= 0 && Counted?[_current] is { } command)
+                if (result.ChangedCount >= 0 && _batch?[_current] is { } command)
                     command.ChangedCount = Math.Max(command.ChangedCount, 0) + result.ChangedCount;
                 return result;
             }
@@ -101,8 +105,7 @@ internal sealed class StatementTexts : IDisposable
         }
         catch (Exception error)
         {
-            _current = _scripts.Length;
-            if (Translate(error) is ShardForgeSqlException translated)
+            if (End(error) is ShardForgeSqlException translated)
                 ExceptionDispatchInfo.Throw(translated);
             throw;
         }
@@ -128,17 +131,19 @@ internal sealed class StatementTexts : IDisposable
     {
         if (_current < _scripts.Length)
             _scripts[_current].Fail();
-        _current = _scripts.Length;
-        return Translate(error);
+        return End(error);
     }
 
-    private ShardForgeSqlException? Translate(Exception error)
+    /// <summary>No further text runs after an error.</summary>
+    private ShardForgeSqlException? End(Exception error)
     {
+        ShardForgeBatchCommand? failed = _batch?.ElementAtOrDefault(_current);
+        _current = _scripts.Length;
         if (ErrorTranslation.Translate(error) is not { } translated)
             return null;
         if (translated.SqlState == Execution.RuntimeState.Cancelled && !_isCancelledByCaller && _cancel.IsCancellationRequested)
             translated = new SqlException(translated.SqlState, "canceling statement due to statement timeout", innerException: error);
-        return new ShardForgeSqlException(translated);
+        return new ShardForgeSqlException(translated, failed);
     }
 
     public void Dispose()
