@@ -3,6 +3,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
+using ShardForge.Common;
 using ShardForge.Storage;
 
 namespace ShardForge;
@@ -32,6 +33,10 @@ internal static class SettingConverters
             AppDomain.CurrentDomain.GetAssemblies(),
             static assembly => assembly.FullName!.StartsWith("Microsoft.Extensions.Configuration.Binder,", StringComparison.Ordinal)))
             return;
+
+        // TypeDescriptor never forgets a type, so a plug-in that registers cannot be unloaded. It does so only if it is binding.
+        if (LoadContext.IsCollectible && !IsBinding(Environment.StackTrace))
+            return;
         lock (s_gate)
         {
             if (s_isRegistered)
@@ -45,6 +50,9 @@ internal static class SettingConverters
             s_isRegistered = true;
         }
     }
+
+    private static bool IsBinding(string stack) =>
+        stack.Contains("ConfigurationBinder.", StringComparison.Ordinal) || stack.Contains("OptionsFactory`1", StringComparison.Ordinal);
 
     private static void Register([DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.All)] Type type,
         [DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.PublicConstructors)] Type converter)

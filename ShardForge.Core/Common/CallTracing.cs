@@ -11,7 +11,7 @@ internal static class CallTracing
 {
     public const string SourceName = "ShardForge", ShardTag = "shardforge.shard";
 
-    public static readonly ActivitySource Source = new(SourceName);
+    public static readonly ActivitySource Source = LoadContext.DisposeOnUnload(new ActivitySource(SourceName));
 
     /// <summary>A step of a commit in one shard; its parent is the call that it is for.</summary>
     /// <returns>Disposed when the step has ended; null: nobody listens.</returns>

@@ -34,7 +34,15 @@ internal sealed class CancellationTimer : IDisposable
     }
 
     /// <returns>False: too late; the source is cancelled, or is about to be.</returns>
-    public bool Stop() => Interlocked.Exchange(ref _running, null) is not null;
+    public bool Stop()
+    {
+        bool isInTime = Interlocked.Exchange(ref _running, null) is not null;
+
+        // A timer that stays set would keep a plug-in loaded until it fires.
+        if (LoadContext.IsCollectible)
+            Dispose();
+        return isInTime;
+    }
 
     public void Dispose()
     {

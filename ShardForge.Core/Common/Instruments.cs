@@ -31,7 +31,8 @@ internal sealed class Instruments
 
     private const string Seconds = "s", Bytes = "By", Entries = "{entry}", Replicas = "{replica}", Shards = "{shard}";
 
-    private static readonly Lazy<Instruments> s_ofProcess = new(static () => new Instruments(new Meter(MeterName)));
+    private static readonly Lazy<Instruments> s_ofProcess =
+        new(static () => new Instruments(LoadContext.DisposeOnUnload(new Meter(MeterName))));
 
     private readonly Lock _gate = new();
     private readonly Meter _meter;

@@ -1,0 +1,49 @@
+using System.Data.Common;
+using System.Reflection;
+using System.Runtime.CompilerServices;
+using System.Runtime.Loader;
+using ShardForge.Tests.Cluster;
+
+namespace ShardForge.Tests.Hosting;
+
+/// <summary>A plug-in that has used the database and disposed of it can be unloaded.</summary>
+public sealed class PluginTests
+{
+    [Test]
+    public async Task Load_context_is_collected_after_keys_and_SQL_were_used()
+    {
+        // Applications that read settings have the binder, and the library then registers its converters.
+        Assembly.Load("Microsoft.Extensions.Configuration.Binder");
+        using TempFolder folder = new();
+        WeakReference context = RunInPlugin(folder);
+
+        await TestData.UntilAsync(() =>
+        {
+            GC.Collect();
+            GC.WaitForPendingFinalizers();
+            return !context.IsAlive;
+        }, "the load context is collected");
+    }
+
+    [MethodImpl(MethodImplOptions.NoInlining)]
+    private static WeakReference RunInPlugin(string folder)
+    {
+        AssemblyLoadContext context = new("plug-in", isCollectible: true);
+        context.LoadFromAssemblyPath(typeof(ShardForgeCluster).Assembly.Location);
+        context.LoadFromAssemblyPath(typeof(PluginTests).Assembly.Location).GetType(typeof(PluginTests).FullName!)!
+            .GetMethod(nameof(UseDatabase), BindingFlags.NonPublic | BindingFlags.Static)!.Invoke(null, [folder]);
+        context.Unload();
+        return new WeakReference(context);
+    }
+
+    private static void UseDatabase(string folder) => Task.Run(async () =>
+    {
+        Assert.That(typeof(ShardForgeCluster).Assembly.IsCollectible, Is.True);
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { DataDirectory = folder, ShardCount = 2, OperationTimeout = TimeSpan.FromHours(1) });
+        await node.PutAsync("a", "b");
+        await using DbCommand command = node.Sql.CreateCommand(
+            "create table t (a int primary key, b text); insert into t values (1, 'x'); update t set b = 'y' where b ~ 'x'; table t");
+        await command.ExecuteNonQueryAsync();
+    }).GetAwaiter().GetResult();
+}
