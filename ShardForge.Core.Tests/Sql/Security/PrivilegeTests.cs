@@ -1,5 +1,8 @@
 using Npgsql;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Definitions;
 using ShardForge.Tests.Sql.Execution;
@@ -28,7 +31,8 @@ public sealed class PrivilegeTests
         GoldenCases.Check(name + ".txt",
             statement => WithoutDetail(DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult()));
 
-        static string WithoutDetail(string answer) => answer.StartsWith("ERROR", StringComparison.Ordinal) ? answer.Split('\n')[0] : answer;
+        static string WithoutDetail(string answer) =>
+            answer.StartsWith("ERROR", StringComparison.Ordinal) ? answer.Split('\n')[0] : answer;
     }
 
     [TestCase("Username=kim")]
@@ -36,8 +40,8 @@ public sealed class PrivilegeTests
     public async Task Session_follows_its_role_through_a_rename_and_gets_nothing_from_a_namesake(string login)
     {
         await using WireNode node = await WireNode.OpenAsync();
-        await node.ExecuteAsync("create role kim login; create table hers (a int); create table theirs (a int); grant select on hers to kim;"
-            + "grant create on schema public to public");
+        await node.ExecuteAsync("create role kim login; create table hers (a int); create table theirs (a int);"
+            + "grant select on hers to kim; grant create on schema public to public");
         await using NpgsqlConnection kim = await node.Cluster.ConnectAsync(login);
 
         await node.ExecuteAsync("alter role kim rename to lee; create role kim superuser");
@@ -124,6 +128,21 @@ public sealed class PrivilegeTests
 
         Assert.That(await reader.AskAsync("select count(*) from pg_roles"), Is.EqualTo(before));
         Assert.That(await reader.AskAsync("set role late; select has_table_privilege('t', 'select') and current_user = 'late'"), Is.True);
+    }
+
+    [TestCase(true)]
+    [TestCase(false)]
+    public void Membership_of_an_older_version_allows_set_role_and_inherits_as_its_member_does(bool inherits)
+    {
+        // The members table as older versions define it, without the list of grants.
+        Table released = SystemTables.Define(
+            31, "members", 2, ("role", SqlTypes.Int8), ("member", SqlTypes.Int8), ("has_admin_option", SqlTypes.Boolean));
+        StoredEntry stored = SecurityTables.Row(released, SqlValue.From(20_000L), SqlValue.From(20_001L), SqlValue.From(true));
+
+        Membership read = Membership.FromRow(SecurityTables.Members.Storage.Read(stored.Key, stored.Value), _ => inherits).Single();
+
+        Assert.That(read, Is.EqualTo(new Membership(20_000, 20_001, Role.Administrator.Oid,
+            MembershipOptions.Admin | MembershipOptions.Set | (inherits ? MembershipOptions.Inherit : MembershipOptions.None))));
     }
 
     [Test]

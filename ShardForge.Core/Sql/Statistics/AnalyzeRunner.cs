@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.SystemCatalog;
@@ -35,6 +36,9 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             long now = plan.Evaluation.StatementStart;
             TableStatistics found = await new TableSampler(table, store.ScanAsync, cancellationToken)
                 .AnalyzeAsync(new SeededRandom((ulong)table.Id)).ConfigureAwait(false);
+            EvaluationContext asOwner = plan.Evaluation.As(plan.Catalog.Security.GetOwner(CatalogObjects.OidOf(table.Id)));
+            if (describesColumns && found.Rows > 0 && Authorization.FindIndexDenial(asOwner, table, table.Indexes) is { } denial)
+                throw denial;
             found = found with { AnalyzedAt = now };
             StoredStatistics.Write(store, table, found, describesColumns ? columns : []);
             _server.Session.Engine.Statistics.Get(table).Set(found, now);

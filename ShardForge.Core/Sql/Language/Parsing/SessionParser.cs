@@ -401,7 +401,7 @@ internal sealed class SessionParser(Grammar grammar)
                 "valid" => new OptionItem(option.Position, "valid_until", ParseUntil()),
                 "in" or "role" or "admin" or "user" when isNew => ParseMembership(option),
                 "rename" when !isNew && _tokens.Accept("to") => new OptionItem(option.Position, "rename", _tokens.Name()),
-                "rename" or "set" or "reset" or "in" or "role" or "admin" or "user" =>
+                "rename" or "set" or "reset" or "add" or "drop" or "in" or "role" or "admin" or "user" =>
                     throw SqlException.NotSupported($"{option.Text.ToUpperInvariant()} of a role", option.Position),
                 _ when s_roleOptions.Contains(option.Text) => new OptionItem(option.Position, option.Text, null),
                 _ => throw new SqlException(SqlState.SyntaxError, $"unrecognized role option \"{option.Text}\"", option.Position),
