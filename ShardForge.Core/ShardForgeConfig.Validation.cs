@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text;
+using ShardForge.Common;
 using ShardForge.Storage;
 
 namespace ShardForge;
@@ -36,6 +37,10 @@ public sealed partial record ShardForgeConfig
             $"is {OperationTimeout}; it has to be above zero and at most {s_operationTimeoutMax}");
         Require(HistoryWindow >= TimeSpan.Zero && HistoryWindow <= s_historyWindowMax, nameof(HistoryWindow),
             $"is {HistoryWindow}; allowed are zero to {s_historyWindowMax}");
+        Require(DataDirectoryMode is not { } mode || FilePermissions.IsValid(mode), nameof(DataDirectoryMode),
+            $"is 0{Convert.ToString((int)DataDirectoryMode.GetValueOrDefault(), toBase: 8)} in octal; allowed are 0700 to 0777");
+        Require(ClusterSecret is null || ClusterSecret.Trim().Length > 0, nameof(ClusterSecret),
+            "is blank; give a long random text, or null for none");
         ValidateLabels();
         ValidateLimits();
         ValidateAddresses();

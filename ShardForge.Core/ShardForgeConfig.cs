@@ -1,4 +1,5 @@
 using System.Net;
+using System.Text;
 using Microsoft.Extensions.Logging;
 using ShardForge.Sql;
 using ShardForge.Storage;
@@ -35,6 +36,13 @@ public sealed partial record ShardForgeConfig
     /// </summary>
     public string? DataDirectory { get; init; }
 
+    /// <summary>
+    /// The Unix permissions of the directories that the node creates, 0700 to 0777; files get the same without the execute bits. Null, the
+    /// default, makes a new data directory private to the user (0700 and 0600), and keeps the permissions of one that exists. It has no
+    /// effect on Windows.
+    /// </summary>
+    public UnixFileMode? DataDirectoryMode { get; init; }
+
     /// <summary>The address at which this node listens for the other nodes. Null: it is the only node, and does not listen.</summary>
     public IPEndPoint? ListenEndPoint { get; init; }
 
@@ -67,6 +75,18 @@ public sealed partial record ShardForgeConfig
     /// Either all nodes of a cluster have it, or none.
     /// </summary>
     public PeerTlsOptions? PeerTls { get; init; }
+
+    /// <summary>
+    /// A long random text that all nodes share. A node talks only to peers that prove that they know it, so a stranger cannot join. The
+    /// secret itself is never sent, but nothing is encrypted: that takes <see cref="PeerTls"/>. Null, the default: no proof is asked for.
+    /// </summary>
+    public string? ClusterSecret { get; init; }
+
+    /// <summary>
+    /// Whether this node also talks to peers that do not prove its <see cref="ClusterSecret"/>. Set it while a running cluster takes on a
+    /// secret or changes it, one node after the other; it keeps nobody out meanwhile. Default false.
+    /// </summary>
+    public bool AllowPeersWithoutSecret { get; init; }
 
     /// <summary>
     /// Whether programs of the same user on this machine, such as the command <c>shardforge</c>, may administer the node by its
@@ -142,4 +162,12 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>How much memory and how many threads the storage engines of all shards on this node use together.</summary>
     public StorageResourceOptions StorageResources { get; init; } = new();
+
+    /// <summary>The settings as text, without the <see cref="ClusterSecret"/>.</summary>
+    public override string ToString()
+    {
+        StringBuilder members = new();
+        (this with { ClusterSecret = ClusterSecret is null ? null : "***" }).PrintMembers(members);
+        return $"{nameof(ShardForgeConfig)} {{ {members} }}";
+    }
 }

@@ -18,10 +18,12 @@ internal static class TestCertificates
         return request.CreateSelfSigned(s_start, s_end);
     }
 
-    public static X509Certificate2 SignedBy(X509Certificate2 authority, string name, DateTimeOffset? end = null)
+    public static X509Certificate2 SignedBy(X509Certificate2 authority, string name, DateTimeOffset? end = null, bool isAuthority = false)
     {
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         CertificateRequest request = new($"CN={name}", key, HashAlgorithmName.SHA256);
+        if (isAuthority)
+            request.CertificateExtensions.Add(X509BasicConstraintsExtension.CreateForCertificateAuthority());
         byte[] serial = SHA256.HashData(System.Text.Encoding.UTF8.GetBytes(name))[..8];
         using X509Certificate2 signed = request.Create(authority, s_start, end ?? s_end, serial);
         return signed.CopyWithPrivateKey(key);

@@ -160,8 +160,8 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         new([.. text.Take(CallerLengthMax).Select(static letter => char.IsControl(letter) || char.IsSurrogate(letter) ? '?' : letter)]);
 
     // A relative path means one thing to who types it, and another one to the node.
-    private static FolderObjectStore StoreOf(string folder) =>
-        Path.IsPathFullyQualified(folder ?? "") ? new FolderObjectStore(folder!)
+    private FolderObjectStore StoreOf(string folder) =>
+        Path.IsPathFullyQualified(folder ?? "") ? new FolderObjectStore(folder!) { DirectoryMode = host.DirectoryMode }
             : throw new ArgumentException(
                 $"'{folder}' is no full path of a folder on the machine of the node. Nothing was done.", nameof(folder));
 

@@ -95,7 +95,7 @@ internal static class DirectoryCare
         {
             Directory.Delete(target, recursive: true);
             if (existed)
-                Directory.CreateDirectory(target);
+                FilePermissions.Private.CreateDirectory(target);
             throw;
         }
 
@@ -150,7 +150,7 @@ internal static class DirectoryCare
 
     private static void CopyFiles(string source, string target, CancellationToken cancellationToken)
     {
-        Directory.CreateDirectory(target);
+        FilePermissions.Private.CreateDirectory(target);
         foreach (string file in Directory.EnumerateFiles(source))
         {
             cancellationToken.ThrowIfCancellationRequested();

@@ -7,6 +7,9 @@ namespace ShardForge.Admin;
 /// <summary>What administration needs of the node that it runs in; the layer above wires it.</summary>
 internal interface IAdminHost
 {
+    /// <summary>The permissions of backup folders that the node creates, or null for the default.</summary>
+    UnixFileMode? DirectoryMode { get; }
+
     ClusterStatus GetStatus();
 
     /// <summary>What the node knows of the cluster; null: it is no member yet.</summary>

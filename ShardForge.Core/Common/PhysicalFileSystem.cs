@@ -15,9 +15,12 @@ namespace ShardForge.Common;
 /// <c>FlushFileBuffers</c> on Windows.</remarks>
 internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 {
-    private PhysicalFileSystem() { }
+    public PhysicalFileSystem(FilePermissions permissions) => Permissions = permissions;
 
-    public static PhysicalFileSystem Instance { get; } = new();
+    /// <summary>What it creates is private to the user.</summary>
+    public static PhysicalFileSystem Instance { get; } = new(FilePermissions.Private);
+
+    public FilePermissions Permissions { get; }
 
     public IFile Open(string path, FileOpenMode mode)
     {
@@ -31,7 +34,12 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
         };
         if (SpareDescriptors.AreShort)
             throw Faults.NoDescriptors(path);
-        return new PhysicalFile(path, File.OpenHandle(path, fileMode, access, FileShare.ReadWrite | FileShare.Delete));
+
+        // Only a stream can be given the permissions of a file that it creates.
+        const FileShare Share = FileShare.ReadWrite | FileShare.Delete;
+        if (fileMode != FileMode.Open)
+            Permissions.Open(path, fileMode, Share).Dispose();
+        return new PhysicalFile(path, File.OpenHandle(path, FileMode.Open, access, Share));
     }
 
     /// <summary>
@@ -44,7 +52,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 
     public bool DirectoryExists(string path) => Directory.Exists(path);
 
-    public void CreateDirectory(string path) => Directory.CreateDirectory(path);
+    public void CreateDirectory(string path) => Permissions.CreateDirectory(path);
 
     public IReadOnlyList<string> ListFiles(string path) => Directory.Exists(path) ? Directory.GetFiles(path) : [];
 
@@ -108,7 +116,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
     {
         try
         {
-            return new FileStream(path, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0, FileOptions.None);
+            return Permissions.Open(path, FileMode.OpenOrCreate, FileShare.None);
         }
         catch (IOException error) when (DiskErrors.IsInUse(error))
         {

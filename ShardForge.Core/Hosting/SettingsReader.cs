@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Numerics;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
+using ShardForge.Common;
 using ShardForge.Sql;
 using ShardForge.Storage;
 
@@ -80,7 +81,17 @@ internal static class SettingsReader
             options with { ConnectionsMax = value.Number<int>() },
         [nameof(PostgresListenerOptions.LoginTimeout)] = static (options, value) => options with { LoginTimeout = value.Time() },
         [nameof(PostgresListenerOptions.StopTimeout)] = static (options, value) => options with { StopTimeout = value.Time() },
-        [nameof(PostgresListenerOptions.ServerCertificate)] = static (_, value) => throw value.OnlyInCode(),
+        [nameof(PostgresListenerOptions.SuperuserReservedConnections)] = static (options, value) =>
+            options with { SuperuserReservedConnections = value.Number<int>() },
+        [nameof(PostgresListenerOptions.RequireTls)] = static (options, value) => options with { RequireTls = value.Flag() },
+        [nameof(PostgresListenerOptions.CertificateFile)] = static (options, value) =>
+            options with { CertificateFile = value.IsNull ? null : value.Text() },
+        [nameof(PostgresListenerOptions.KeyFile)] = static (options, value) =>
+            options with { KeyFile = value.IsNull ? null : value.Text() },
+        [nameof(PostgresListenerOptions.ServerCertificate)] = static (_, value) =>
+            throw value.OnlyInCode(nameof(PostgresListenerOptions.CertificateFile)),
+        [nameof(PostgresListenerOptions.ServerCertificateChain)] = static (_, value) =>
+            throw value.OnlyInCode(nameof(PostgresListenerOptions.CertificateFile)),
     };
 
     // Last: it names the others.
@@ -90,6 +101,12 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.NodeId)] = static (config, value) => config with { NodeId = value.Text() },
         [nameof(ShardForgeConfig.DataDirectory)] = static (config, value) =>
             config with { DataDirectory = value.IsNull ? null : value.Text() },
+        [nameof(ShardForgeConfig.DataDirectoryMode)] = static (config, value) =>
+            config with { DataDirectoryMode = value.IsNull ? null : value.Parse(FilePermissions.Parse) },
+        [nameof(ShardForgeConfig.ClusterSecret)] = static (config, value) =>
+            config with { ClusterSecret = value.IsNull ? null : value.Text() },
+        [nameof(ShardForgeConfig.AllowPeersWithoutSecret)] = static (config, value) =>
+            config with { AllowPeersWithoutSecret = value.Flag() },
         [nameof(ShardForgeConfig.ListenEndPoint)] = static (config, value) =>
             config with { ListenEndPoint = value.IsNull ? null : value.Parse(AddressSetting.ParseIP) },
         [nameof(ShardForgeConfig.Labels)] = static (config, value) => config with

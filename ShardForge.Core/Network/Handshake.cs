@@ -12,6 +12,8 @@ internal static class Handshake
     private static readonly TimeSpan s_refusalTimeout = TimeSpan.FromMilliseconds(250);
 
     private const int DrainBytesMax = 64 * 1024;
+    private const string NoSecret = "One of the two nodes has a ClusterSecret, and the other has none.";
+    private const string OtherSecret = "The two nodes have different values of ClusterSecret.";
 
     /// <summary>The dialling side.</summary>
     /// <exception cref="PeerRefusedException">One side does not want the other; the other side has been told.</exception>
@@ -42,8 +44,7 @@ internal static class Handshake
     public static async ValueTask<HandshakeOutcome> AcceptAsync(
         ITransportConnection connection, HandshakeSide local, CancellationToken cancellationToken)
     {
-        HandshakeMessage hello = await ReadAsync(connection, local, HandshakeKind.Hello, nodeId: null,
-            cancellationToken).ConfigureAwait(false);
+        HandshakeMessage hello = await ReadFirstHelloAsync(connection, local, cancellationToken).ConfigureAwait(false);
         HandshakeHello remote = hello.Hello!;
         if (remote.Purpose is < HandshakePurpose.Link or > HandshakePurpose.Admin)
         {
@@ -67,6 +68,67 @@ internal static class Handshake
         await ReadAsync(connection, local, HandshakeKind.Accepted, remote.NodeId, cancellationToken).ConfigureAwait(false);
         return Agree(local, remote, hello, hello.Parameters.Nonce, local.Nonce, LinkDirection.Incoming);
     }
+
+    /// <summary>The dialler's part of the exchange of <see cref="ClusterSecret"/>. It comes before <see cref="DialAsync"/>.</summary>
+    public static async ValueTask ProveAsync(ITransportConnection connection, HandshakeSide local, CancellationToken cancellationToken)
+    {
+        byte[] own = ClusterSecret.CreateChallenge();
+        byte[] challenges = [.. own, .. await ExchangeAsync(connection, local, HandshakeKind.Challenge, own, HandshakeKind.Challenge,
+            cancellationToken).ConfigureAwait(false)];
+        byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Proof, local.Secret!.Prove(LinkDirection.Outgoing, challenges),
+            HandshakeKind.Proof, cancellationToken).ConfigureAwait(false);
+        if (!local.Secret.IsProof(proof, LinkDirection.Incoming, challenges))
+            throw await DistrustAsync(connection, local, OtherSecret, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Reads the dialler's hello, after its proof of the secret where one is due.</summary>
+    private static async ValueTask<HandshakeMessage> ReadFirstHelloAsync(
+        ITransportConnection connection, HandshakeSide local, CancellationToken cancellationToken)
+    {
+        HandshakeMessage first = await ReadUnprovenAsync(connection, local, HandshakeKind.None, cancellationToken).ConfigureAwait(false);
+
+        // An administrator is let in by a certificate.
+        if (first.Hello is { } hello && (local.Secret is null or { IsOptional: true } || hello.Purpose == HandshakePurpose.Admin))
+            return first;
+        if (first.Hello is not null || local.Secret is not { } secret)
+            throw await DistrustAsync(connection, local, NoSecret, cancellationToken).ConfigureAwait(false);
+        byte[] own = ClusterSecret.CreateChallenge(), challenges = [.. first.Token!, .. own];
+        byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Challenge, own, HandshakeKind.Proof, cancellationToken)
+            .ConfigureAwait(false);
+        if (!secret.IsProof(proof, LinkDirection.Outgoing, challenges))
+            throw await DistrustAsync(connection, local, OtherSecret, cancellationToken).ConfigureAwait(false);
+        byte[] answer = secret.Prove(LinkDirection.Incoming, challenges);
+        HandshakeFormat.WriteToken(connection.Output, local.Protocol, HandshakeKind.Proof, answer);
+        await FlushAsync(connection, cancellationToken).ConfigureAwait(false);
+        return await ReadAsync(connection, local, HandshakeKind.Hello, nodeId: null, cancellationToken).ConfigureAwait(false);
+    }
+
+    private static async ValueTask<byte[]> ExchangeAsync(ITransportConnection connection, HandshakeSide local, HandshakeKind sent,
+        byte[] token, HandshakeKind expected, CancellationToken cancellationToken)
+    {
+        HandshakeFormat.WriteToken(connection.Output, local.Protocol, sent, token);
+        await FlushAsync(connection, cancellationToken).ConfigureAwait(false);
+        return (await ReadUnprovenAsync(connection, local, expected, cancellationToken).ConfigureAwait(false)).Token!;
+    }
+
+    /// <summary>A peer that has not proved the secret is not believed when it says, for one, that this node was removed.</summary>
+    private static async ValueTask<HandshakeMessage> ReadUnprovenAsync(
+        ITransportConnection connection, HandshakeSide local, HandshakeKind expected, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await ReadAsync(connection, local, expected, nodeId: null, cancellationToken).ConfigureAwait(false);
+        }
+        catch (PeerRefusedException error)
+            when (local.Secret is not null && error is { RefusedBy: RefusedBy.Peer, Code: not RefusalCode.NotTrusted })
+        {
+            throw new PeerRefusedException(RefusalCode.NotTrusted, RefusedBy.Peer, NoSecret, $"{NoSecret} {error.Message}", nodeId: null);
+        }
+    }
+
+    private static ValueTask<PeerRefusedException> DistrustAsync(
+        ITransportConnection connection, HandshakeSide local, string text, CancellationToken cancellationToken) =>
+        RefuseAsync(connection, local, nodeId: null, RefusalCode.NotTrusted, text, cancellationToken);
 
     private static HandshakeOutcome Agree(
         HandshakeSide local, HandshakeHello remote, in HandshakeMessage hello, ulong dialledNonce, ulong acceptedNonce,
@@ -144,6 +206,10 @@ internal static class Handshake
         {
             if (!HandshakeFormat.TryRead(ref buffer, local.Protocol, out message))
                 return false;
+
+            // None stands for the first message of a connection, which is a hello or a challenge.
+            if (expected == HandshakeKind.None)
+                expected = message.Kind == HandshakeKind.Challenge ? HandshakeKind.Challenge : HandshakeKind.Hello;
             if (message.Kind != expected && message.Kind != HandshakeKind.Refused)
                 error = new PeerProtocolException(RefusalCode.NotAPeer, $"{message.Kind} came where {expected} was due.");
         }
@@ -197,7 +263,10 @@ internal static class Handshake
 }
 
 /// <summary>What a node brings to one handshake.</summary>
-internal sealed record HandshakeSide(HandshakeHello Hello, ProtocolRange Protocol, int FrameBytesMax, ulong Nonce, IHandshakePolicy Policy);
+internal sealed record HandshakeSide(HandshakeHello Hello, ProtocolRange Protocol, int FrameBytesMax, ulong Nonce, IHandshakePolicy Policy)
+{
+    public ClusterSecret? Secret { get; init; }
+}
 
 /// <summary>What both sides know after a handshake.</summary>
 internal sealed record HandshakeOutcome(HandshakeHello Remote, byte Version, uint SendSeed, uint ReceiveSeed, int RemoteFrameBytesMax);

@@ -11,12 +11,13 @@ namespace ShardForge.Network;
 /// message  | length 4 | crc 4 | magic 4 "SFPL" | kind 1 | lowest 2 | highest 2 | rest |                  all numbers little-endian
 ///   length     bytes after the crc; at most 2,040, so that a stranger costs no more
 ///   crc        CRC-32C of length and all after the crc
-///   kind       1 hello, 2 accepted, 3 refused
+///   kind       1 hello, 2 accepted, 3 refused, 4 challenge, 5 proof
 ///   lowest, highest   protocol versions that the sender speaks
 ///   rest       as the sender's lowest version lays it out; all of version 2:
 /// hello    | purpose 1 | role 1 | nonce 8 | largest frame 4 | feature level 4 | cluster id 16 | instance id 16 | open counter 8 | run 8 |
 ///          | log end 8 | log end when the run began 8 | expected node id | node id | cluster name | advertised address |
 /// accepted | nothing |
+/// challenge, proof | token 32 |         before the hellos, from a dialler that has a secret: see ClusterSecret
 /// refused  | code 2 | length 2 | text |
 ///   ids, names  length 1, UTF-8; expected node id: whom the sender dials, empty if it does not know
 ///
@@ -63,6 +64,13 @@ internal static class HandshakeFormat
     {
         Span<byte> body = stackalloc byte[FixedBytes];
         WriteFixed(body, HandshakeKind.Accepted, protocol);
+        WriteMessage(output, body);
+    }
+
+    public static void WriteToken(IBufferWriter<byte> output, ProtocolRange protocol, HandshakeKind kind, ReadOnlySpan<byte> token)
+    {
+        Span<byte> body = stackalloc byte[FixedBytes + ClusterSecret.TokenBytes];
+        token.CopyTo(body[WriteFixed(body, kind, protocol)..]);
         WriteMessage(output, body);
     }
 
@@ -131,6 +139,8 @@ internal static class HandshakeFormat
         {
             HandshakeKind.Accepted when rest.IsEmpty => new HandshakeMessage(kind, remote, default, null, RefusalCode.None, ""),
             HandshakeKind.Hello => ParseHello(rest, remote),
+            HandshakeKind.Challenge or HandshakeKind.Proof when rest.Length == ClusterSecret.TokenBytes =>
+                new HandshakeMessage(kind, remote, default, null, RefusalCode.None, "", rest.ToArray()),
             _ => throw Not($"message kind {(byte)kind} of {rest.Length} bytes"),
         };
     }
@@ -225,11 +235,14 @@ internal enum HandshakeKind : byte
     Hello = 1,
     Accepted = 2,
     Refused = 3,
+    Challenge = 4,
+    Proof = 5,
 }
 
 /// <summary>The part of a hello that belongs to the connection.</summary>
 internal readonly record struct HelloParameters(ulong Nonce, int FrameBytesMax, string ExpectedNodeId);
 
-/// <summary>One message of a handshake; the hello's parts, or the refusal's.</summary>
+/// <summary>One message of a handshake; the hello's parts, the refusal's, or the token of a challenge or proof.</summary>
 internal readonly record struct HandshakeMessage(
-    HandshakeKind Kind, ProtocolRange Protocol, HelloParameters Parameters, HandshakeHello? Hello, RefusalCode Code, string Text);
+    HandshakeKind Kind, ProtocolRange Protocol, HelloParameters Parameters, HandshakeHello? Hello, RefusalCode Code, string Text,
+    byte[]? Token = null);

@@ -10,7 +10,8 @@ internal static partial class NetworkLog
 
     [LoggerMessage(
         2001, LogLevel.Warning,
-        "{Node}: the listener on {EndPoint} is reachable beyond this machine, and peer links are neither encrypted nor authenticated")]
+        "{Node}: the listener on {EndPoint} is reachable beyond this machine, and peer links are neither encrypted nor authenticated. "
+            + "Anybody who reaches it can join the cluster: set PeerTls, or a ClusterSecret without AllowPeersWithoutSecret")]
     public static partial void ListeningBeyondLoopback(ILogger logger, string node, string endPoint);
 
     [LoggerMessage(2002, LogLevel.Information, "{Node}: link to {Peer} at {EndPoint} is open")]

@@ -14,8 +14,12 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     /// <exception cref="PeerRefusedException">One side does not want the other.</exception>
     /// <exception cref="IOException">Nobody there, or not in time.</exception>
     /// <exception cref="OperationCanceledException">By the token, or the network is stopping.</exception>
-    public async ValueTask<ShakenConnection> DialAsync(
-        EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken)
+    public ValueTask<ShakenConnection> DialAsync(
+        EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken) =>
+        ConnectAsync(endPoint, expectedNodeId, purpose, provesSecret: options.Secret is not null, cancellationToken);
+
+    private async ValueTask<ShakenConnection> ConnectAsync(
+        EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, bool provesSecret, CancellationToken cancellationToken)
     {
         using CancellationTokenSource time = new(options.ConnectTimeout, options.TimeProvider);
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(time.Token, stopping, cancellationToken);
@@ -26,9 +30,17 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             time.CancelAfter(options.ConnectTimeout);
             connection = await SecureAsync(connection, LinkDirection.Outgoing, limit.Token).ConfigureAwait(false);
             HandshakeSide local = Side(options.LocalHello() with { Purpose = purpose });
+            if (provesSecret)
+                await Handshake.ProveAsync(connection, local, limit.Token).ConfigureAwait(false);
             HandshakeOutcome outcome = await Handshake.DialAsync(connection, local, expectedNodeId, limit.Token).ConfigureAwait(false);
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, endPoint, isDialled: true);
             return new ShakenConnection(connection, outcome with { Remote = remote });
+        }
+        catch (PeerRefusedException error) when (provesSecret && options.Secret!.IsOptional && error.Code == RefusalCode.NotTrusted)
+        {
+            // The peer has no secret yet, or another one.
+            await EndAsync(connection).ConfigureAwait(false);
+            return await ConnectAsync(endPoint, expectedNodeId, purpose, provesSecret: false, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception error)
         {
@@ -88,7 +100,7 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             cancellationToken) ?? ValueTask.FromResult(connection);
 
     private HandshakeSide Side(HandshakeHello hello) =>
-        new(hello, options.Protocol, options.FrameBytesMax, NextNonce(hello), options.Policy);
+        new(hello, options.Protocol, options.FrameBytesMax, NextNonce(hello), options.Policy) { Secret = options.Secret };
 
     private ulong NextNonce(HandshakeHello hello)
     {

@@ -71,7 +71,8 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         if (_listener is null)
             return;
         NetworkLog.Listening(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
-        if (Options.Security is null && _listener.EndPoint is IPEndPoint address && !IPAddress.IsLoopback(address.Address))
+        if (Options is { Security: null, Secret: null or { IsOptional: true } }
+            && _listener.EndPoint is IPEndPoint address && !IPAddress.IsLoopback(address.Address))
             NetworkLog.ListeningBeyondLoopback(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
         _accepting = AcceptAsync(_listener);
     }

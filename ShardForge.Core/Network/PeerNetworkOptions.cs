@@ -20,6 +20,8 @@ internal sealed record PeerNetworkOptions
 
     public IConnectionSecurity? Security { get; init; }
 
+    public ClusterSecret? Secret { get; init; }
+
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
     /// <summary>Seed of the jitter of reconnects and of the connections' nonces.</summary>

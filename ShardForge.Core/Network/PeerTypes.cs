@@ -149,7 +149,7 @@ internal enum RefusalCode : ushort
     /// <summary>The node was taken out of the cluster.</summary>
     NodeRemoved = 11,
 
-    /// <summary>TLS does not come about, or the certificate of one side is not trusted by the other.</summary>
+    /// <summary>TLS does not come about, a certificate is not trusted, or the two do not share a secret.</summary>
     NotTrusted = 12,
 
     /// <summary>A frame's checksum or structure is wrong.</summary>

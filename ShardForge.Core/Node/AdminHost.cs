@@ -31,6 +31,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     public ClusterStatus GetStatus() => node.GetStatus();
 
+    public UnixFileMode? DirectoryMode => node.Config.DataDirectoryMode;
+
     public bool IsReachable(string nodeId) =>
         string.Equals(nodeId, node.Config.NodeId, StringComparison.Ordinal) || node.Network.IsConnected(nodeId);
 

@@ -27,9 +27,10 @@ internal sealed class DataLocation
     /// <exception cref="CorruptionException">It is damaged. Nothing was changed.</exception>
     public static DataLocation Inspect(ShardForgeConfig config, NodeEnvironment environment)
     {
-        IFileSystem files = environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
-            : PhysicalFileSystem.Instance);
         string path = FullPath(config);
+        IFileSystem files = environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
+            : new PhysicalFileSystem(
+                config.DataDirectoryMode is { } mode ? new(mode) : FilePermissions.Like(System.IO.Path.Combine(path, "LOCK"))));
         if (files.FileExists(path))
             throw Refused($"{path} is a file", null);
 

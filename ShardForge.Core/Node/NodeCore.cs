@@ -106,6 +106,7 @@ internal sealed class NodeCore
         {
             ListenEndPoint = Config.ListenEndPoint,
             Security = Config.PeerTls is { } tls ? new TlsConnectionSecurity(tls, Config.TimeProvider) : null,
+            Secret = Config.ClusterSecret is { } secret ? new ClusterSecret(secret, Config.AllowPeersWithoutSecret) : null,
             Seed = Random.NextSeed(),
             Logger = Loggers.CreateLogger("ShardForge.Network"),
             Instruments = Instruments,

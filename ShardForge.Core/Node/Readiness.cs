@@ -122,10 +122,12 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
             refusal = found;
         }
 
-        if (refusal is not null)
-            throw new ConfigurationException(
-                nameof(ShardForgeConfig.PeerTls), $"Node {core.NodeId} and the other nodes do not trust each other. {refusal.Message}",
-                refusal);
+        if (refusal is null)
+            return;
+        const string Secret = nameof(ShardForgeConfig.ClusterSecret);
+        throw new ConfigurationException(
+            refusal.Text.Contains(Secret, StringComparison.Ordinal) ? Secret : nameof(ShardForgeConfig.PeerTls),
+            $"Node {core.NodeId} and the other nodes do not trust each other. {refusal.Message}", refusal);
     }
 
     /// <summary>Where the other nodes are, as the cluster knows it; for a node that is no member yet, as its settings say.</summary>
@@ -153,6 +155,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
                 Volatile.Write(ref _oracleMissedAt, Stopwatch.GetTimestamp());
                 deadline.ThrowIfCallerCancelled(error);
                 core.ThrowIfDisposed();
+                ThrowIfNotTrusted();
                 ThrowIfFaulted(ShardId.Metadata, new ShardUnavailableException("the oracle does not answer."));
             }
         }

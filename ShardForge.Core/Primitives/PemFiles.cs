@@ -11,19 +11,26 @@ internal sealed class PemFiles(string certificatePath, string? keyPath)
     private readonly Lock _gate = new();
     private (DateTime Certificate, DateTime Key) _readAt;
     private X509Certificate2? _certificate;
+    private X509Certificate2Collection _chain = [];
 
     /// <summary>The certificate with its key. While a renewal has written only one of two files: the one before.</summary>
-    public X509Certificate2 Read()
+    public X509Certificate2 Read() => ReadWithChain().Certificate;
+
+    /// <summary>The same with the certificates that follow it in its file, which are those of its issuers.</summary>
+    public (X509Certificate2 Certificate, X509Certificate2Collection Chain) ReadWithChain()
     {
         lock (_gate)
         {
             (DateTime, DateTime) changedAt =
                 (File.GetLastWriteTimeUtc(certificatePath), File.GetLastWriteTimeUtc(keyPath ?? certificatePath));
             if (_certificate is not null && changedAt == _readAt)
-                return _certificate;
+                return (_certificate, _chain);
             try
             {
+                X509Certificate2Collection all = [];
+                all.ImportFromPemFile(certificatePath);
                 _certificate = Load();
+                _chain = [.. all.Skip(1)];
                 _readAt = changedAt;
             }
             catch (Exception error)
@@ -33,7 +40,7 @@ internal sealed class PemFiles(string certificatePath, string? keyPath)
                 // The next connection tries again.
             }
 
-            return _certificate!;
+            return (_certificate!, _chain);
         }
     }
 

@@ -23,13 +23,26 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
     internal FolderObjectStore(string directory, IFileSystem files)
         : this(directory) => _files = files;
 
+    /// <summary>The Unix permissions of the directories that the store creates; files get the same without the execute bits.</summary>
+    /// <remarks>Null, the default, makes a new store private to the user (0700 and 0600), and keeps the permissions of a store that
+    /// exists. It has no effect on Windows.</remarks>
+    /// <exception cref="ArgumentOutOfRangeException">The owner would lack a permission, or a special bit is set.</exception>
+    public UnixFileMode? DirectoryMode
+    {
+        get;
+        init => field = value is not { } mode || FilePermissions.IsValid(mode) ? value
+            : throw new ArgumentOutOfRangeException(nameof(value), value, "The mode must be between 0700 and 0777.");
+    }
+
     /// <inheritdoc/>
     public async Task PutAsync(string name, Stream content, bool onlyIfAbsent = false, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(content);
         string path = PathOf(name), incoming = Path.Combine(_root, Incoming);
-        DurableDirectory.Create(_files, incoming);
-        DurableDirectory.Create(_files, Path.GetDirectoryName(path)!);
+        IFileSystem creating = _files is not PhysicalFileSystem ? _files
+            : new PhysicalFileSystem(DirectoryMode is { } mode ? new(mode) : FilePermissions.Like(incoming));
+        DurableDirectory.Create(creating, incoming);
+        DurableDirectory.Create(creating, Path.GetDirectoryName(path)!);
         string written = Path.Combine(incoming, Guid.NewGuid().ToString("N"));
         try
         {
@@ -37,7 +50,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
             StorageThreads threads = new();
             await using (threads.ConfigureAwait(false))
             {
-                await WriteAsync(written, content, threads, cancellationToken).ConfigureAwait(false);
+                await WriteAsync(creating, written, content, threads, cancellationToken).ConfigureAwait(false);
                 RemoveLeftOvers(incoming, written);
                 await threads.RunAsync("backup", () => Publish(written, path, onlyIfAbsent ? name : null))
                     .ConfigureAwait(false);
@@ -103,9 +116,10 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
     }
 
     // In small steps to the disk: a large one would hold up every flush of a database on the same disk.
-    private async Task WriteAsync(string path, Stream content, StorageThreads threads, CancellationToken cancellationToken)
+    private static async Task WriteAsync(
+        IFileSystem files, string path, Stream content, StorageThreads threads, CancellationToken cancellationToken)
     {
-        using IFile file = _files.Open(path, FileOpenMode.CreateNew);
+        using IFile file = files.Open(path, FileOpenMode.CreateNew);
         byte[] buffer = new byte[BufferBytes];
         long offset = 0, flushed = 0;
         while (true)

@@ -143,6 +143,10 @@ internal sealed class DataDirectory : IAsyncDisposable
         try
         {
             DurableDirectory.Create(files, path);
+
+            // An empty directory that was made for the node is a new one too. One that holds other things is not the node's to close.
+            if (files is PhysicalFileSystem physical && files.ListFiles(path).Count + files.ListDirectories(path).Count == 0)
+                physical.Permissions.Apply(path);
             return files.TryLock(System.IO.Path.Combine(path, "LOCK"))
                 ?? throw new ConfigurationException(
                     "DataDirectory", $"{path} is in use: another node, of this process or another one, holds its LOCK.");

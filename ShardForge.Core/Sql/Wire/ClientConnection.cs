@@ -94,9 +94,17 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
     {
         using CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider);
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, Closing);
-        if (await ClientHandshake.RunAsync(channel, context.Options, context.Cancels, either.Token).ConfigureAwait(false)
+        if (await ClientHandshake.RunAsync(channel, context.Certificates, context.Cancels, either.Token).ConfigureAwait(false)
             is not { } request)
             return null;
+        if (context.Options.RequireTls && channel is { Certificate: null, IsUnixSocket: false })
+        {
+            throw new SqlException(WireState.InvalidAuthorization, "this server accepts only connections with TLS")
+            {
+                Hint = "Connect with sslmode=require or stronger.",
+            };
+        }
+
         if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
             throw new SqlException(Execution.RuntimeState.CannotConnectNow, "the database system is starting up");
         return (request, await context.Login.AdmitAsync(request, channel, either.Token).ConfigureAwait(false));
@@ -111,7 +119,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         foreach ((string name, string value) in request.Settings)
             await SettingAccess.SetAsync(session, name, [value], isLocal: false, Closing).ConfigureAwait(false);
         session.Settings.UseAsDefaults();
-        if (!context.TryEnter())
+        if (!context.TryEnter(role.IsSuperuser))
             throw new SqlException(WireState.TooManyConnections, "sorry, too many clients already");
         clients.Add(session.Client);
         try
@@ -126,7 +134,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         finally
         {
             clients.Remove(session.Client);
-            context.Leave();
+            context.Leave(role.IsSuperuser);
         }
     }
 

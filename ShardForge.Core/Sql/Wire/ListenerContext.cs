@@ -11,8 +11,9 @@ internal sealed partial class ListenerContext(
     // A node that is alone is ready in less.
     private static readonly TimeSpan s_readyLimit = TimeSpan.FromSeconds(1);
 
+    private readonly Lock _gate = new();
     private volatile bool _isReady;
-    private int _count;
+    private int _count, _superuserCount;
 
     public PostgresListenerOptions Options { get; } = options;
 
@@ -21,6 +22,8 @@ internal sealed partial class ListenerContext(
     public TimeProvider TimeProvider { get; } = engine.Client.Context.TimeProvider;
 
     public CancelRequests Cancels { get; } = new(engine.Clients, engine.Client.Context.TimeProvider);
+
+    public ServerCertificates Certificates { get; } = new(options);
 
     public ClientLogin Login { get; } = new(options, engine);
 
@@ -45,15 +48,23 @@ internal sealed partial class ListenerContext(
     }
 
     /// <returns>False: there are too many clients.</returns>
-    public bool TryEnter()
+    public bool TryEnter(bool isSuperuser)
     {
-        if (Interlocked.Increment(ref _count) <= Options.ConnectionsMax)
+        lock (_gate)
+        {
+            bool isReserved = isSuperuser && _superuserCount < Math.Min(Options.SuperuserReservedConnections, Options.ConnectionsMax);
+            if (_count >= Options.ConnectionsMax && !isReserved)
+                return false;
+            (_count, _superuserCount) = (_count + 1, _superuserCount + (isSuperuser ? 1 : 0));
             return true;
-        Leave();
-        return false;
+        }
     }
 
-    public void Leave() => Interlocked.Decrement(ref _count);
+    public void Leave(bool isSuperuser)
+    {
+        lock (_gate)
+            (_count, _superuserCount) = (_count - 1, _superuserCount - (isSuperuser ? 1 : 0));
+    }
 
     public void ReportFault(Exception error) => LogFault(logger, error);
 

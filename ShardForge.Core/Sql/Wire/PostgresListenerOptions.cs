@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 
 namespace ShardForge.Sql;
@@ -28,12 +29,31 @@ public sealed record PostgresListenerOptions
     /// false.</summary>
     public bool TrustLocal { get; init; }
 
-    /// <summary>The certificate for TLS, with its private key. Asked for at each connection, so it can be renewed while the node runs. Null:
-    /// connections are open, and the listener must stay on this machine.</summary>
+    /// <summary>The certificate for TLS, with its private key. Asked for at each connection, so it can be renewed while the node runs. With
+    /// neither this nor <see cref="CertificateFile"/>, connections are not encrypted and the listener must stay on this machine.</summary>
     public Func<X509Certificate2>? ServerCertificate { get; init; }
+
+    /// <summary>The intermediate certificates that are sent with <see cref="ServerCertificate"/>, so that clients need to know only the
+    /// root. Asked for at each connection. Null: those that the machine knows.</summary>
+    public Func<X509Certificate2Collection>? ServerCertificateChain { get; init; }
+
+    /// <summary>Instead of <see cref="ServerCertificate"/>: a PEM file with the certificate, followed by the intermediate certificates. It
+    /// is read again when it has changed, so a renewal needs no restart.</summary>
+    public string? CertificateFile { get; init; }
+
+    /// <summary>The PEM file with the private key of <see cref="CertificateFile"/>. Null: the key is in that file.</summary>
+    public string? KeyFile { get; init; }
+
+    /// <summary>Whether a TCP client without TLS is refused with 28000, before it is asked for a password. That includes clients on this
+    /// machine, except those on the Unix socket. Default false.</summary>
+    public bool RequireTls { get; init; }
 
     /// <summary>Clients that are connected at the same time; one more is refused with 53300. Default 1,000.</summary>
     public int ConnectionsMax { get; init; } = 1_000;
+
+    /// <summary>How many superusers can be connected although other roles have used up <see cref="ConnectionsMax"/>, so that an
+    /// administrator can still get in. 0 to 1,000, and never more than <see cref="ConnectionsMax"/> in effect. Default 3.</summary>
+    public int SuperuserReservedConnections { get; init; } = 3;
 
     /// <summary>How long a client may take from the connection to the end of its login. Default 1 minute.</summary>
     public TimeSpan LoginTimeout { get; init; } = TimeSpan.FromMinutes(1);
@@ -55,15 +75,38 @@ public sealed record PostgresListenerOptions
         Require(StopTimeout >= TimeSpan.Zero && StopTimeout <= TimeSpan.FromHours(1), nameof(StopTimeout),
             $"is {StopTimeout}; it has to be between zero and an hour");
         Require(AdministratorPassword is null or { Length: > 0 }, nameof(AdministratorPassword), "is empty; leave it null for none");
-        Require(ServerCertificate is not null || IPAddress.IsLoopback(EndPoint!.Address), nameof(ServerCertificate),
+        Require(SuperuserReservedConnections is >= 0 and <= 1_000, nameof(SuperuserReservedConnections),
+            $"is {SuperuserReservedConnections}; allowed are 0 to 1,000");
+        ValidateCertificate();
+        Require(HasCertificate || IPAddress.IsLoopback(EndPoint!.Address), nameof(ServerCertificate),
             $"is null, and clients of other machines could connect to {EndPoint}: their passwords and data would travel openly. Give a "
-                + "certificate, or a loopback address");
+                + $"certificate (in a settings file: {nameof(CertificateFile)}), or a loopback address");
         if (UnixSocketDirectory is null)
             return;
         Require(Socket.OSSupportsUnixDomainSockets, nameof(UnixSocketDirectory), "is given, and this system has no Unix sockets");
         Require(Directory.Exists(UnixSocketDirectory), nameof(UnixSocketDirectory), $"{UnixSocketDirectory} does not exist");
         Require(System.Text.Encoding.UTF8.GetByteCount(FindUnixPath(65_535)!) <= UnixPathBytesMax, nameof(UnixSocketDirectory),
             $"{UnixSocketDirectory} is too long for the path of a socket, which has {UnixPathBytesMax} bytes at most");
+    }
+
+    private bool HasCertificate => ServerCertificate is not null || CertificateFile is not null;
+
+    private void ValidateCertificate()
+    {
+        Require(ServerCertificate is null || CertificateFile is null, nameof(CertificateFile), "is set beside ServerCertificate; set one");
+        Require(KeyFile is null || CertificateFile is not null, nameof(KeyFile), "is set without a CertificateFile");
+        Require(ServerCertificateChain is null || ServerCertificate is not null, nameof(ServerCertificateChain),
+            "is set without a ServerCertificate");
+        Require(!RequireTls || HasCertificate, nameof(RequireTls), "is set without a CertificateFile or a ServerCertificate");
+        try
+        {
+            if (CertificateFile is not null)
+                new PemFiles(CertificateFile, KeyFile).Read().Dispose();
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException or ArgumentException or CryptographicException)
+        {
+            Require(false, nameof(CertificateFile), $"{CertificateFile} gives no certificate with its key: {error.Message.TrimEnd('.')}");
+        }
     }
 
     private static void Require(bool holds, string setting, string what)

@@ -46,6 +46,8 @@ internal static class SqliteDatabase
                 """);
         }
 
+        // SQLite gives its write-ahead and shared-memory files the permissions of the database.
+        FilePermissions.Like(directory).Apply(temporary);
         PhysicalFileSystem.Instance.Rename(temporary, path);
         PhysicalFileSystem.Instance.FlushDirectory(directory);
     }

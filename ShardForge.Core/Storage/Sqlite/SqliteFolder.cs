@@ -95,6 +95,7 @@ internal sealed class SqliteFolder : IDisposable
             return;
         }
 
+        FilePermissions.Like(directory).Apply(copy);
         using (IFile file = _files.Open(copy, FileOpenMode.ReadWrite))
             file.Flush();
         _files.Rename(copy, path);

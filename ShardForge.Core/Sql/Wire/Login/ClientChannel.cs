@@ -37,6 +37,8 @@ internal sealed class ClientChannel : IDisposable
     /// <summary>The client is on this machine.</summary>
     public bool IsLocal { get; }
 
+    public bool IsUnixSocket => _socket.AddressFamily == AddressFamily.Unix;
+
     /// <summary>With which the channel is encrypted; null: it is open.</summary>
     public X509Certificate2? Certificate { get; private set; }
 
@@ -50,13 +52,13 @@ internal sealed class ClientChannel : IDisposable
 
     /// <summary>From now on everything is encrypted. <paramref name="isDirect"/>: the client has not asked before, so it has to name the
     /// protocol.</summary>
-    public async Task EncryptAsync(X509Certificate2 certificate, bool isDirect, CancellationToken cancellationToken)
+    public async Task EncryptAsync(SslStreamCertificateContext certificate, bool isDirect, CancellationToken cancellationToken)
     {
         SslStream encrypted = new(_stream);
         _stream = encrypted;
         SslServerAuthenticationOptions options = new()
         {
-            ServerCertificate = certificate,
+            ServerCertificateContext = certificate,
             EnabledSslProtocols = SslProtocols.None,
             ApplicationProtocols = [s_protocol],
         };
@@ -65,7 +67,7 @@ internal sealed class ClientChannel : IDisposable
             throw new AuthenticationException("The client did not name the protocol postgresql.");
         Reader.Dispose();
         Writer.Dispose();
-        Certificate = certificate;
+        Certificate = certificate.TargetCertificate;
         Reader = new MessageReader(encrypted);
         Writer = new MessageWriter(encrypted);
     }

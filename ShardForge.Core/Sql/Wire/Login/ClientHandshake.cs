@@ -17,13 +17,13 @@ internal static class ClientHandshake
 
     /// <returns>Null: there is nothing more to do for this client.</returns>
     public static async Task<StartupRequest?> RunAsync(
-        ClientChannel channel, PostgresListenerOptions options, CancelRequests cancels, CancellationToken cancellationToken)
+        ClientChannel channel, ServerCertificates certificates, CancelRequests cancels, CancellationToken cancellationToken)
     {
         if (await channel.PeekAsync(cancellationToken).ConfigureAwait(false) == TlsRecord)
         {
-            if (options.ServerCertificate is null)
+            if (!certificates.HasAny)
                 return null;
-            await channel.EncryptAsync(options.ServerCertificate(), isDirect: true, cancellationToken).ConfigureAwait(false);
+            await channel.EncryptAsync(certificates.GetCurrent(), isDirect: true, cancellationToken).ConfigureAwait(false);
         }
 
         bool hasAskedTls = false, hasAskedKerberos = false;
@@ -39,7 +39,7 @@ internal static class ClientHandshake
             if (code == TlsCode && !hasAskedTls && channel.Certificate is null)
             {
                 hasAskedTls = true;
-                await AnswerTlsAsync(channel, options, cancellationToken).ConfigureAwait(false);
+                await AnswerTlsAsync(channel, certificates, cancellationToken).ConfigureAwait(false);
             }
             else if (code == KerberosCode && !hasAskedKerberos)
             {
@@ -63,15 +63,15 @@ internal static class ClientHandshake
         return cancels.CancelAsync(body.ReadInt32(), body.ReadInt32(), cancellationToken);
     }
 
-    private static async Task AnswerTlsAsync(ClientChannel channel, PostgresListenerOptions options, CancellationToken cancellationToken)
+    private static async Task AnswerTlsAsync(ClientChannel channel, ServerCertificates certificates, CancellationToken cancellationToken)
     {
         // Whatever stands behind the request was sent openly, maybe by somebody in between, and must not count as encrypted.
         if (channel.Reader.HasMore)
             throw new SqlException(WireState.ProtocolViolation, "received unencrypted data after SSL request");
-        channel.Writer.WriteByte((byte)(options.ServerCertificate is null ? 'N' : 'S'));
+        channel.Writer.WriteByte((byte)(certificates.HasAny ? 'S' : 'N'));
         await channel.Writer.FlushAsync(cancellationToken).ConfigureAwait(false);
-        if (options.ServerCertificate is { } certificate)
-            await channel.EncryptAsync(certificate(), isDirect: false, cancellationToken).ConfigureAwait(false);
+        if (certificates.HasAny)
+            await channel.EncryptAsync(certificates.GetCurrent(), isDirect: false, cancellationToken).ConfigureAwait(false);
     }
 
     private static StartupRequest ReadRequest(ClientChannel channel, int version)

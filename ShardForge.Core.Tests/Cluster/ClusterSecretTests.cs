@@ -1,0 +1,102 @@
+using System.Net;
+using System.Net.Sockets;
+using Microsoft.Extensions.Configuration;
+using ShardForge.Hosting;
+
+namespace ShardForge.Tests.Cluster;
+
+/// <summary>A secret keeps strangers out of a cluster without TLS, and a running cluster can take one on.</summary>
+public sealed class ClusterSecretTests
+{
+    private const string Secret = "the secret of the cluster";
+
+    private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(1);
+
+    [TestCase(Secret, null)]
+    [TestCase(Secret, "another one")]
+    [TestCase(null, Secret)]
+    public async Task Node_joins_only_with_the_secret_of_the_cluster(string? ofCluster, string? ofStranger)
+    {
+        using CancellationTokenSource limit = new(s_patience);
+        IPEndPoint[] addresses = FreeAddresses(3);
+        await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { ListenEndPoint = addresses[0], ShardCount = 1, ClusterSecret = ofCluster }, limit.Token);
+        await first.PutAsync("key", "value");
+
+        ConfigurationException refusal = Assert.ThrowsAsync<ConfigurationException>(() => JoinAsync(1, ofStranger))!;
+
+        Assert.That(refusal.Message, Does.Contain("ClusterSecret").And.Not.Contain(Secret));
+        Assert.That(await JoinAsync(2, ofCluster), Is.EqualTo("value"));
+
+        async Task<string?> JoinAsync(int index, string? secret)
+        {
+            ShardForgeConfig config = new() { NodeId = $"new-{index}", ListenEndPoint = addresses[index], Join = [addresses[0]] };
+            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config with { ClusterSecret = secret }, limit.Token);
+            return TestData.Text(await node.GetAsync("key"u8.ToArray()));
+        }
+    }
+
+    [Test]
+    public async Task Running_cluster_takes_on_a_secret_one_node_after_the_other()
+    {
+        using CancellationTokenSource limit = new(s_patience * 3);
+        using TempFolder folder = new();
+        IPEndPoint[] addresses = FreeAddresses(3);
+        ShardForgeCluster[] nodes = await Task.WhenAll(Enumerable.Range(0, 3).Select(index => OpenAsync(index, null, allows: false)));
+        try
+        {
+            foreach (bool allows in (bool[])[true, false])
+            {
+                for (int index = 0; index < nodes.Length; index++)
+                {
+                    await nodes[index].DisposeAsync();
+
+                    // With one node down, a write needs the other two to talk, whatever their settings are by now.
+                    await TestData.UntilServedAsync(() => nodes[(index + 1) % 3].PutAsync("key", $"{allows} {index}").AsTask());
+                    nodes[index] = await OpenAsync(index, Secret, allows);
+                }
+            }
+
+            await nodes[0].DisposeAsync();
+            Assert.That(() => OpenAsync(0, null, allows: false),
+                Throws.InstanceOf<ConfigurationException>().With.Message.Contain("ClusterSecret"));
+            Assert.That(limit.IsCancellationRequested, Is.False, "the node says so by itself, not when its caller gives up");
+        }
+        finally
+        {
+            await Task.WhenAll(nodes.Select(static node => node.DisposeAsync().AsTask()));
+        }
+
+        Task<ShardForgeCluster> OpenAsync(int index, string? secret, bool allows) => ShardForgeCluster.OpenAsync(new ShardForgeConfig
+        {
+            NodeId = $"n{index}",
+            DataDirectory = Path.Combine(folder, $"n{index}"),
+            ListenEndPoint = addresses[index],
+            Members = addresses.Index().ToDictionary(static each => $"n{each.Index}", static each => (EndPoint)each.Item),
+            ShardCount = 1,
+            ClusterSecret = secret,
+            AllowPeersWithoutSecret = allows,
+        }, limit.Token);
+    }
+
+    [Test]
+    public void Secret_comes_from_settings_is_not_printed_and_cannot_be_blank()
+    {
+        ShardForgeConfig config = new ConfigurationBuilder()
+            .AddCommandLine([$"--ShardForge:ClusterSecret={Secret}", "--ShardForge:AllowPeersWithoutSecret=true"]).Build()
+            .GetShardForgeConfig();
+
+        Assert.That((config.ClusterSecret, config.AllowPeersWithoutSecret), Is.EqualTo((Secret, true)));
+        Assert.That(config.ToString(), Does.Contain("NodeId = node-1").And.Not.Contain(Secret));
+        Assert.That(() => ShardForgeCluster.OpenAsync(config with { ClusterSecret = "" }), Throws.InstanceOf<ConfigurationException>());
+    }
+
+    private static IPEndPoint[] FreeAddresses(int count)
+    {
+        Socket[] sockets = [.. Enumerable.Range(0, count).Select(static _ => new Socket(AddressFamily.InterNetwork, SocketType.Stream, 0))];
+        Array.ForEach(sockets, static socket => socket.Bind(new IPEndPoint(IPAddress.Loopback, 0)));
+        IPEndPoint[] addresses = Array.ConvertAll(sockets, static socket => (IPEndPoint)socket.LocalEndPoint!);
+        Array.ForEach(sockets, static socket => socket.Dispose());
+        return addresses;
+    }
+}
