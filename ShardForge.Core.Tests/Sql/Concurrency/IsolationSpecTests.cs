@@ -42,8 +42,8 @@ public sealed partial class IsolationSpecTests
             Report($"{spec}: {verdicts[spec]}{(verdicts[spec] == Matches ? "" : $": {reasons.GetValueOrDefault(spec, detail)}")}");
         }
 
-        Report($"{specs.Length} specs: {string.Join(' ', verdicts.Values.CountBy(static verdict => verdict))}. The diffs are in {results}.");
-        Assert.That(specs.Where(spec => verdicts[spec] == Differs && !reasons.ContainsKey(spec)), Is.Empty, "These differ without a reason.");
+        Report($"{specs.Length} specs: {string.Join(' ', verdicts.Values.CountBy(static verdict => verdict))}. The diffs: {results}.");
+        Assert.That(specs.Where(spec => verdicts[spec] == Differs && !reasons.ContainsKey(spec)), Is.Empty, "No reason is given.");
 
         void Report(string line)
         {

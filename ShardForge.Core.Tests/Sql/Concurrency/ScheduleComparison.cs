@@ -38,8 +38,8 @@ internal sealed class ScheduleComparison
 
     public int SameRounds { get; }
 
-    /// <summary>Whether the same statements succeeded on both servers and the tables differ nevertheless, as after a lost write.</summary>
-    public bool HasOtherData => !_expected[^1].Matches(_actual[^1]) && Successes(_expected).SetEquals(Successes(_actual));
+    /// <summary>Whether every statement ended with the same answer and the tables differ nevertheless, as after a lost write.</summary>
+    public bool HasOtherData => !_expected[^1].Matches(_actual[^1]) && Endings(_expected).SetEquals(Endings(_actual));
 
     /// <summary>The schedule as a script, with the answers as comments. After the first difference each server has its own part.</summary>
     public override string ToString()
@@ -59,8 +59,8 @@ internal sealed class ScheduleComparison
         }
     }
 
-    private static HashSet<Step> Successes(IEnumerable<Round> rounds) =>
-        [.. rounds.SelectMany(static round => round.Answers).Where(static answer => answer.IsSuccess).Select(static answer => answer.Step)];
+    private static HashSet<(Step, string)> Endings(IEnumerable<Round> rounds) => [.. rounds.SkipLast(1)
+        .SelectMany(static round => round.Answers).Where(static each => !each.IsWaiting).Select(static each => (each.Step, each.Text))];
 
     private static bool IsNeverRight(Answer answer) => answer.Text is Answer.Hangs or "ERROR XX000" or "ERROR 0A000"
         || answer is { Text: Answer.SerializationFailure, Step.Level: Step.ReadCommitted };

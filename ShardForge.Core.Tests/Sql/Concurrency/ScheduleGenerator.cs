@@ -66,6 +66,7 @@ internal sealed class ScheduleGenerator
             ("write", Write), ("read", Read), ("rowlock", LockRows), ("join", Join), ("key", ChangeKey), ("upsert", Upsert),
             ("merge", Merge), ("foreignkey", UseForeignKey), ("savepoint", UseSavepoint), ("error", Fail), ("ddl", ChangeSchema),
             ("migration", Migrate), ("locktable", LockTable), ("advisory", LockAdvisory), ("function", CallFunction),
+            ("guard", WriteUnderGuard),
         ];
         if (allowed.Except(all.Select(static workload => workload.Name)).FirstOrDefault() is { } unknown)
             throw new ArgumentException($"'{unknown}' is none of {string.Join(", ", all.Select(static workload => workload.Name))}.");
@@ -203,12 +204,32 @@ internal sealed class ScheduleGenerator
                 Add($"delete from {table} t using {other} o where t.id = {Id()} and o.id = t.id and t.n <= o.n", KindOfKeyChange(table));
                 break;
             case 3:
-                Add($"select t.n, o.n from {table} t join {other} o using (id) where id = {Id()} for {Pick(s_rowModes)}{Pick("", " of t")}");
+                Add($"select t.n, o.n from {table} t join {other} o using (id) where id = {Id()} "
+                    + $"for {Pick(s_rowModes)}{Pick("", " of t")}");
                 break;
             case 4: Add($"insert into archive select id, n from {other} where id = {Id()} and n <= 100 {Locking()}"); break;
             default:
                 Add($"update {table} set n = n + {Amount()} where id = {Id()} "
                     + $"and exists (select from {other} where id = {Id()} for {Pick(s_rowModes)})");
+                break;
+        }
+    }
+
+    /// <summary>A row of one table guards changes of another. It is locked beforehand, or in the middle of the change itself.</summary>
+    private void WriteUnderGuard()
+    {
+        string guard = $"from {(_hotTable == "stock" ? "account" : "stock")} where id = 1 for {Pick(s_rowModes)}";
+        string update = $"update {_hotTable} set n = n + {Amount()} where id = 1", insert = $"insert into {_hotTable} (id, code, grp, n)";
+        switch (_random.Next(6))
+        {
+            case < 2: Add($"{update} and exists (select {guard})"); break;
+            case 2: Add($"{insert} select 5, {NewId() * 10}, 1, {Amount()} {guard} on conflict do nothing"); break;
+            default:
+                InTransaction(() =>
+                {
+                    Add($"select n {guard}");
+                    Add(OneIn(3) ? $"{insert} values {NewRow()}" : update);
+                });
                 break;
         }
     }
@@ -284,7 +305,16 @@ internal sealed class ScheduleGenerator
             table == "stock" ? "truncate stock" : "truncate item"), StepKind.SchemaChange);
     }
 
-    private void Migrate() => InTransaction(() =>
+    /// <summary>Mostly the first session migrates, and the others write.</summary>
+    private void Migrate()
+    {
+        if (_session == 0 || OneIn(6))
+            InTransaction(AddMigration);
+        else
+            Write();
+    }
+
+    private void AddMigration()
     {
         switch (_random.Next(3))
         {
@@ -306,7 +336,7 @@ internal sealed class ScheduleGenerator
                 Add("delete from stock", StepKind.Unordered);
                 break;
         }
-    });
+    }
 
     private void LockTable() =>
         InTransaction(() => Add($"lock table {Table()} in {Pick(s_tableModes)} mode{(OneIn(4) ? " nowait" : "")}", StepKind.LockTable));

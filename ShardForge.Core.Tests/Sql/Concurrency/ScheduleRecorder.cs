@@ -115,7 +115,7 @@ internal sealed class ScheduleRecorder
         }
 
         int[] changing = [.. _transactions.Where(static each => each.Value.ChangesSchema).Select(static each => each.Key),
-            .. round.Answers.Where(static answer => answer.Step.Kind == StepKind.SchemaChange).Select(static answer => answer.Step.Session)];
+            .. round.Answers.Where(static each => each.Step.Kind == StepKind.SchemaChange).Select(static each => each.Step.Session)];
         foreach ((int session, Transaction transaction) in _transactions)
             transaction.OverlapsSchemaChange |= changing.Any(other => other != session);
     }

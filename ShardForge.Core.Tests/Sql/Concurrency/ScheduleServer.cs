@@ -62,7 +62,7 @@ internal sealed class ScheduleServer : IAsyncDisposable
         await ObserveAsync(ScheduleGenerator.Rows);
     }
 
-    /// <summary>Runs the steps of a recorded run in the same order. After a difference, a step is put off while its session waits.</summary>
+    /// <summary>Runs recorded steps in the same order. After a difference, a step is put off while its session waits.</summary>
     public async Task<List<Round>> ReplayAsync(IReadOnlyList<Round> recorded)
     {
         await ResetAsync();
@@ -154,8 +154,8 @@ internal sealed class ScheduleServer : IAsyncDisposable
 
     /// <summary>No session is left that could release a lock, so the waiters end by themselves or hang.</summary>
     private async Task<Round> AwaitWaitersAsync(Step last) =>
-        await WaitAsync(Task.WhenAny(_running.Values.Select(static each => each.Answer)), ReportsBlockers ? s_hangLimit : 25 * s_quietPeriod)
-            ? Collect(last) : await CancelAsync(last);
+        await WaitAsync(Task.WhenAny(_running.Values.Select(static each => each.Answer)),
+            ReportsBlockers ? s_hangLimit : 25 * s_quietPeriod) ? Collect(last) : await CancelAsync(last);
 
     private async Task<Round> CancelAsync(Step step)
     {

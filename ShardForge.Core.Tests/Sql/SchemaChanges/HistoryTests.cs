@@ -132,7 +132,7 @@ public sealed class HistoryTests
         }
     }
 
-    private static ShardForgeCluster? Choose(ShardForgeTestCluster cluster, int[] nodes, Random random)
+    internal static ShardForgeCluster? Choose(ShardForgeTestCluster cluster, int[] nodes, Random random)
     {
         try
         {
