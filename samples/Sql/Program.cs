@@ -1,47 +1,78 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using ShardForge.Samples.Shop;
 using ShardForge.Sql;
 using ShardForge.Testing;
 
-// A shop on three nodes: orders come in at all of them, an index is built meanwhile, and one node dies. Then the shelves and the orders are
-// compared, and a report is printed.
-await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { FlushesReachDisk = true });
-await new Store(cluster[0]).OpenAsync();
+// A shop on three nodes. Orders arrive at all of them while the live tables are migrated and one node is killed. At the end every order
+// that was acknowledged must be in the tables, whole, and no order that was refused.
+await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+    new() { FlushesReachDisk = true, ElectionTimeout = TimeSpan.FromMilliseconds(500) });
+Store[] stores = [new(cluster[0]), new(cluster[1]), new(cluster[2])];
+await stores[0].OpenAsync();
 using CancellationTokenSource evening = new();
-long placed = 0, repeated = 0;
-Task[] servers = [.. Enumerable.Range(0, 6).Select(server => SellAsync(new Store(cluster[server % 2]), new Random(server)))];
+ConcurrentDictionary<Guid, Order> acknowledged = [], unknown = [];
+int refused = 0;
+Task[] servers = [.. Enumerable.Range(0, 6).Select(server => Task.Run(() => SellAsync(server % 3, new Random(server))))];
 
-await Task.Delay(TimeSpan.FromSeconds(1));
-await new Store(cluster[2]).IndexAsync();
-Say($"an index was built while {Interlocked.Read(ref placed):N0} orders came in");
-await cluster.KillAsync(2);
-Say($"one of three nodes was killed");
-await Task.Delay(TimeSpan.FromSeconds(2));
+await WaitForOrdersAsync();
+await Migration.IndexOrders.ApplyAsync(cluster[2]);
+Say($"{acknowledged.Count,6:N0} orders: an index was built");
+await WaitForOrdersAsync();
+await Migration.PricesInCents.ApplyAsync(cluster[1]);
+Say($"{acknowledged.Count,6:N0} orders: a column was added and filled, and the old one was dropped");
+await WaitForOrdersAsync();
+await Task.WhenAll(Migration.SwapPayments.ApplyAsync(cluster[0]), cluster.KillAsync(2));
+Say($"{acknowledged.Count,6:N0} orders: a table was swapped for its copy while one of three nodes was killed");
+await WaitForOrdersAsync();
 await evening.CancelAsync();
 await Task.WhenAll(servers);
 
-Store store = new(cluster[0]);
-(long gone, long ordered, long orders) = await store.CountAsync();
-Say($"{orders:N0} orders; {gone:N0} pieces left the shelves, {ordered:N0} are in orders; {repeated:N0} attempts were repeated");
-foreach ((string city, long count, decimal revenue) in await store.ReportAsync())
+IReadOnlySet<Order> stored = await stores[0].ReadWholeOrdersAsync();
+(long gone, long ordered, long orders) = await stores[0].CountAsync();
+int lost = acknowledged.Values.Count(order => !stored.Contains(order)), found = unknown.Values.Count(stored.Contains);
+long unexplained = orders - (acknowledged.Count - lost) - found;
+Say($"{acknowledged.Count:N0} orders were acknowledged, and {lost:N0} of them are missing or incomplete");
+Say($"{refused:N0} attempts were refused; {unknown.Count:N0} had an unknown outcome, and {found:N0} of those were committed");
+Say($"{unexplained:N0} other orders are stored; {gone:N0} pieces left the shelves, and {ordered:N0} are in orders");
+foreach ((string city, long count, decimal revenue) in await stores[0].ReportAsync())
     Say($"  {city,-6} {count,6:N0} orders {revenue,14:N2}");
-return gone == ordered && orders >= placed ? 0 : 1;
+return lost == 0 && unexplained == 0 && gone == ordered ? 0 : 1;
 
-async Task SellAsync(Store at, Random random)
+async Task SellAsync(int node, Random random)
 {
     while (!evening.IsCancellationRequested)
     {
+        Order order = new(Guid.NewGuid(), random.Next(1, Store.CustomerCount + 1), random.Next(1, Store.ProductCount), random.Next(1, 4));
         try
         {
-            await at.OrderAsync(random.Next(1, Store.CustomerCount + 1), random.Next(1, Store.ProductCount + 1), random.Next(1, 4));
-            Interlocked.Increment(ref placed);
+            await stores[node].PlaceAsync(order);
+            acknowledged[order.Reference] = order;
         }
-        catch (ShardForgeSqlException error) when (error.IsTransient || error.SqlState == "40003")
+        catch (ShardForgeSqlException error) when (error.IsTransient)
         {
-            // A conflict, or a leader was lost (40003: the order may be there). The next customer is served.
-            Interlocked.Increment(ref repeated);
+            // A conflict, or a shard without a leader. Nothing was written, and the next customer is served.
+            Interlocked.Increment(ref refused);
+        }
+        catch (ShardForgeSqlException error) when (error.SqlState is "40003" or "57P01")
+        {
+            // The commit's answer was lost, or the session was ended. The order may be there.
+            unknown[order.Reference] = order;
+        }
+        catch (ObjectDisposedException) when (node == 2)
+        {
+            // This is the node that was killed. Its customers go to another one.
+            unknown[order.Reference] = order;
+            node = random.Next(2);
         }
     }
+}
+
+// Waits for a hundred more orders. If a server has failed, its error ends the program.
+async Task WaitForOrdersAsync()
+{
+    for (int target = acknowledged.Count + 100; acknowledged.Count < target;)
+        await await Task.WhenAny([Task.Delay(20), .. servers]);
 }
 
 static void Say(FormattableString text) => Console.WriteLine(text.ToString(CultureInfo.InvariantCulture));
