@@ -16,6 +16,7 @@ namespace ShardForge.Tests.Compatibility;
 /// fill {count} {bytes}    writes values under keys of their own                          -> true
 /// split {key}             splits the key's shard                                         -> the new shard
 /// status                                                                                 -> ready, shards led, replicas here, members connected
+/// postgres                                                                               -> the port of the PostgreSQL listener
 /// exit                    closes the node; the process ends
 /// </code></remarks>
 internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : IAsyncDisposable
@@ -41,6 +42,9 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
                 .ToDictionary(static member => member[0], static member => (EndPoint)OnLoopback(member[1])),
             OperationTimeout = TimeSpan.FromSeconds(20),
             LoggerFactory = events,
+#if HAS_SQL
+            Postgres = new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true },
+#endif
         });
         await using NodeSession session = new(node, events);
         await Console.Out.WriteLineAsync("true");
@@ -76,6 +80,10 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
                 return await Repeated.UntilDoneAsync(() => session.Node.SplitShardAsync(SampleValue.Bytes(words[1])));
             case "status":
                 return session.Status();
+#if HAS_SQL
+            case "postgres":
+                return ((IPEndPoint)session.Node.PostgresEndPoint!).Port;
+#endif
             default:
                 throw new ArgumentException($"'{string.Join(' ', words)}' is no command.");
         }

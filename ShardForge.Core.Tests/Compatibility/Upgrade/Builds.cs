@@ -6,22 +6,28 @@ namespace ShardForge.Tests.Compatibility.Upgrade;
 /// <summary>Which library a node runs with, and against which its program was compiled.</summary>
 internal enum Build
 {
-    /// <summary>Both released.</summary>
+    /// <summary>Both of the first release, commit 5e90c7a.</summary>
     Released,
 
     /// <summary>Both of today.</summary>
     Present,
 
     /// <summary>
-    /// The program as it was compiled against the release, with today's library in its place: what happens to a user who updates without
-    /// compiling anew.
+    /// The program as it was compiled against the first release, with today's library in its place: what happens to a user who updates
+    /// without compiling anew.
     /// </summary>
     ReleasedProgram,
+
+    /// <summary>Both of the second release, commit 608e5084, which is the first with SQL.</summary>
+    SqlRelease,
+
+    /// <summary>The program as it was compiled against the second release, with today's library in its place.</summary>
+    SqlReleaseProgram,
 }
 
 /// <summary>
-/// The builds of the driver. The released one is made from the git history, unless <c>SHARDFORGE_RELEASED</c> names a folder where
-/// <c>.ci/released</c> has put it.
+/// The builds of the driver. The released ones are made from the git history, unless <c>SHARDFORGE_RELEASED</c> names a folder where
+/// <c>.ci/released</c> has put them.
 /// </summary>
 [SetUpFixture]
 public sealed class Builds : IDisposable
@@ -44,11 +50,11 @@ public sealed class Builds : IDisposable
             Assert.That(building.ExitCode, Is.Zero, "the released build could not be made; its output says why");
         }
 
-        s_folders[Build.Released] = Path.Combine(released, "driver");
+        s_folders[Build.Released] = Path.Combine(released, "5e90c7a", "driver");
+        s_folders[Build.SqlRelease] = Path.Combine(released, "608e508", "driver");
         s_folders[Build.Present] = AppContext.BaseDirectory;
-        s_folders[Build.ReleasedProgram] = Path.Combine(_folder, "program");
-        CopyFolder(AppContext.BaseDirectory, s_folders[Build.ReleasedProgram]);
-        File.Copy(Find(Build.Released), Find(Build.ReleasedProgram), overwrite: true);
+        AddProgram(Build.ReleasedProgram, Build.Released);
+        AddProgram(Build.SqlReleaseProgram, Build.SqlRelease);
     }
 
     [OneTimeTearDown]
@@ -56,6 +62,13 @@ public sealed class Builds : IDisposable
     {
         if (Directory.Exists(_folder))
             Directory.Delete(_folder, recursive: true);
+    }
+
+    private void AddProgram(Build program, Build release)
+    {
+        s_folders[program] = Path.Combine(_folder, program.ToString());
+        CopyFolder(AppContext.BaseDirectory, s_folders[program]);
+        File.Copy(Find(release), Find(program), overwrite: true);
     }
 
     private static void CopyFolder(string from, string to)

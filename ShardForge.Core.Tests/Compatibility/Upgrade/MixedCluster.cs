@@ -122,7 +122,7 @@ internal sealed class MixedCluster : IAsyncDisposable
             _written[key] = value;
     }
 
-    private static async Task UntilAsync(Func<Task<bool>> condition, string what)
+    public static async Task UntilAsync(Func<Task<bool>> condition, string what)
     {
         using CancellationTokenSource limit = new(s_patience);
         using PeriodicTimer timer = new(s_pause);

@@ -41,8 +41,9 @@ public sealed class WayBackTests
         }
     }
 
-    [Test]
-    public async Task A_member_of_an_upgraded_cluster_goes_back_or_is_refused()
+    [TestCase(nameof(Build.Released))]
+    [TestCase(nameof(Build.SqlRelease))]
+    public async Task A_member_of_an_upgraded_cluster_goes_back_or_is_refused(string release)
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(
             ("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present));
@@ -51,7 +52,7 @@ public sealed class WayBackTests
         await cluster.WaitForWorkAsync(Operations);
         await cluster.StopAsync("n3");
         Dictionary<string, string> before = DirectoryFingerprint.Take(cluster.DirectoryOf("n3"));
-        cluster.Start("n3", Build.Released);
+        cluster.Start("n3", Enum.Parse<Build>(release));
         if (await IsReadyAsync(cluster["n3"], cluster.DirectoryOf("n3"), before))
         {
             await cluster.WorkAsync("n3");

@@ -1,0 +1,45 @@
+using Npgsql;
+
+namespace ShardForge.Tests.Compatibility.Upgrade;
+
+/// <summary>Runs SQL on a node in another process, through its PostgreSQL listener.</summary>
+internal static class SqlCalls
+{
+    public static Task<int> FindPostgresPortAsync(this DriverProcess node) => node.AskAsync<int>("postgres");
+
+    public static async Task<NpgsqlConnection> ConnectAsync(int port, string user = "shardforge")
+    {
+        NpgsqlConnection connection =
+            new($"Host=127.0.0.1;Port={port};Username={user};Database=postgres;Pooling=false;Timeout=60;Command Timeout=120");
+        await connection.OpenAsync();
+        return connection;
+    }
+
+    /// <returns>The rows of all results, with bars between columns and blanks between rows.</returns>
+    public static async Task<string> RunAsync(this NpgsqlConnection connection, string sql)
+    {
+        await using NpgsqlCommand command = new(sql, connection) { AllResultTypesAreUnknown = true };
+        await using NpgsqlDataReader reader = await command.ExecuteReaderAsync();
+        List<string> rows = [];
+        do
+        {
+            while (await reader.ReadAsync())
+                rows.Add(string.Join('|', Enumerable.Range(0, reader.FieldCount).Select(reader.GetValue)));
+        }
+        while (await reader.NextResultAsync());
+        return string.Join(' ', rows);
+    }
+
+    /// <returns>The rows, or the SQLSTATE of the error.</returns>
+    public static async Task<string> AnswerAsync(this NpgsqlConnection connection, string sql)
+    {
+        try
+        {
+            return await connection.RunAsync(sql);
+        }
+        catch (PostgresException error)
+        {
+            return error.SqlState;
+        }
+    }
+}

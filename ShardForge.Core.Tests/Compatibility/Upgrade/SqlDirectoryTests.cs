@@ -1,0 +1,117 @@
+using Npgsql;
+
+namespace ShardForge.Tests.Compatibility.Upgrade;
+
+/// <summary>A SQL database that the second release wrote opens whole in today's build, and all its objects keep working.</summary>
+[Category("Upgrade")]
+public sealed class SqlDirectoryTests
+{
+    private const string Database = """
+        create role clerk login password 'correct horse';
+        create role auditors;
+        grant auditors to clerk;
+        create schema shop;
+        create type shop.mood as enum ('sad', 'fine');
+        create domain shop.positive as int check (value > 0);
+        create sequence shop.ticket start 100 increment 5;
+        create function shop.twice(n int) returns int immutable language sql as 'select n * 2';
+        create table shop.customer (id serial primary key, name text not null unique, mood shop.mood default 'fine', obsolete int,
+            tags text[], facts jsonb, since timestamptz default '2024-03-31 01:30+00');
+        create table shop.purchase (id bigint generated always as identity primary key,
+            customer int not null references shop.customer on delete cascade, pieces shop.positive, price numeric(8,2) check (price < 1000),
+            total numeric generated always as (pieces * price) stored, ticket bigint unique default nextval('shop.ticket'),
+            term interval default '1 month');
+        create index by_upper_name on shop.customer (upper(name));
+        create index by_customer on shop.purchase (customer, price desc) include (pieces) where price > 1;
+        create index by_twice on shop.purchase (shop.twice(pieces));
+        create view shop.totals as select c.name, sum(p.total) total
+            from shop.customer c join shop.purchase p on p.customer = c.id group by 1;
+        create view shop.content as select id, name, mood from shop.customer where mood = 'fine' with check option;
+        create function shop.buy(who int, amount int) returns numeric volatile language sql as
+            'insert into shop.purchase (customer, pieces, price) values (who, amount, 2.50) returning total';
+        insert into shop.customer (name, tags, facts) select 'name ' || i, array['t' || i], jsonb_build_object('n', i)
+            from generate_series(1, 200) i;
+        insert into shop.customer (name) values ('Zoë');
+        insert into shop.purchase (customer, pieces, price) select i % 200 + 1, i % 7 + 1, i % 50 + 0.25 from generate_series(1, 600) i;
+        create materialized view shop.summary as select count(*) purchases from shop.purchase;
+        grant usage on schema shop to auditors;
+        grant select on shop.totals to auditors;
+        grant select (id, name) on shop.customer to clerk;
+        comment on table shop.customer is 'who buys'
+        """;
+
+    private const string Changes = """
+        alter table shop.customer drop obsolete, add level int default 3;
+        alter table shop.customer rename tags to labels;
+        delete from shop.purchase where customer = 200
+        """;
+
+    /// <summary>Both builds must give the same answers to these.</summary>
+    private static readonly string[] s_questions =
+    [
+        "select * from shop.customer order by id",
+        "select * from shop.purchase order by id",
+        "select * from shop.totals order by name",
+        "select * from shop.content order by id",
+        "select * from shop.summary",
+        "select id from shop.customer where upper(name) in (upper('name 7'), upper('Zoë')) order by id",
+        "select price, pieces from shop.purchase where customer = 7 and price > 1 order by price desc, pieces",
+        "select count(*) from shop.purchase where shop.twice(pieces) = 6",
+        "select indexname from pg_indexes where schemaname = 'shop' order by 1",
+        "select conname, contype from pg_constraint where connamespace = 'shop'::regnamespace order by 1",
+        "select rolname, rolcanlogin, rolpassword from pg_authid where rolname in ('clerk', 'auditors') order by 1",
+        "select obj_description('shop.customer'::regclass, 'pg_class')",
+    ];
+
+    /// <summary>Statements for today's build, in this order, with their rows or SQLSTATE.</summary>
+    private static readonly (string Sql, string Answer)[] s_uses =
+    [
+        ("insert into shop.customer (name) values ('new') returning id > 201, mood, level", "t|fine|3"),
+        ("select nextval('shop.ticket') > max(ticket), nextval('shop.ticket') % 5 from shop.purchase", "t|0"),
+        ("select shop.buy(1, 4)", "10.00"),
+        ("select count(*), min(term) from shop.purchase where id > 600", "1|1 mon"),
+        ("insert into shop.customer (name) values ('name 1')", "23505"),
+        ("select shop.buy(200000, 1)", "23503"),
+        ("select shop.buy(1, 0)", "23514"),
+        ("update shop.purchase set price = 1000 where id = 1", "23514"),
+        ("update shop.content set mood = 'sad' where id = 1", "44000"),
+        ("delete from shop.customer where id = 7; select count(*) from shop.purchase where customer = 7", "0"),
+        ("refresh materialized view shop.summary; select * from shop.summary", "595"),
+        ("alter table shop.purchase rename total to amount; select total from shop.totals where name = 'name 2'", "13.75"),
+        ("drop function shop.twice", "2BP01"),
+        ("drop role auditors", "2BP01"),
+    ];
+
+    [Test]
+    public async Task Tables_indexes_views_sequences_roles_and_functions_are_kept([Values] bool isKilled)
+    {
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.SqlRelease));
+        List<string> released;
+        await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync()))
+        {
+            await old.RunAsync(Database);
+            await old.RunAsync(Changes);
+            released = await AskAsync(old);
+        }
+
+        await cluster.StopAsync("n1", isKilled);
+        await cluster.RestartAsync("n1", Build.Present);
+        int port = await cluster["n1"].FindPostgresPortAsync();
+        await using NpgsqlConnection owner = await SqlCalls.ConnectAsync(port), clerk = await SqlCalls.ConnectAsync(port, "clerk");
+        Assert.That(released, Has.None.Empty);
+        Assert.That(await AskAsync(owner), Is.EqualTo(released));
+        Assert.That(await clerk.AnswerAsync("select count(*) from shop.totals; select name from shop.customer where id = 1"),
+            Is.EqualTo("199 name 1"));
+        Assert.That(await clerk.AnswerAsync("select facts from shop.customer"), Is.EqualTo("42501"));
+        foreach ((string sql, string answer) in s_uses)
+            Assert.That(await owner.AnswerAsync(sql), Is.EqualTo(answer), sql);
+    }
+
+    private static async Task<List<string>> AskAsync(NpgsqlConnection connection)
+    {
+        List<string> answers = [];
+        foreach (string question in s_questions)
+            answers.Add(await connection.RunAsync(question));
+        return answers;
+    }
+}
