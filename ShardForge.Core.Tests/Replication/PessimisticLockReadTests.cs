@@ -46,27 +46,6 @@ internal sealed class PessimisticLockReadTests
     }
 
     [Test]
-    public async Task R20_A_lock_without_a_read_is_only_for_a_free_key_that_nobody_wrote_since()
-    {
-        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
-        Timestamp old = (await shard.Leader.ExecuteAsync(Put("k", "old"), CancellationToken.None)).Timestamp;
-        shard.Group.HoldsCommits = true;
-        Task<ShardResponse> writing = shard.Leader.ExecuteAsync(Put("k", "new"), CancellationToken.None).AsTask();
-        Timestamp now = await shard.Oracle.CreateSource().NextAsync(CancellationToken.None);
-        Assert.That(TryLock(now), Is.False, "a write is under way");
-
-        shard.Group.HoldsCommits = false;
-        shard.Group.Commit();
-        await writing;
-
-        Assert.That(TryLock(old), Is.False, "it was written since");
-        Assert.That(TryLock(now), Is.True);
-        Assert.That(TryLock(now), Is.False, "another has it");
-
-        bool TryLock(Timestamp readAt) => shard.Leader.TryLockUnchanged(Bytes("k"), readAt, NewId(), age: default, epoch: default);
-    }
-
-    [Test]
     public async Task A_put_whose_turn_comes_between_two_attempts_leaves_no_lock_behind()
     {
         await using ScriptedShard shard = await ScriptedShard

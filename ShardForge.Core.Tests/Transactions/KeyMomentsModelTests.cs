@@ -13,12 +13,9 @@ internal sealed class KeyMomentsModelTests
         Dictionary<int, Timestamp> model = [];
         for (int i = 0; i < count; i++)
         {
-            int added = random.Next(100) < strayPercent ? random.Next(count) : i, asked = random.Next(count);
+            int added = random.Next(100) < strayPercent ? random.Next(count) : i;
             moments.Add(Key(added), new Timestamp((ulong)i + 1));
             model.TryAdd(added, new Timestamp((ulong)i + 1));
-            Assert.That(moments.Contains(Key(asked)), Is.EqualTo(model.ContainsKey(asked)));
-            if (i % 7 == 0 && model.Remove(asked))
-                moments.Remove(Key(asked));
         }
 
         int[] written = [.. Enumerable.Range(0, count).Where(static key => key % 3 != 0)];

@@ -30,7 +30,7 @@ public sealed record TableOverview
             .ConfigureAwait(false);
         try
         {
-            CatalogImage catalog = await engine.Catalogs.ReadAsync(new SnapshotStore(reading, default), cancellationToken)
+            CatalogImage catalog = await engine.Catalogs.ReadAsync(new TransactionStore(reading, engine.Client), cancellationToken)
                 .ConfigureAwait(false);
             return [.. catalog.Tables.Where(static table => !table.IsOfCatalog)
                 .OrderBy(static table => table.Schema, StringComparer.Ordinal)

@@ -35,6 +35,12 @@ internal enum PeerService : ushort
     /// <summary>A sequence was set: the numbers that a node has taken of it are void.</summary>
     Sequences = 10,
 
+    /// <summary>The strong table locks of a session, and the question for a node's part of the wait-for graph.</summary>
+    TableLocks = 11,
+
+    /// <summary>A shard's new leader asks for the row locks that the transactions of a node hold.</summary>
+    RowLocks = 12,
+
     /// <summary>An advisory lock was granted to a session that waits for it.</summary>
     AdvisoryGrants = 13,
 

@@ -253,6 +253,7 @@ internal sealed class NodeRuntime
             },
         };
         _core.Network.Register(PeerService.SqlClients, peers);
+        _core.Network.Register(PeerService.RowLocks, _replicas.RowLockRecovery = new RowLockRecovery(Transactions, broadcast));
     }
 
     private Deadline StartCall(TimeSpan limit, TimeSpan longest, CancellationToken cancellationToken) =>

@@ -23,6 +23,9 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
 
     public ShardReplica? FindShard(ShardId shard) => _shards.Find(shard);
 
+    /// <summary>Set before a replica serves its first request.</summary>
+    public RowLockRecovery? RowLockRecovery { get; set; }
+
     public IRaftGroup? FindGroup(ShardId shard) => _groups.GetValueOrDefault(shard);
 
     IShardReplica? ILocalReplicas.Find(ShardId shard) => FindShard(shard);
@@ -62,6 +65,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children) with
         {
             HurryDecision = primary => FindServing(primary)?.HurryDecision(primary),
+            FindRowLocks = slots => RowLockRecovery!.CollectAsync(slots),
         };
         ShardReplica replica = child?.Engine is { } engine
             ? await ShardReplica.OpenAsync(options, engine).ConfigureAwait(false)

@@ -73,9 +73,6 @@ public sealed record ScanOptions
 
     /// <summary>How old the snapshot may be at the first move: see <see cref="ReadOptions.MaxStaleness"/>.</summary>
     public TimeSpan? MaxStaleness { get; init; }
-
-    /// <summary>In a transaction: shards that this node leads are read without a request. The caller changes no key that it gets.</summary>
-    internal bool ReadsInPlace { get; init; }
 }
 
 /// <summary>How a range is watched.</summary>

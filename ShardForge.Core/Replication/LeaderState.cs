@@ -45,6 +45,9 @@ internal sealed class LeaderState(
     /// <summary>The pessimistic locks (R20). They have a gate of their own.</summary>
     public PessimisticLockTable PessimisticLocks { get; } = pessimisticLocks;
 
+    /// <summary>The row locks of SQL transactions. It is null until a request of this leadership needs them.</summary>
+    public RowLocks.RowLockTable? RowLocks { get; set; }
+
     /// <summary>How long ago it was first asked to hand over to another and had locks in its way.</summary>
     public TimeSpan HandOverWantedFor(TimeProvider timeProvider)
     {

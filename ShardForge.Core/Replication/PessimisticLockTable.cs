@@ -89,33 +89,6 @@ internal sealed class PessimisticLockTable(
         return position;
     }
 
-    /// <summary>Takes a lock that nobody holds or waits for.</summary>
-    /// <remarks><paramref name="key"/>: kept, so nobody changes it.</remarks>
-    /// <returns>Null: nothing was entered.</returns>
-    public QueuePosition? TryEnterFree(byte[] key, OperationId id, Timestamp age)
-    {
-        long now = timeProvider.GetTimestamp();
-        lock (_gate)
-        {
-            if (_count >= positionsMax || _isLost || _drain is not null || _queues.ContainsKey(key))
-                return null;
-            return AddFirstLocked(key, CountInLocked(id, age, now), order: age, now, isShared: false);
-        }
-    }
-
-    /// <summary>Takes back what <see cref="TryEnterFree"/> has entered, unless it is lost already.</summary>
-    public void Leave(QueuePosition position)
-    {
-        List<QueuePosition>? granted = null;
-        lock (_gate)
-        {
-            if (_queues.TryGetValue(position.Key, out List<QueuePosition>? queue) && queue.Contains(position))
-                RemoveLocked(position, ref granted);
-        }
-
-        Wake(granted);
-    }
-
     /// <summary>Somebody begins or ends to wait for a lock here, and will take it at once.</summary>
     public void NoteWaiter(QueuePosition position, int change)
     {

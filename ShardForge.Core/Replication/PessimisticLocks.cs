@@ -27,25 +27,6 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
             ? read : null;
     }
 
-    /// <summary>Locks a key that a caller on this node has read as of a timestamp, if nobody has locked or written it since.</summary>
-    /// <remarks>Nothing is read here: the commit checks the key from that timestamp on (R20). The lock comes before the look at the writes,
-    /// and a write registers before it looks for locks, so one of the two sees the other.</remarks>
-    /// <returns>False: nothing is held.</returns>
-    public bool TryLockUnchanged(byte[] key, Timestamp readAt, OperationId id, Timestamp age, Epoch epoch)
-    {
-        if (Core.Leader is not { IsServing: true } leader || CheckKey(Core.Shape, epoch, key) is not null
-            || leader.PessimisticLocks.TryEnterFree(key, id, age) is not { } position)
-        {
-            return false;
-        }
-
-        ulong hash = KeyComparer.Hash(key);
-        if (!reads.IsRegistered(leader, hash) && leader.Recent.Bound(hash) <= readAt)
-            return true;
-        leader.PessimisticLocks.Leave(position);
-        return false;
-    }
-
     /// <summary>Takes a lock, or a place in its queue, and reads the key.</summary>
     public async ValueTask<ShardResponse> LockAsync(PessimisticLockRequest request, Epoch epoch, CancellationToken cancellationToken)
     {

@@ -34,6 +34,7 @@ internal sealed class ReleasedWaiters
     {
         Lost?.CompleteServing(serving: false);
         Lost?.PessimisticLocks.Lose(isFinal: true);
+        Lost?.RowLocks?.Lose();
         while (_firstEnded is { } ended)
         {
             (_firstEnded, ended.NextEnded) = (ended.NextEnded, null);

@@ -66,6 +66,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
 
         released.Wake();
         leader.PessimisticLocks.Lose(isFinal: false);     // as for a change of range: those that moved would hold nobody back
+        leader.RowLocks?.Lose();
         changes.WakeAll();
         proposals.Propose(leader);
         return await command.WaitForFateAsync(cancellationToken).ConfigureAwait(false) == CommandFate.Applied;
@@ -89,6 +90,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
 
         // Pessimistic locks of keys that have moved would hold nobody back; to lose the others costs a conflict at most.
         Core.Leader?.PessimisticLocks.Lose(isFinal: false);
+        Core.Leader?.RowLocks?.Lose();
         released.Wake();
     }
 

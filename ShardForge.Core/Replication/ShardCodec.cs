@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Replication.RowLocks;
 
 namespace ShardForge.Replication;
 
@@ -15,6 +16,7 @@ namespace ShardForge.Replication;
 ///   validate    | id 16 | start 8 | age 8 | commit 8 | read keys | read ranges | decided |
 ///   transaction | question 1 | id 16 | timestamp 8 | keys |
 ///   pessimistic lock | id 16 | age 8 | start 8 | may move 1 | key | decided |
+///   row lock    | see RowLockRequest |
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
 ///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives; bits 4-7 must be 0
@@ -53,6 +55,7 @@ internal static class ShardCodec
         Changes = 10,
         Watch = 11,
         Admission = 12,
+        RowLock = 13,
     }
 
     public static void Write(IBufferWriter<byte> target, ShardCall call)
@@ -71,6 +74,7 @@ internal static class ShardCodec
             GetManyRequest => Kind.GetMany,
             PessimisticLockRequest => Kind.PessimisticLock,
             WaitRequest => Kind.Wait,
+            RowLockRequest => Kind.RowLock,
             AdmissionRequest => Kind.Admission,
             ChangesRequest => Kind.Changes,
             WatchRequest => Kind.Watch,
@@ -150,6 +154,9 @@ internal static class ShardCodec
                 for (int i = 0; i < admission.Keys.Count; i++)
                     writer.UInt64(admission.Keys[i]);
                 break;
+            case RowLockRequest rows:
+                rows.Write(ref writer);
+                break;
             case WaitRequest wait:
                 writer.Id(wait.Waiter);
                 writer.UInt64(wait.Age.Value);
@@ -219,6 +226,7 @@ internal static class ShardCodec
             },
             Kind.Transaction => ReadTransaction(ref reader),
             Kind.PessimisticLock => ReadLock(ref reader),
+            Kind.RowLock => RowLockRequest.Read(ref reader),
             Kind.Admission => ReadAdmission(ref reader),
             Kind.Wait => new WaitRequest
             {
@@ -242,7 +250,7 @@ internal static class ShardCodec
         writer.OptionalText(response.LeaderNode);
         writer.UInt64(response.Epoch.Value);
         writer.OptionalText(response.Message);
-        writer.OptionalBytes(response.Value);
+        writer.OptionalBytes(response.RowLocks?.Encode() ?? response.Value);
         writer.UInt64(response.Timestamp.Value);
         writer.Count(response.Entries.Count);
         foreach (KeyValuePair<byte[], byte[]> entry in response.Entries)

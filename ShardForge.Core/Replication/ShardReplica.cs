@@ -2,6 +2,7 @@ using ShardForge.Consensus;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Feed;
 using ShardForge.Replication.Reads;
+using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Replication.Writes;
 using ShardForge.Storage;
@@ -46,6 +47,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     private readonly LockEnds _lockEnds;
     private readonly LockWaits _lockWaits;
     private readonly PessimisticLocks _pessimisticLocks;
+    private readonly RowLockService _rowLocks;
     private readonly LockDrain _lockDrain;
     private readonly TransactionQuestions _questions;
     private readonly Proposals _proposals;
@@ -94,6 +96,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall);
         Joint = new JointParts(_core, _writes, evaluation, conflicts, _proposals);
         _pessimisticLocks = new PessimisticLocks(_core, _pointReads);
+        _rowLocks = new RowLockService(_core, _pointReads);
         _lockDrain = new LockDrain(_core);
         _lockWaits = new LockWaits(_core, _locks, hints, _lockEnds, _pessimisticLocks, ExecuteOnceAsync);
         _history = new HistoryLimitRaise(_core, _locks, _proposals);
@@ -202,6 +205,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     public ValueTask<ShardResponse> ExecuteAsync(ShardCall call, CancellationToken cancellationToken)
     {
+        if (call.Request is WriteRequest write && _rowLocks.IsUnknownFor(write))
+            return ExecuteAfterRecoveryAsync(call, cancellationToken);
+
         // Looked at before the request begins: without a lock there is nothing to wait for. One that comes meanwhile is answered to the
         // sender.
         bool mayMeetLock = LockWaits.Concerns(call.Request)
@@ -209,6 +215,13 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         ValueTask<ShardResponse> first = ExecuteOnceAsync(call, cancellationToken);
         return mayMeetLock ? _lockWaits.WaitAsync(first, call, cancellationToken) : first;
     }
+
+    private async ValueTask<ShardResponse> ExecuteAfterRecoveryAsync(ShardCall call, CancellationToken cancellationToken) =>
+        await _rowLocks.PrepareWriteAsync(cancellationToken).ConfigureAwait(false)
+        ?? await ExecuteAsync(call, cancellationToken).ConfigureAwait(false);
+
+    /// <summary>Whether a write can be checked against the row locks without a wait.</summary>
+    public bool KnowsRowLocksFor(WriteRequest write) => !_rowLocks.IsUnknownFor(write);
 
     /// <summary>A plain get, where nothing has to be waited for: see <see cref="PointReads"/>.</summary>
     public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, out byte[]? value) => TryGetNow(key, epoch, Timestamp.Max, out value);
@@ -230,10 +243,6 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>See <see cref="PessimisticLocks.TryLockNow"/>.</summary>
     public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch) => _pessimisticLocks.TryLockNow(request, epoch);
-
-    /// <summary>See <see cref="PessimisticLocks.TryLockUnchanged"/>.</summary>
-    public bool TryLockUnchanged(byte[] key, Timestamp readAt, OperationId id, Timestamp age, Epoch epoch) =>
-        _pessimisticLocks.TryLockUnchanged(key, readAt, id, age, epoch);
 
     /// <summary>A scan, where nothing has to be waited for: see <see cref="ScanReads.TryOpen"/>.</summary>
     public bool TryOpenRange(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
@@ -260,6 +269,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         ValidateRequest validate => _validator.ValidateAsync(validate, call.Epoch, cancellationToken),
         TransactionRequest transaction => _questions.AnswerAsync(transaction, call.Epoch, cancellationToken),
         PessimisticLockRequest wanted => _pessimisticLocks.LockAsync(wanted, call.Epoch, cancellationToken),
+        RowLockRequest rows => _rowLocks.AnswerAsync(rows, call.Epoch, cancellationToken),
         WaitRequest wait => new(_pessimisticLocks.AnswerWait(wait)),
         AdmissionRequest admission => _pessimisticLocks.AdmitAsync(admission, cancellationToken),
         PingRequest => _leadership.PingAsync(cancellationToken),

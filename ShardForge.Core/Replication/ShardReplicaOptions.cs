@@ -53,6 +53,12 @@ internal sealed record ShardReplicaOptions
     /// <summary>R19: an undecided transaction whose owner was not heard of for so long is resolved by whoever meets it.</summary>
     public TimeSpan LockLife { get; init; } = TimeSpan.FromSeconds(2);
 
+    /// <summary>How long the row locks of a SQL transaction outlast the silence of its node.</summary>
+    public TimeSpan RowLockLife { get; init; } = TimeSpan.FromSeconds(5);
+
+    /// <summary>Asks all nodes for the row locks that they hold in some slots (R60). If it is null, there are none.</summary>
+    public Func<SlotRange, Task<IReadOnlyList<RowLocks.ReportedRowLock>>>? FindRowLocks { get; init; }
+
     /// <summary>
     /// How long a request that meets a lock waits here for it to go, before its sender is told to ask the lock's primary.
     /// </summary>

@@ -542,6 +542,9 @@ internal sealed record ShardResponse
     /// </summary>
     public Reads.IScanResult? Computed { get; init; }
 
+    /// <summary>The answer about row locks. It travels to another node encoded in <see cref="Value"/>.</summary>
+    public RowLocks.RowLockAnswer? RowLocks { get; init; }
+
     /// <summary>
     /// Of a scan: whether the range may hold more behind the page. Of gets as of a timestamp: whether a value among them expires some day.
     /// </summary>

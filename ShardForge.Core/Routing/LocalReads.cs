@@ -63,10 +63,6 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     public ShardResponse? TryLock(PessimisticLockRequest request) =>
         maps.Current?.Find(request.Key.Span) is { } route ? findReplica(route.Shard)?.TryLockNow(request, route.Epoch) : null;
 
-    /// <summary>See <see cref="PessimisticLocks.TryLockUnchanged"/>.</summary>
-    public bool TryLockUnchanged(byte[] key, Timestamp readAt, OperationId id, Timestamp age) =>
-        maps.Current?.Find(key) is { } route && findReplica(route.Shard)?.TryLockUnchanged(key, readAt, id, age, route.Epoch) == true;
-
     /// <summary>The first entries of a range, merged over its shards, of which none reads more than is needed.</summary>
     /// <returns>False: not here, or not now; what the page has got does not count.</returns>
     public bool TryScan(PlacedRange range, Timestamp readAt, bool reverse, IScanResult page, int bytesMax, out bool hasMore)

@@ -37,6 +37,7 @@ internal sealed class ClientTransaction
     private readonly TransactionLocks _locks;
     private Timestamp _start, _known;
     private State _state;
+    private TransactionRowLocks? _rows;
 
     /// <param name="context">The node's.</param>
     /// <param name="options">Checked.</param>
@@ -66,6 +67,17 @@ internal sealed class ClientTransaction
         Open,
         Ended,
     }
+
+    public OperationId Id => _id;
+
+    /// <summary>Its locks on rows of tables, and the moments from which those rows are validated.</summary>
+    public TransactionRowLocks Rows => _rows ??= new TransactionRowLocks(_context, this, _locks);
+
+    /// <summary>Completes when the leaders have heard of the row locks that it has released so far.</summary>
+    public Task RowLocksReleased => _rows?.Released ?? Task.CompletedTask;
+
+    /// <summary>The transaction whose pessimistic lock on a user's key it waits for.</summary>
+    public OperationId? WaitsFor => _locks.WaitsFor;
 
     /// <summary>The timestamp of its snapshot.</summary>
     public Timestamp Start => _start;
@@ -249,42 +261,6 @@ internal sealed class ClientTransaction
         return values;
     }
 
-    /// <summary>Locks a key and reads it, unless another transaction has it locked and the caller does not wait.</summary>
-    public async ValueTask<(bool IsLocked, byte[]? Value)> TryGetForUpdateAsync(
-        ReadOnlyMemory<byte> key, bool isShared, bool waits, CancellationToken cancellationToken)
-    {
-        CheckWritable();
-        _context.CheckAnyKey(key);
-        byte[] ownKey = key.ToArray();
-        if (!_locks.TryGet(ownKey, out TransactionLocks.HeldKey held) || (held.IsShared && !isShared))
-        {
-            using Deadline deadline = StartDeadline(cancellationToken);
-            if (await _locks.TakeAsync(ownKey, _start, mayMove: !_reads.HasRead, waits, isShared, deadline).ConfigureAwait(false)
-                is not { } taken)
-                return (false, null);
-            held = taken;
-            MoveTo(held.At);
-        }
-
-        return (true, (_writes.TryGet(ownKey, out byte[]? own) ? own : held.Value)?.ToArray());
-    }
-
-    /// <summary>Locks a key that the caller has read in another way, if it is free and still as it was. Takes the arrays over.</summary>
-    public bool TryLockUnchanged(byte[] key, byte[]? value, Timestamp readAt)
-    {
-        CheckWritable();
-        if (!_locks.TryTakeUnchanged(key, value, readAt))
-            return false;
-        MoveTo(readAt);
-        return true;
-    }
-
-    /// <summary>Whether the key is locked, or checked at the commit as if it were.</summary>
-    public bool IsLocked(ReadOnlyMemory<byte> key) => _locks.IsChecked(key);
-
-    /// <summary>Gives back a lock that was taken in vain a moment ago.</summary>
-    public Task UnlockAsync(byte[] key) => _locks.GiveBackAsync(key);
-
     /// <summary>Moves the snapshot to a later moment, unless something was read from it.</summary>
     public void MoveTo(Timestamp later)
     {
@@ -293,18 +269,6 @@ internal sealed class ClientTransaction
             return;
         _start = later;
         _reads.DropAhead();
-    }
-
-    /// <summary>Right before the commit: moves the snapshot back to the beginning, where nothing but the <see cref="Fence"/> is checked
-    /// from it, since the keys that are written are those that are locked.</summary>
-    /// <returns>False: it stays.</returns>
-    public bool TryMoveBack()
-    {
-        if (_reads.HasRead || _known != First || !_locks.AreExactly(_writes))
-            return false;
-
-        _start = First;
-        return true;
     }
 
     // What is locked was read with its lock.
@@ -331,10 +295,14 @@ internal sealed class ClientTransaction
     /// <summary>The caller has read at the snapshot in another way, so it moves only by <see cref="AdvanceAsync"/>.</summary>
     public void PinSnapshot() => _reads.HasRead = true;
 
-    /// <summary>Whether it has locked a key of a range, or read one that is checked at the commit.</summary>
-    public bool HasReadWithin(KeyRange range) =>
-        _reads.Keys.Concat(_locks.Held.Keys).Any(key => range.ContainsOfNamespace(key))
-        || _reads.Ranges.Any(read => range.ContainsOfNamespace(read.Keys.Start.Span));
+    /// <summary>Whether a read that is validated at the commit covers the key.</summary>
+    public bool HasReadKey(byte[] key) =>
+        _reads.Keys.Contains(key, ByteOrder.Instance) || _reads.Ranges.Any(read => read.Keys.ContainsOfNamespace(key));
+
+    /// <summary>Passes on a scan that the caller makes at the snapshot, and has the commit validate the part that was read.</summary>
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> KeepUnchangedAsync(
+        PlacedRange range, ScanOptions options, IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries) =>
+        options.Limit == 0 || range.Keys.IsEmpty ? entries : new TransactionScan(this, _context, _writes, _reads).NoteAsync(range, options, entries);
 
     /// <summary>As <see cref="KeepUnchanged(byte[])"/>, of all keys in a range.</summary>
     public void KeepUnchanged(PlacedRange range)
@@ -355,23 +323,12 @@ internal sealed class ClientTransaction
     }
 
     /// <summary>Buffers a write without a copy: nobody changes the arrays from now on.</summary>
-    public void PutOwned(byte[] key, byte[]? value)
+    public void PutOwned(byte[] key, byte[]? value, long lifeMilliseconds = 0)
     {
         CheckWritable();
         _context.CheckAnyKey(key);
         _context.CheckValue(value);
-        _writes.Put(key, value, lifeMilliseconds: 0);
-    }
-
-    /// <summary>
-    /// The caller has read a key in another way, in order to write it. It is checked at the commit as if it had been locked at that
-    /// moment, but nobody waits for it.
-    /// </summary>
-    public void NoteUnlocked(ReadOnlyMemory<byte> key, Timestamp readAt)
-    {
-        CheckWritable();
-        _locks.CheckFrom(key, readAt);
-        MoveTo(readAt);
+        _writes.Put(key, value, lifeMilliseconds);
     }
 
     /// <summary>Remembers what is buffered now.</summary>
@@ -452,6 +409,7 @@ internal sealed class ClientTransaction
             calls?.Leave(bytes);
             Afterwards = commit?.Afterwards ?? Task.CompletedTask;
             _locks.Release(committed);
+            _rows?.End(commit?.CommittedIn);
 
             // A large array counts as old from its birth: even dead, it would keep all keys and values through the young collections.
             if (commit is { HasLetGoOfWrites: true })
@@ -475,6 +433,8 @@ internal sealed class ClientTransaction
 
         if (writes.Length == 0)
             return null;
+        if (_rows is not null)
+            lockedAt = AddRowMoments(writes, lockedAt);
         if (_writes.HasNamespaces)
             await _context.Features.RequireAsync(FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
 
@@ -500,6 +460,19 @@ internal sealed class ClientTransaction
             ReadKeys = readKeys,
             ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a scan that ends while this goes on narrows its own
         };
+    }
+
+    // R62. A key of a table that has no moment of its own is derived from a row that has one, as an entry of a plain index is.
+    private Timestamp[] AddRowMoments(KeyWrite[] writes, Timestamp[] moments)
+    {
+        moments = moments.Length > 0 ? moments : new Timestamp[writes.Length];
+        for (int i = 0; i < writes.Length; i++)
+        {
+            if (moments[i].IsZero && NamespaceKey.NamespaceOf(writes[i].Key.Span) == KeyNamespace.Tables)
+                moments[i] = _rows!.Find(writes[i].KeyArray()).Moment is { IsZero: false } own ? own : Timestamp.Later(_rows.Newest, _start);
+        }
+
+        return moments;
     }
 
     /// <summary>
@@ -572,6 +545,7 @@ internal sealed class ClientTransaction
         _state = State.Ended;
         _snapshot.Dispose();
         _locks.Release([]);
+        _rows?.End();
         _writes.Clear();
         OnEnd?.Invoke();
         OnEnd = null;
@@ -586,7 +560,7 @@ internal sealed class ClientTransaction
                 "The transaction has ended: after a commit, failed or not, only Rollback and Dispose are allowed.");
     }
 
-    private void CheckWritable()
+    internal void CheckWritable()
     {
         CheckOpen();
         if (_options.IsReadOnly)
@@ -598,7 +572,7 @@ internal sealed class ClientTransaction
     // would keep it out. Null: it did not enter.
     private async ValueTask<CallGate?> EnterAsync(long bytes, Deadline deadline)
     {
-        if (!_locks.IsEmpty)
+        if (!_locks.IsEmpty || _rows is { IsEmpty: false })
             return null;
         CallGate calls = _context.Gates.Of(bytes);
         await calls.EnterAsync(bytes, deadline, isUnderWay: true).ConfigureAwait(false);

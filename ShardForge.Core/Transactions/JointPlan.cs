@@ -33,6 +33,8 @@ internal static class JointPlan
                 ReadKeys = read,
                 ReadRanges = (IReadOnlyList<KeyRange>?)share.ReadRanges ?? [],
             };
+            if (findReplica(route.Shard)?.KnowsRowLocksFor(request) != true)
+                return null;
             parts[i] = new JointPart(shard, request, route.Epoch);
         }
 

@@ -24,8 +24,6 @@ internal sealed class KeyMoments
 
     private Dictionary<ReadOnlyMemory<byte>, Timestamp> Hashed => _hashed ??= new(MemoryKeyComparer.Instance);
 
-    public bool Contains(ReadOnlyMemory<byte> key) => Find(key.Span) >= 0 || IsHashed(key);
-
     /// <summary>The first moment of a key counts.</summary>
     public void Add(ReadOnlyMemory<byte> key, Timestamp moment)
     {
@@ -38,14 +36,6 @@ internal sealed class KeyMoments
             _sorted.Insert(at, (key, moment));
         if (Count == SmallKeysMax && Interlocked.Exchange(ref s_spare, null) is { } spare)
             MoveInto(spare);
-    }
-
-    public void Remove(ReadOnlyMemory<byte> key)
-    {
-        if (Find(key.Span) is >= 0 and int at)
-            _sorted.RemoveAt(at);
-        else
-            _hashed?.Remove(key);
     }
 
     /// <summary>Takes out the keys of some writes.</summary>

@@ -52,6 +52,9 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     /// </summary>
     public Task Afterwards { get; private set; } = Task.CompletedTask;
 
+    /// <summary>The shard that has committed everything in one entry, and has released the transaction's row locks with it.</summary>
+    public ShardId? CommittedIn { get; private set; }
+
     /// <summary>Once it has committed: whether nothing holds <see cref="CommitSpec.Writes"/> any more. Parts have arrays of their own.
     /// </summary>
     public bool HasLetGoOfWrites { get; private set; } = true;
@@ -136,6 +139,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         Func<WriteRequest, ShardMap, ShardRoute> find = spec.ReadRanges.Count == 0 ? SingleShard.Find
             : (_, map) => SingleShard.Find(spec, map);
         ShardResponse response = await context.Router.WriteAsync(request, find, deadline).ConfigureAwait(false);
+        CommittedIn = context.Router.Maps.Current!.Find(spec.Writes[0].Key.Span).Shard;
         return response.Timestamp;
     }
 

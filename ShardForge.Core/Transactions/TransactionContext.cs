@@ -58,6 +58,8 @@ internal sealed class TransactionContext
     /// <summary>Transactions of this node that hold pessimistic locks, for their heartbeats (R19).</summary>
     public ConcurrentDictionary<OperationId, TransactionLocks> OpenLocks { get; } = new();
 
+    public OpenRowLocks RowLocks { get; } = new();
+
     /// <summary>Where conflicts were met a moment ago.</summary>
     public ContendedKeys Contended => field ??= new ContendedKeys(TimeProvider);
 

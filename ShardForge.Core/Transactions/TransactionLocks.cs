@@ -25,6 +25,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     private readonly Dictionary<byte[], HeldKey> _held = new(KeyComparer.Instance);
     private KeyMoments? _checkedFrom;       // held keys, and those read in the place of a lock
     private bool _isOpen;
+    private volatile ShardResponse? _met;
 
     /// <summary>A key that is locked: what it held, and when.</summary>
     internal readonly record struct HeldKey(byte[]? Value, Timestamp At, bool IsShared);
@@ -35,27 +36,13 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     /// <summary>Of the taker's thread.</summary>
     public IReadOnlyDictionary<byte[], HeldKey> Held => _held;
 
+    /// <summary>The transaction whose lock this one waits for. Other threads read it, for the wait-for graph of SQL.</summary>
+    public OperationId? WaitsFor => _met?.Lock?.Transaction;
+
     public bool TryGet(byte[] key, out HeldKey held) => _held.TryGetValue(key, out held);
 
-    public bool IsChecked(ReadOnlyMemory<byte> key) => _checkedFrom?.Contains(key) == true;
-
-    /// <summary>Whether all written keys are held, and no other one is checked.</summary>
-    public bool AreExactly(TransactionWrites writes)
-    {
-        if (writes.Count != _held.Count || _checkedFrom?.Count != _held.Count)
-            return false;
-
-        foreach (byte[] key in _held.Keys)
-        {
-            if (!writes.Contains(key))
-                return false;
-        }
-
-        return true;
-    }
-
     /// <summary>Notes from when on a key is checked at the commit. The first moment counts.</summary>
-    public void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) => (_checkedFrom ??= new()).Add(key, readAt);
+    private void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) => (_checkedFrom ??= new()).Add(key, readAt);
 
     /// <summary>Once, at the commit: <see cref="CommitSpec.LockedAt"/> of the writes.</summary>
     /// <param name="writes">All of the transaction, in the order of their keys.</param>
@@ -72,15 +59,6 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         _held.Count < context.Limits.TransactionLocksMax
         && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared: false)) is { } response
             ? Add(key, response, isShared: false) : null;
-
-    /// <summary>Takes a lock that this node keeps, on a key that nobody has locked or written since the caller has read it.</summary>
-    public bool TryTakeUnchanged(byte[] key, byte[]? value, Timestamp readAt)
-    {
-        if (context.Local?.TryLockUnchanged(key, readAt, id, age) != true)
-            return false;
-        Add(key, new HeldKey(value, readAt, IsShared: false));
-        return true;
-    }
 
     private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
         new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove, IsShared = isShared };
@@ -128,7 +106,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                         deadline.Token.ThrowIfCancellationRequested();
                         break;
                     default:
-                        met = response;
+                        _met = met = response;
                         if (deadline.Token.IsCancellationRequested)
                             throw Ended(key, met, deadline);
                         await TellAsync(response.Lock!.Transaction, key, deadline).ConfigureAwait(false);
@@ -142,6 +120,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         }
         finally
         {
+            _met = null;
             if (met is not null)
                 context.Background.Track(EndWaitAsync(met.Lock!.Transaction, key));
 
@@ -162,21 +141,6 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         new(
             $"The lock of key {ByteOrder.Show(key)} was not to be had within {deadline.Limit.TotalSeconds:0.###} s: {met.Message} Nothing "
             + "was written.", error);
-
-    /// <summary>Gives back a lock under which nothing was read or written that counts.</summary>
-    public Task GiveBackAsync(byte[] key)
-    {
-        lock (_gate)
-        {
-            if (!_held.Remove(key))
-                return Task.CompletedTask;
-        }
-
-        _checkedFrom!.Remove(key);
-        Task releasing = ReleaseAsync([key]);
-        context.Background.Track(releasing);
-        return releasing;
-    }
 
     /// <summary>Gives back what is held.</summary>
     /// <param name="committed">

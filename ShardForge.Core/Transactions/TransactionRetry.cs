@@ -102,11 +102,13 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         Task rollback = failed?.Afterwards ?? Task.CompletedTask;
         bool isFirstConflict = _contended.Count == 0;
         _keysRead = failed?.KeysRead ?? [];
-        if (error is TransactionConflictException or DeadlockException && failed is not null)
+
+        // A SQL statement locks its rows in the next attempt, and so queues there.
+        if (error is TransactionConflictException or DeadlockException && failed is not null && !options.IsPatient)
             NoteContended(failed, hasMetConflict: true);
 
         // After the first conflict, the wait in the queue is the pause.
-        if (_contended.Count == 0 || !isFirstConflict)
+        if (options.IsPatient ? attempt > 1 || error is not TransactionConflictException : _contended.Count == 0 || !isFirstConflict)
             await context.PauseAsync(pause, cancellationToken).ConfigureAwait(false);
         await WaitShortlyAsync(rollback, left - pause, cancellationToken).ConfigureAwait(false);
     }
@@ -115,7 +117,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     // So it runs again behind them. Nothing was sent yet.
     private bool GivesWay(ClientTransaction transaction)
     {
-        foreach (byte[] key in options.MaxAttempts > 1 && transaction.IsOpen ? transaction.Writes.Keys : [])
+        foreach (byte[] key in options is { MaxAttempts: > 1, IsPatient: false } && transaction.IsOpen ? transaction.Writes.Keys : [])
         {
             if (context.Contended.Contains(ContendedKeys.HashOf(key)))
                 return true;

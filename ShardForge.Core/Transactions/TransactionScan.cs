@@ -16,15 +16,24 @@ internal sealed class TransactionScan(
     public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> RunAndNoteAsync(
         PlacedRange range, ScanOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        transaction.CheckOpen();
         PlacedRange whole = range with { Keys = Copy(range.Keys) };
+        await foreach (KeyValuePair<byte[], byte[]> entry in NoteAsync(whole, options, RunAsync(whole, options, cancellationToken))
+            .ConfigureAwait(false))
+            yield return entry;
+    }
+
+    /// <summary>Passes on the entries of a scan, and notes the part of its range that they cover.</summary>
+    public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> NoteAsync(
+        PlacedRange whole, ScanOptions options, IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries)
+    {
+        transaction.CheckOpen();
         int place = reads.Note(whole);
         byte[] last = [];       // copied: those that are shown are the caller's
         int lastBytes = 0, count = 0;
         bool isWhole = false;
         try
         {
-            await foreach (KeyValuePair<byte[], byte[]> entry in RunAsync(whole, options, cancellationToken).ConfigureAwait(false))
+            await foreach (KeyValuePair<byte[], byte[]> entry in entries.ConfigureAwait(false))
             {
                 lastBytes = entry.Key.Length;
                 if (last.Length < lastBytes)
@@ -60,10 +69,7 @@ internal sealed class TransactionScan(
             yield break;
         reads.HasRead = true;
         long left = options.Limit ?? long.MaxValue;
-        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = options.ReadsInPlace && transaction.IsInTime
-            ? context.Reads.ScanAsync(range, transaction.Start, writes.Current, options, cancellationToken)
-            : AskAsync(range, options, cancellationToken);
-        await foreach (KeyValuePair<byte[], byte[]> entry in entries.ConfigureAwait(false))
+        await foreach (KeyValuePair<byte[], byte[]> entry in AskAsync(range, options, cancellationToken).ConfigureAwait(false))
         {
             transaction.CheckOpen();
             yield return entry;

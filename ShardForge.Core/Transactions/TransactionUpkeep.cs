@@ -75,6 +75,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
             context.Background.Track(SendHeartbeatAsync(id, primary));
         foreach ((_, TransactionLocks locks) in context.OpenLocks)
             locks.SendHeartbeats(s_round);
+        context.RowLocks.SendHeartbeats(s_round);
         return Task.CompletedTask;
     }
 

@@ -33,8 +33,6 @@ public sealed class TableScanTests
     {
         public int ProgramCount { get; private set; }
 
-        public bool LocksRows => false;
-
         public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
             PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
             stored.Select(static key => KeyValuePair.Create(key, Array.Empty<byte>())).ToAsyncEnumerable();
@@ -51,20 +49,7 @@ public sealed class TableScanTests
         public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
             throw new NotSupportedException();
 
-        public ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
-            throw new NotSupportedException();
-
-        public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
-            byte[] key, bool isShared, bool waits, CancellationToken cancellationToken) =>
-            throw new NotSupportedException();
-
         public void Put(byte[] key, byte[]? value) => throw new NotSupportedException();
-
-        public void KeepUnchanged(byte[] key) => throw new NotSupportedException();
-
-        public void KeepUnchanged(PlacedRange range) => throw new NotSupportedException();
-
-        public void NoteChange(Table table, byte[] rowKey) => throw new NotSupportedException();
 
         public Guid NextRowId() => throw new NotSupportedException();
     }

@@ -119,7 +119,7 @@ public sealed class RuleTests
         await using ShardForgeConnection writer =
             await _node.OpenAsync("begin isolation level serializable; select id from r; insert into t values (6, 6)");
         ShardForge.Sql.Session.TransactionStore store = writer.Session.Transaction.Store!;
-        await store.PrepareCommitAsync(writer.Session.Engine.Client, CancellationToken.None);
+        await store.PrepareCommitAsync(CancellationToken.None);
         await _node.RunAsync("alter table r rename to q");
         await Assert.ThatAsync(() => store.Transaction.CommitAsync(CancellationToken.None).AsTask(),
             Throws.TypeOf<TransactionConflictException>());

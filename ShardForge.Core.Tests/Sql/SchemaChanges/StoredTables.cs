@@ -61,7 +61,7 @@ internal static class StoredTables
         ClientTransaction transaction = await node.Node.Client.BeginTransactionAsync(new() { Timeout = SqlCalls.Limit }, default);
         try
         {
-            SnapshotStore store = new(transaction, default);
+            TransactionStore store = new(transaction, node.Node.Client);
             return (await node.Node.Sql.Catalogs.ReadAsync(store, default),
                 await store.ScanAsync(RowSnapshot.RangeOf([]), new ScanOptions(), default).ToListAsync());
         }

@@ -185,7 +185,8 @@ public sealed class SequenceTests
     {
         CatalogImage catalog = await node.Node.Client.RunInTransactionAsync(
             (ClientTransaction transaction, CancellationToken cancellation) =>
-                node.Node.Sql.Catalogs.ReadAsync(new ShardForge.Sql.Session.SnapshotStore(transaction, default), cancellation).AsTask(),
+                node.Node.Sql.Catalogs.ReadAsync(new ShardForge.Sql.Session.TransactionStore(transaction, node.Node.Client), cancellation)
+                    .AsTask(),
             options: null, default);
         return catalog.Sequences.Single().StateId;
     }

@@ -6,8 +6,6 @@ namespace ShardForge.Admin.Restoring;
 /// <summary>The catalog's rows out of a backup, for <see cref="CatalogReader"/>. Only to be read, and scanned forwards.</summary>
 internal sealed class DefinitionRows(SortedDictionary<byte[], byte[]> rows) : IRowStore
 {
-    public bool LocksRows => false;
-
     public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
         new(keys.Select(key => rows.GetValueOrDefault(key.ToArray())).ToArray());
 
@@ -15,20 +13,7 @@ internal sealed class DefinitionRows(SortedDictionary<byte[], byte[]> rows) : IR
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
         rows.Where(row => range.Contains(row.Key)).ToAsyncEnumerable();
 
-    public ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
-        throw new NotSupportedException();
-
-    public ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
-        byte[] key, bool isShared, bool waits, CancellationToken cancellationToken) =>
-        throw new NotSupportedException();
-
     public void Put(byte[] key, byte[]? value) => throw new NotSupportedException();
-
-    public void KeepUnchanged(byte[] key) => throw new NotSupportedException();
-
-    public void KeepUnchanged(PlacedRange range) => throw new NotSupportedException();
-
-    public void NoteChange(Table table, byte[] rowKey) => throw new NotSupportedException();
 
     public Guid NextRowId() => throw new NotSupportedException();
 }

@@ -97,7 +97,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         ClientTransaction transaction, Table[] tables, Func<Sequence, CancellationToken, ValueTask<Sequence>> moveState,
         CancellationToken cancellationToken)
     {
-        SnapshotStore store = new(transaction, engine.Client.Context.NextId());
+        TransactionStore store = new(transaction, engine.Client);
         CatalogImage target = await engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         TableNeeds? needs = _chosen is null ? null : new TableNeeds(_source, tables);
         List<Sequence> sequences = [];
@@ -110,7 +110,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
     }
 
     private async Task ReplaceAllAsync(
-        SnapshotStore store, CatalogImage target, Table[] tables, List<Sequence> sequences, CancellationToken cancellationToken)
+        TransactionStore store, CatalogImage target, Table[] tables, List<Sequence> sequences, CancellationToken cancellationToken)
     {
         RequireEmpty(target);
         if (_source.Version == Guid.Empty)

@@ -172,7 +172,8 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         {
             Guid epoch = store.NextRowId();
             _change.Replace(now, now with { Epoch = epoch });
-            store.ReplaceEpoch(now, epoch);
+            for (int part = 0; part < TableEpoch.PartCount; part++)
+                store.Put(TableEpoch.KeyOf(now.StorageId, part), epoch.ToByteArray());
         }
 
         _warnings.Add($"The foreign key {key.Name} of {table.Name} is not valid until it is validated: {was.Name} is of another moment.");

@@ -178,7 +178,12 @@ internal sealed class ShardWrites(
     {
         // A transaction of one shard ends here, and so do its pessimistic locks.
         if (write.Request is { Step: WriteStep.Commit, Start: not null })
+        {
             write.Leader.PessimisticLocks.Release(write.Request.Id);
+            if (fate == CommandFate.Applied)
+                write.Leader.RowLocks?.End(write.Request.Id);
+        }
+
         return fate switch
         {
             CommandFate.Applied when write.ChangedValue is not null =>

@@ -32,17 +32,17 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             }
         }
 
-        return IsDoomed(request, at, held.Lock) ?? Responses.Locked(held.Key, held.Lock);
+        return IsDoomed(write, at, held.Lock) ?? Responses.Locked(held.Key, held.Lock);
     }
 
     // The one place where a write meets another transaction's pessimistic lock. A put, which holds nothing, queues for the key. A
     // transaction's write would mostly find a newer version afterwards, and its transaction may hold locks elsewhere, so it fails at once.
     public ShardResponse? FindPessimisticLock(RegisteredWrite write, int at)
     {
-        if (write.Leader.PessimisticLocks.IsEmpty)
-            return null;
         WriteRequest request = write.Request;
         ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
+        if (request.Start is not null && write.Leader.RowLocks is { Count: > 0 } rows && rows.FindHolder(key, request.Id) is { } locker)
+            return Responses.Conflict(key, $"a row lock of transaction {locker}");
         if (write.Leader.PessimisticLocks.FindHolder(key, request.Id) is not { } holder)
             return null;
         return request.Step == WriteStep.Prewrite || request.Start is not null
@@ -93,8 +93,12 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
 
     // R20 lets it wait; but a lock with M above its start ends in a version above its start, unless the other is rolled back. So it fails
     // at once: a re-run waits where waiting pays, in its reads.
-    private ShardResponse? IsDoomed(WriteRequest request, int at, LockRecord met)
+    private ShardResponse? IsDoomed(RegisteredWrite write, int at, LockRecord met)
     {
+        // A transaction that has locked its rows has read through every lock on them, so this one is decided.
+        WriteRequest request = write.Request;
+        if (write.Leader.RowLocks?.HasLocks(request.Id) == true)
+            return null;
         if (request.StartOf(at) is not { } start || met.MinimumCommit <= start || !Rules.R12ConflictsAboveStart)
             return null;
         if (hints.FindDecided(met.Transaction, []) is { IsCommitted: false })

@@ -11,7 +11,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Catalog;
 
 /// <summary>Changes definitions within a transaction, so that they are committed or rolled back with its rows.</summary>
-/// <remarks>Every change writes the one version row (R43): of two that overlap, the later commit fails, and runs again.</remarks>
+/// <remarks>Every change gives the catalog a new version (R43), and notes what it has touched so that it can be locked.</remarks>
 internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
 {
     private readonly Dictionary<long, Table?> _tables = [];
@@ -47,7 +47,33 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public Sequence GetSequence(long id) => _sequences.GetValueOrDefault(id) ?? catalog.GetSequence(id);
 
     /// <summary>Of a table or sequence. It counts once <see cref="Finish"/> is called.</summary>
-    public long TakeId() => _nextId++;
+    public long TakeId()
+    {
+        long id = DrawId?.Invoke(_nextId) ?? _nextId;
+        _nextId = id + 1;
+        return id;
+    }
+
+    /// <summary>Gives an id that no other transaction has, from a lowest one on. If it is null, no other transaction takes ids.</summary>
+    public Func<long, long>? DrawId { get; init; }
+
+    /// <summary>The tables that were changed or created, and with a null those that were dropped.</summary>
+    public IReadOnlyDictionary<long, Table?> ChangedTables => _tables;
+
+    /// <summary>The ids of the views and sequences that were changed, created or dropped.</summary>
+    public HashSet<long> ChangedRelations { get; } = [];
+
+    /// <summary>The ids of the relations that new or changed views read.</summary>
+    public HashSet<long> UsedRelations { get; } = [];
+
+    /// <summary>The names that objects have got, and those of changed types and functions. A schema or a role has an empty schema.</summary>
+    public HashSet<(string Schema, string Name)> NewNames { get; } = [];
+
+    private void NoteName(string schema, string name)
+    {
+        if (!catalog.IsTaken(schema, name))
+            NewNames.Add((schema, name));
+    }
 
     /// <summary><paramref name="old"/>: null: the table is new. <paramref name="table"/>: null: it goes.</summary>
     public void Replace(Table? old, Table? table)
@@ -72,6 +98,8 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         foreach ((byte[] key, byte[]? value) in rows)
             store.Put(key, value);
         _tables[(table ?? old!).Id] = table;
+        foreach (string name in table?.Indexes.Where(static index => !index.IsHidden).Select(static index => index.Name).Prepend(table.Name) ?? [])
+            NoteName(table!.Schema, name);
     }
 
     private Table Check(Table table)
@@ -149,6 +177,9 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         if (view.Id >= catalog.NextId)
             Adopt(ObjectKind.View, view.Id, view.Schema);
         RequireNoType(view.Schema, view.Name);
+        NoteName(view.Schema, view.Name);
+        ChangedRelations.Add(view.Id);
+        UsedRelations.UnionWith(view.Sources);
         Put(CatalogRows.Of(view));
     }
 
@@ -156,6 +187,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     {
         store.Put(CatalogRows.Of(view).Key, null);
         Forget(CatalogObjects.OidOf(view.Id));
+        ChangedRelations.Add(view.Id);
     }
 
     public void Put(SchemaObject defined)
@@ -165,6 +197,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
             catalog.Defined.Types.With(type);
         if (defined.Id >= catalog.NextId)
             Adopt(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
+        NewNames.Add((defined.Schema, defined.Name));
         Put(ObjectTables.RowOf(defined));
     }
 
@@ -181,6 +214,8 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         if (sequence.StateId >= catalog.NextId)
             NewStates.TryAdd(sequence.Id, null);
         _sequences[sequence.Id] = sequence;
+        NoteName(sequence.Schema, sequence.Name);
+        ChangedRelations.Add(sequence.Id);
         Put(CatalogRows.Of(sequence));
     }
 
@@ -197,6 +232,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         store.Put(CatalogRows.Of(sequence).Key, null);
         Forget(CatalogObjects.OidOf(sequence.Id));
         _sequences[sequence.Id] = null;
+        ChangedRelations.Add(sequence.Id);
         NewStates.Remove(sequence.Id);
         OldStates.Add(sequence.StateId);
     }
@@ -204,6 +240,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void PutSchema(string name, Role? owner = null)
     {
         long oid = TakeId();
+        NewNames.Add(("", name));
         Adopt(new NamedObject(ObjectKind.Schema, CatalogObjects.OidOf(oid), null, name), (owner ?? Owner ?? Role.Administrator).Oid);
         Put(CatalogRows.OfSchema(name, oid));
     }

@@ -94,6 +94,19 @@ internal sealed class CatalogImage
         static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
     }
 
+    /// <summary>Indexes that were built after the reader's snapshot. They are maintained, but do not have the entries of that snapshot.
+    /// </summary>
+    public IReadOnlySet<TableIndex>? UnreadableIndexes { get; private init; }
+
+    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable)
+    {
+        Dictionary<string, long> schemas = new(_schemas);
+        schemas.TryAdd(PublicSchema, DroppedOid);
+        return new(Version, NextId, schemas, Tables, Sequences, Views) { Security = Security, Defined = Defined, UnreadableIndexes = unreadable };
+    }
+
+    public Table? FindTable(long id) => _tablesById.GetValueOrDefault(id);
+
     public CatalogTypes Types => field ??= new CatalogTypes(this);
 
     /// <summary>The same with oids, for those who ask about the server.</summary>

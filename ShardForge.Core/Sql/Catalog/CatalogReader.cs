@@ -36,12 +36,8 @@ internal sealed class CatalogReader
     public byte[]? VersionOf(CatalogImage catalog) => _last is { } last && last.Item2 == catalog ? last.Item1 : null;
 
     /// <summary>One read of one row, as long as nothing is defined anew.</summary>
-    public async ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
-    {
-        store = store.ForCatalog();
-        CatalogImage catalog = await ReadSnapshotAsync(store, cancellationToken).ConfigureAwait(false);
-        return await store.WithCurrentPrivilegesAsync(this, catalog, cancellationToken).ConfigureAwait(false);
-    }
+    public ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken) =>
+        ReadSnapshotAsync(store.ForCatalog(), cancellationToken);
 
     /// <summary>The catalog that is committed now, read in a transaction of its own.</summary>
     public async ValueTask<CatalogImage> ReadLatestAsync(StoreClient client, CancellationToken cancellationToken)
@@ -49,24 +45,12 @@ internal sealed class CatalogReader
         ClientTransaction transaction = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
         try
         {
-            return await ReadSnapshotAsync(new Session.SnapshotStore(transaction, default), cancellationToken).ConfigureAwait(false);
+            return await ReadSnapshotAsync(new Session.TransactionStore(transaction, client), cancellationToken).ConfigureAwait(false);
         }
         finally
         {
             transaction.Rollback();
         }
-    }
-
-    /// <summary>A REVOKE counts from the next statement of every session, also in a transaction whose snapshot is older.</summary>
-    public async ValueTask<CatalogImage> WithCurrentPrivilegesAsync(
-        CatalogImage catalog, StoreClient client, CancellationToken cancellationToken)
-    {
-        byte[]? row = await _version.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false);
-        if (row is null || IsVersionOf(row, catalog))
-            return catalog;
-        Guid version = SystemTables.Version.Storage.Read(VersionKey, row)[1].Uuid;
-        return version == catalog.Version ? catalog
-            : catalog.WithPrivilegesOf(Find(version) ?? await ReadLatestAsync(client, cancellationToken).ConfigureAwait(false));
     }
 
     private async ValueTask<CatalogImage> ReadSnapshotAsync(IRowStore store, CancellationToken cancellationToken)

@@ -40,7 +40,7 @@ internal sealed class CopyLoader
             static column => new AssignmentTarget(0, column.Name, new ColumnReference(0, [column.Name])))];
         Insert insert = new(0, new NamedTable(0, copy.Table!), targets, Source: null) { OverridesSystemValue = true };
         QueryPlan rows = new InsertPlanner(plan) { CopiedRows = new QueryPlan(_source, values, IsCorrelated: false) }.Plan(insert);
-        Plan = new StatementPlan("INSERT", rows, plan.Layout.Count, [], plan.Catalog);
+        Plan = StatementPlan.OfCopy(rows, plan);
     }
 
     public StatementPlan Plan { get; }

@@ -55,7 +55,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         string[] names = Array.ConvertAll(columns, static column => column.Name);
         CopyLoader loader = new(copy, table, columns, _options, plan);
         session.Transaction.RequireWritable("COPY FROM", plan.Catalog, plan.Targets);
-        await store.Writer(session).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
+        await store.LockTablesAsync(loader.Plan, cancellationToken).ConfigureAwait(false);
         RowParser parser = _options.IsBinary
             ? new BinaryRowParser(table.Name, columns)
             : new TextRowParser(table.Name, columns, _options, plan.Evaluation)
@@ -85,13 +85,13 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
             throw new SqlException(SqlState.FeatureNotSupported, "COPY query must have a RETURNING clause");
         string[] names = [.. columns.Select(static column => column.Name)];
         bool[] forcesQuote = _options.GetColumns("force_quote", names, name => FindColumn(table, name));
+        await store.LockTablesAsync(query, cancellationToken).ConfigureAwait(false);
         IAsyncEnumerable<List<SqlValue[]>> batches =
             ResultRows.ReadAsync(query, session.CreateRun(query, script, store, plan.Evaluation, cancellationToken));
-        if (source is not Query select || !select.OnlyReads())
+        if (query.Writes)
         {
             // A statement that locks rows may have to begin again, so it ends before the client gets a row.
             session.Transaction.RequireWritable(query.Tag, plan.Catalog, query.Targets);
-            await store.Writer(session).EnterAsync(query.Targets, cancellationToken).ConfigureAwait(false);
             batches = (await batches.ToListAsync(cancellationToken).ConfigureAwait(false)).ToAsyncEnumerable();
         }
 

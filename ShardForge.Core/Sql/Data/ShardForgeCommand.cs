@@ -100,19 +100,9 @@ public sealed class ShardForgeCommand : DbCommand
 
     /// <summary>Runs all statements.</summary>
     /// <returns>How many rows were changed; -1: no statement could.</returns>
-    public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken)
-    {
-        if (_connection is not { } connection || cancellationToken.IsCancellationRequested
-            || FindPrepared(connection)?.RowChange is not { } change || Parameters.TryLend() is not { } parameters)
-        {
-            return CountChangesAsync(cancellationToken);
-        }
-
-        if (ShortWays.TryChange(connection.Session, change, parameters) is not null)
-            return Task.FromResult(1);
-        return change.Lone?.TryStart(connection.Session, parameters) is { } commit
-            ? CommitAloneAsync(commit, cancellationToken) : ChangeRowAsync(connection, cancellationToken);
-    }
+    public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken) =>
+        _connection is { } connection && !cancellationToken.IsCancellationRequested && FindPrepared(connection)?.RowChange is not null
+            ? ChangeRowAsync(connection, cancellationToken) : CountChangesAsync(cancellationToken);
 
     // A change is complete before anybody sees a row of it, so it needs no reader.
     private async Task<int> ChangeRowAsync(ShardForgeConnection connection, CancellationToken cancellationToken)
@@ -130,23 +120,6 @@ public sealed class ShardForgeCommand : DbCommand
         catch (SqlException error)
         {
             throw new ShardForgeSqlException(error);
-        }
-    }
-
-    private async Task<int> CommitAloneAsync(ValueTask<Timestamp> commit, CancellationToken cancellationToken)
-    {
-        try
-        {
-            await commit.ConfigureAwait(false);
-            return 1;
-        }
-        catch (ShardForgeException error) when (error.IsTransient)
-        {
-            return await CountChangesAsync(cancellationToken).ConfigureAwait(false);
-        }
-        catch (Exception error) when (ErrorTranslation.Translate(error) is { } translated)
-        {
-            throw new ShardForgeSqlException(translated);
         }
     }
 

@@ -1,96 +1,101 @@
-using ShardForge.Sql.Language;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Execution.Changes;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>A table whose rows a query locks. <paramref name="KeySlot"/>, <paramref name="ValueSlot"/>: of the row in the store.</summary>
-internal sealed record RowsToLock(string Table, int KeySlot, int ValueSlot, LockWait Wait, bool IsShared);
+/// <summary>A table whose rows a query locks, with what its locking clause says.</summary>
+internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockWait Wait);
 
-/// <summary>Locks rows that were read, in their order and no more than a LIMIT above wants. One that has changed since makes the statement
-/// begin again.</summary>
-internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<RowsToLock> tables, BoundExpression? limit = null,
+/// <summary>Locks rows that were read, in their order, and no more than its reader takes.</summary>
+/// <remarks>A lock that is taken in vain would hide a row from another session's SKIP LOCKED. So when rows turn out to be locked, the next
+/// candidates are only looked at, all in one request for each shard, and just the first free ones are locked.</remarks>
+internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
     BoundExpression? offset = null) : PlanNode
 {
+    private const int CandidatesMax = 4 * BatchRowsMax;
+
+    /// <summary>Its reader may stop at any row, as a cursor does.</summary>
+    public bool IsRowByRow { get; init; }
+
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
     public override string Describe() => "LockRows";
 
-    public LockRowsNode WithLimit(BoundExpression? wanted, BoundExpression? skipped) => new(input, tables, wanted, skipped);
+    public LockRowsNode WithLimit(BoundExpression? wanted, BoundExpression? skipped) =>
+        new(input, clauses, recheck, wanted, skipped) { IsRowByRow = IsRowByRow };
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         long left = LimitNode.CountWanted(limit, offset, run, seed);
-        bool waits = tables.All(static table => table is { Wait: LockWait.Wait, IsShared: false });
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        bool skips = clauses.Any(static clause => clause.Wait == LockWait.SkipLocked), hasMore = true;
+        Queue<SqlValue[]> candidates = new();
+        IAsyncEnumerator<List<SqlValue[]>> batches = input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
+        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
+        for (int lookAhead = 0; left > 0;)
         {
-            List<SqlValue[]> locked = waits ? rows[..(int)Math.Min(left, rows.Count)] : [];
-            if (waits)
-            {
-                foreach (RowsToLock table in tables)
-                    await LockAsync(locked, table.KeySlot, table.ValueSlot, run).ConfigureAwait(false);
-            }
-            else
-            {
-                for (int i = 0; i < rows.Count && locked.Count < left; i++)
-                {
-                    if (await TryLockAsync(rows[i], run).ConfigureAwait(false))
-                        locked.Add(rows[i]);
-                }
-            }
+            while (candidates.Count <= lookAhead && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
+                batches.Current.ForEach(candidates.Enqueue);
+            if (candidates.Count == 0)
+                break;
+            if (lookAhead > 0)
+                candidates = await DropLockedAsync(candidates, lookAhead, run).ConfigureAwait(false);
+            List<SqlValue[]> rows = new((int)Math.Min(IsRowByRow || run.IsRowByRow ? 1 : Math.Min(left, BatchRowsMax), candidates.Count));
+            while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
+                rows.Add(row);
+            int tried = rows.Count;
+            rows = await LockAsync(rows, run).ConfigureAwait(false);
 
-            if (locked.Count > 0)
-                yield return locked;
-            left -= locked.Count;
-            if (left == 0)
-                yield break;
+            // The shard that answered has so many locks, and the others probably have as many.
+            long locks = (run.Transaction.Transaction.Rows.LocksSeen + 2L) * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
+            lookAhead = skips && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax ? (int)Math.Min((2 * locks) + left, CandidatesMax) : 0;
+            left -= rows.Count;
+            if (rows.Count > 0)
+                yield return rows;
         }
     }
 
-    /// <returns>False: another transaction has it, or it is gone, and SKIP LOCKED leaves it out.</returns>
-    private async ValueTask<bool> TryLockAsync(SqlValue[] row, StatementRun run)
+    private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(Queue<SqlValue[]> candidates, int count, StatementRun run)
     {
-        foreach (RowsToLock table in tables)
-        {
-            if (row[table.KeySlot].IsNull)
-                continue;
-            if (table is { Wait: LockWait.Wait, IsShared: false })
-            {
-                await LockAsync([row], table.KeySlot, table.ValueSlot, run).ConfigureAwait(false);
-                continue;
-            }
-
-            (bool isLocked, byte[]? value) =
-                await run.Store
-                .TryLockAsync(row[table.KeySlot].Bytes, table.IsShared, table.Wait == LockWait.Wait, run.Cancellation)
-                    .ConfigureAwait(false);
-            if (!isLocked && table.Wait == LockWait.NoWait)
-                throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on row in relation \"{table.Table}\"");
-            if (!isLocked || (value is null && table.Wait != LockWait.Wait))
-                return false;
-            if (!row[table.ValueSlot].Bytes.AsSpan().SequenceEqual(value))
-                throw run.Store.LocksRows ? new StatementOutdatedException() : new TransactionConflictException("A row has changed.");
-        }
-
-        return true;
+        LockingClause[] skipping = [.. clauses.Where(each => each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table))];
+        KeyToLock[] keys = [.. candidates.Take(count).SelectMany(row => skipping.Select(clause => RowVersions.KeyOf(RowOf(clause, row))))];
+        bool[] isFree = keys.Length == 0 ? [] : await run.Transaction.Rows.PeekAsync(keys, run.Cancellation).ConfigureAwait(false);
+        return new(candidates.Where((_, i) => i >= count || !isFree.AsSpan(i * skipping.Length, skipping.Length).Contains(false)));
     }
 
-    /// <exception cref="StatementOutdatedException">A row is not what it was in the statement's snapshot.</exception>
-    public static async ValueTask LockAsync(List<SqlValue[]> rows, int keySlot, int valueSlot, StatementRun run)
+    private static RowToLock RowOf(LockingClause clause, SqlValue[] row) => new(clause.Target.Table, row[clause.Target.KeySlot].Bytes,
+        row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
+
+    /// <returns>The rows that are locked and still meet the query's conditions.</returns>
+    private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, StatementRun run)
     {
-        if (!run.Store.LocksRows)
-            return;
-        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[rows.Count];
-        for (int i = 0; i < keys.Length; i++)
-            keys[i] = rows[i][keySlot].IsNull ? default : rows[i][keySlot].Bytes;
-        ReadOnlyMemory<byte>[] asked = Array.FindAll(keys, static key => !key.IsEmpty);
-        byte[]?[] values = await run.Store.GetToWriteAsync(asked, run.Cancellation).ConfigureAwait(false);
-        int next = 0;
-        for (int i = 0; i < keys.Length; i++)
+        // A row that is skipped for one table must not be locked in the next.
+        bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
+        HashSet<SqlValue[]> changed = [];
+        foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
-            if (!keys[i].IsEmpty && !rows[i][valueSlot].Bytes.AsSpan().SequenceEqual(values[next++]))
-                throw new StatementOutdatedException();
+            LockedRow[] locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run)
+                .ConfigureAwait(false);
+            for (int i = 0; i < locked.Length; i++)
+            {
+                if (locked[i].State != RowState.Changed)
+                    continue;
+                some[i % some.Length].Target.Show(locked[i].Key, locked[i].Value!, rows[i / some.Length]);
+                changed.Add(rows[i / some.Length]);
+            }
+
+            rows = [.. rows.Where((_, i) => Array.FindIndex(locked, i * some.Length, some.Length, static row => row.State == RowState.Gone) < 0)];
         }
+
+        List<SqlValue[]> kept = new(rows.Count);
+        foreach (SqlValue[] row in rows)
+        {
+            if (!changed.Contains(row) || await recheck.HoldsAsync(row, run).ConfigureAwait(false))
+                kept.Add(row);
+        }
+
+        return kept;
     }
 }

@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Execution;
 internal abstract class PlanNode
 {
     /// <summary>Rows in one batch.</summary>
-    protected const int BatchRowsMax = 1_024;
+    public const int BatchRowsMax = 1_024;
 
     /// <summary>Ends a batch of large rows early.</summary>
     public const int BatchBytesMax = 1024 * 1024;

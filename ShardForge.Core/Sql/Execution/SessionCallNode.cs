@@ -37,6 +37,16 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
                 await ClientRights.SignalAsync(run.Context.Server!, processId, signal, run.Cancellation).ConfigureAwait(false));
         }
 
+        if (function is "pg_blocking_pids" or "pg_isolation_test_session_is_blocked")
+        {
+            // A statement that asks about many sessions, or also reads pg_locks, sees them all at one moment.
+            await SystemCatalog.Relations.LockRelations.LoadAsync(run.Context.Server!, run).ConfigureAwait(false);
+            int[] blockers = run.Context.Server!.Waits!.BlockersOf((int)values[0].Integer);
+            return function == "pg_blocking_pids"
+                ? SqlValue.From(SqlArray.Of(SqlTypes.Int4, Array.ConvertAll(blockers, static blocker => SqlValue.From((long)blocker))))
+                : SqlValue.From(values[1].Array.Elements.Any(each => !each.IsNull && blockers.Contains((int)each.Integer)));
+        }
+
         SessionLocks locks = run.Context.Server!.Session.Locks;
         bool isShared = function.EndsWith("_shared", StringComparison.Ordinal);
         if (function == "pg_advisory_unlock_all")

@@ -51,8 +51,13 @@ internal sealed class StatementRun : IAsyncDisposable
 
     public CancellationToken Cancellation { get; init; }
 
-    /// <summary>It runs within another statement, whose snapshot it shares.</summary>
-    public bool IsInner { get; private init; }
+    /// <summary>The statement calls a volatile function, which has to see each row's change before the next row is computed.</summary>
+    public bool IsRowByRow { get; init; }
+
+    /// <summary>The view of a statement that writes or locks.</summary>
+    public Session.StoreView View => (Session.StoreView)Store;
+
+    public Session.TransactionStore Transaction => View.Owner;
 
     /// <summary>Of EXPLAIN ANALYZE; null: nobody counts.</summary>
     public StatementProfile? Profile { get; set; }
@@ -76,7 +81,7 @@ internal sealed class StatementRun : IAsyncDisposable
 
     private StatementRun With(IRowStore store, EvaluationContext context) => new()
     {
-        IsInner = IsInner,
+        IsRowByRow = IsRowByRow,
         Parameters = Parameters,
         Context = context,
         Store = store,
@@ -95,10 +100,10 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>Another statement that this one brings about.</summary>
     public StatementRun ForAnother(StatementPlan plan, SqlValue[] parameters) => new()
     {
-        IsInner = true,
+        IsRowByRow = plan.CallsVolatileRoutine,
         Parameters = parameters,
         Context = Context,
-        Store = Store,
+        Store = View.ViewFor(plan),
         Sequences = Sequences,
         Width = plan.Width,
         TransactionId = TransactionId,
@@ -111,16 +116,16 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>A statement in the body of a routine that this one calls. Its foreign keys are checked at its own end.</summary>
     public StatementRun ForRoutine(StatementPlan plan, SqlValue[] parameters, EvaluationContext context) => new()
     {
-        IsInner = true,
+        IsRowByRow = plan.CallsVolatileRoutine,
         Parameters = parameters,
         Context = context,
-        Store = Store,
+        Store = (Store as Session.StoreView)?.ViewFor(plan) ?? Store,
         Sequences = Sequences,
         Width = plan.Width,
         TransactionId = TransactionId,
         Cancellation = Cancellation,
         Memory = Memory,
-        References = References?.CreateInner(),
+        References = References?.CreateInner(plan.Catalog),
     };
 
     /// <summary>What a step has computed once and uses again, as the rows of an inner query that depends on nothing outside.</summary>

@@ -14,7 +14,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
     private const int RowsBeforeKeeping = 8;
 
     // A reader that stops early must not have caused calls for rows that it never sees, as with a lock in WHERE under a LIMIT.
-    private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node is SessionCallNode);
+    private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node
+        is SessionCallNode or Procedures.RoutineCallNode { IsVolatile: true });
     private readonly uint[] _nextValues = SequenceBatch.FindCalls(queries);
 
     public override IReadOnlyList<PlanNode> Inputs => [input, .. queries.Select(static query => query.Query.Node)];
@@ -33,6 +34,16 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         queries.Any(static query => query.HasSideEffects)
             ? base.RunThroughAsync(stage, run, seed) : stage.ApplyAsync(ComputeAsync(input.ReadInAnyOrderAsync(run, seed), run), run);
+
+    /// <summary>Computes subqueries for one row. Those that ran once for the statement keep their results.</summary>
+    public static async ValueTask ComputeAsync(IReadOnlyList<Subquery> queries, SqlValue[] row, StatementRun run)
+    {
+        foreach (Subquery query in queries)
+        {
+            if (FilterNode.Holds(query.Guards, row, run))
+                row[query.Slot] = await EvaluateAsync(query, known: null, row, run).ConfigureAwait(false);
+        }
+    }
 
     private async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {

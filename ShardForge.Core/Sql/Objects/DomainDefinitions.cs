@@ -128,11 +128,8 @@ internal sealed class DomainDefinitions(DefinitionContext context)
 
     private async ValueTask CheckRowsAsync(Table table, Action<SqlValue[]> check)
     {
-        await context.Schema.Closed.CloseAsync([table.Id], context.Cancellation).ConfigureAwait(false);
-        await context.AdvanceAsync(await context.Schema.Service.Client.TakeTimestampAsync(context.Cancellation).ConfigureAwait(false))
-            .ConfigureAwait(false);
+        await context.Locks.KeepWritersOutAsync(table).ConfigureAwait(false);
         PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.PrefixOf(table.PrimaryKey)), SlotRange.All);
-        context.Store.KeepUnchanged(range);
         await foreach ((byte[] key, byte[] value) in context.Store.ScanAsync(range, new ScanOptions(), context.Cancellation)
             .ConfigureAwait(false))
             check(table.Storage.Read(key, value));

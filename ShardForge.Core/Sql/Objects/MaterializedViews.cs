@@ -84,11 +84,14 @@ internal sealed class MaterializedViews(DefinitionContext context)
     private static async ValueTask<long> InsertRowsAsync(View view, DefinitionContext next)
     {
         EvaluationContext evaluation = next.Evaluation.AsOwner(next.Catalog.Security.GetOwner(CatalogObjects.OidOf(view.Id)));
-        PlanContext planning = new(next.Catalog, evaluation, new ParameterTable([], names: null)) { RefreshedView = view.Id };
+        CatalogImage catalog =
+            await next.Store.ReadCatalogAsync(next.Schema.Session.Engine.Catalogs, onlyReads: false, next.Cancellation).ConfigureAwait(false);
+        PlanContext planning = new(catalog, evaluation, new ParameterTable([], names: null)) { RefreshedView = view.Id };
         StatementPlan plan = planning.BindInside(view,
             () => StatementPlan.Create(new Insert(0, new NamedTable(0, NameOf(view)), [], view.Query), planning));
         if (planning.UnpopulatedView is { } name)
             throw NotPopulated(name);
+        await next.Store.LockTablesAsync(plan, next.Cancellation).ConfigureAwait(false);
         StatementRun run = evaluation.Server!.Session.CreateRun(next.Catalog, next.Store, evaluation, next.Cancellation)
             .ForRoutine(plan, [], evaluation);
         long count = 0;

@@ -24,10 +24,10 @@ internal sealed class ChangePlanner(PlanContext plan)
         PlanNode source = PlanSource(named, items, update.Where, conditions, scope);
         BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
         named.RequireStoredColumns();
-        source = SubqueryBinder.Apply(source, scope);
+        RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, [.. scope.Subqueries]);
+        FoundRows found = new(SubqueryBinder.Apply(source, scope), RecheckPlanner.Describe(target), recheck);
         (RowRules rules, StepChecks? checks) = BindRules(target.Table, target.Names);
-        PlanNode node = new UpdateNode(source, new RowUpdate(target.Table, values, rules, checks, Condition: null), target.KeySlot,
-            target.ValueSlot);
+        PlanNode node = new UpdateNode(found, new RowUpdate(target.Table, values, rules, checks, Condition: null));
         return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
     }
 
@@ -40,7 +40,7 @@ internal sealed class ChangePlanner(PlanContext plan)
         List<JoinItem> items = [target, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
         PlanNode source = PlanSource(named, items, delete.Where, conditions, scope);
         named.RequireStoredColumns();
-        DeleteNode node = new(source, target.Table, target.KeySlot, target.ValueSlot);
+        DeleteNode node = new(new FoundRows(source, RecheckPlanner.Describe(target), new RecheckPlanner(plan, [target]).Plan(items, conditions, [])));
         return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
     }
 
@@ -57,7 +57,7 @@ internal sealed class ChangePlanner(PlanContext plan)
     {
         ChangeTarget target = new(plan, table, needed);
         target.Item.KeepEntries(plan.Layout);
-        plan.Targets.Add(target.Item.Table.Id);
+        plan.AddTarget(target.Item.Table.Id, Session.Locks.TableLockMode.RowExclusive);
         scope.Tables.Add(target.Names);
         return target;
     }

@@ -23,7 +23,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         Privileges needed = insert.OnConflict?.Assignments is null ? Privileges.Insert : Privileges.Insert | Privileges.Update;
         ChangeTarget target = new(plan, insert.Table, needed);
         Table table = target.Item.Table;
-        plan.Targets.Add(table.Id);
+        plan.AddTarget(table.Id, Session.Locks.TableLockMode.RowExclusive);
         int[] ordinals = BindColumns(target, insert);
         BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
         bool[] isGiven = new bool[values.Length];
@@ -51,6 +51,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
+        plan.NeedsLocks |= insert.OnConflict is not null || table.Columns.Index().Any(each => each.Item.SequenceId is not null && values[each.Index] is null);
         PlanNode node = new InsertNode
         {
             Source = SubqueryBinder.Apply(source, defaults),

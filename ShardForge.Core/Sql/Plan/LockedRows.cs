@@ -1,14 +1,16 @@
+using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>FOR UPDATE and its kin: which tables of a query have their rows locked. Each strength locks a row against every
-/// writer.</summary>
+/// <summary>FOR UPDATE and its kin: which tables of a query have their rows locked.</summary>
 internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> tables)
 {
     public bool IsEmpty => tables.Count == 0;
@@ -21,7 +23,8 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
             if (isMerged)
             {
                 throw new SqlException(SqlState.FeatureNotSupported,
-                    "FOR UPDATE is not allowed with DISTINCT, GROUP BY or aggregate functions", rowLock.Position);
+                    "FOR UPDATE is not allowed with DISTINCT, GROUP BY, or aggregate, window or set-returning functions",
+                    rowLock.Position);
             }
 
             JoinItem[] all = [.. items.SelectMany(Leaves)];
@@ -47,8 +50,11 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
         }
 
         foreach ((TableItem item, _) in locked)
+        {
             item.KeepEntries(plan.Layout);
-        plan.Targets.AddRange(locked.Select(static each => each.Item.Table.Id));
+            plan.AddTarget(item.Table.Id, TableLockMode.RowShare);
+        }
+
         return new LockedRows(locked);
     }
 
@@ -62,7 +68,24 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
 
     private static IEnumerable<JoinItem> Leaves(JoinItem item) => item.Parts.Count == 0 ? [item] : item.Parts.SelectMany(Leaves);
 
-    public PlanNode Apply(PlanNode node) => tables.Count == 0 ? node : new LockRowsNode(node,
-        [.. tables.Select(static table => new RowsToLock(table.Item.Names.Name, table.Item.KeySlot, table.Item.ValueSlot, table.Lock.Wait,
-                IsShared: table.Lock.Strength is RowLockStrength.Share or RowLockStrength.KeyShare))]);
+    /// <summary>A table that several clauses name gets the strongest mode of them, and NOWAIT before SKIP LOCKED.</summary>
+    public PlanNode Apply(PlanNode node, PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions,
+        IReadOnlyList<Subquery> computed, bool isRowByRow)
+    {
+        if (tables.Count == 0)
+            return node;
+        LockingClause[] clauses = [.. tables.GroupBy(static each => each.Item, static each => each.Lock).Select(static locks => new LockingClause(
+            RecheckPlanner.Describe(locks.Key), ModeOf(locks.Max(static each => each.Strength)),
+            locks.Any(static each => each.Wait == LockWait.NoWait) ? LockWait.NoWait : locks.Max(static each => each.Wait)))];
+        RecheckPlanner recheck = new(plan, [.. tables.Select(static each => each.Item)]);
+        return new LockRowsNode(node, clauses, recheck.Plan(items, conditions, computed)) { IsRowByRow = isRowByRow };
+    }
+
+    private static RowLockMode ModeOf(RowLockStrength strength) => strength switch
+    {
+        RowLockStrength.KeyShare => RowLockMode.KeyShare,
+        RowLockStrength.Share => RowLockMode.Share,
+        RowLockStrength.NoKeyUpdate => RowLockMode.NoKeyUpdate,
+        _ => RowLockMode.Update,
+    };
 }

@@ -47,7 +47,9 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         JoinItem joined = merge.Branches.All(static branch => branch.IsMatched)
             ? new JoinedItem([source, target.Item], on) : new OuterJoinItem(source, target.Item, on);
         PlanNode rows = joined.Plan(plan, [], RowGoal.All).Node;
-        return new QueryPlan(new MergeNode(rows, target.Item.Table.Name, target.Item.KeySlot, steps), [], IsCorrelated: false);
+        RowRecheck recheck = new RecheckPlanner(plan, [target.Item]).Plan([], on, []);
+        plan.NeedsLocks = true;
+        return new QueryPlan(new MergeNode(rows, RecheckPlanner.Describe(target.Item), recheck, steps), [], IsCorrelated: false);
     }
 
     private MergeStep Bind(MergeBranch branch, ChangeTarget target, Scope scope)
@@ -57,7 +59,7 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         PlanNode choice = new FilterNode(SubqueryBinder.Apply(rows, scope), condition);
         PlanNode? change = branch.Action switch
         {
-            MergeDelete => new DeleteNode(rows, item.Table, item.KeySlot, item.ValueSlot),
+            MergeDelete => new DeleteNode(new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null)),
             MergeUpdate update => BindUpdate(update, target, rows, scope),
             MergeInsert insert => BindInsert(insert, target, rows, scope),
             _ => null,
@@ -70,7 +72,8 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         TableItem item = target.Item;
         BoundExpression?[] values = _changes.BindAssignments(target, update.Assignments, scope);
         (RowRules rules, StepChecks? checks) = _changes.BindRules(item.Table, item.Names);
-        return new UpdateNode(rows, new RowUpdate(item.Table, values, rules, checks, Condition: null), item.KeySlot, item.ValueSlot);
+        return new UpdateNode(
+            new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null), new RowUpdate(item.Table, values, rules, checks, Condition: null));
     }
 
     private PlanNode BindInsert(MergeInsert action, ChangeTarget target, PlanNode rows, Scope scope)

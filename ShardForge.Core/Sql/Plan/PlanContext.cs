@@ -6,6 +6,7 @@ using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Procedures;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Types;
 
@@ -68,12 +69,11 @@ internal sealed class PlanContext
     /// <summary>Statements in WITH that change rows. They run whether somebody reads their rows or not.</summary>
     public List<PlanNode> Changes { get; } = [];
 
-    /// <summary>The statement reads a table between its writes to it, so these wait for its end as those of
-    /// <see cref="Changes"/> do.</summary>
-    public bool HoldsWritesBack { get; private set; }
+    /// <summary>The statement reads a table between its writes to it, so it has to read from a frozen view.</summary>
+    public bool ReadsWhileWriting { get; set; }
 
     /// <summary>The inner queries and calls of the scope run between the writes of the statement, and must not see them.</summary>
-    public void HideWritesFrom(Scope scope) => HoldsWritesBack |= scope.Subqueries.Exists(
+    public void HideWritesFrom(Scope scope) => ReadsWhileWriting |= scope.Subqueries.Exists(
         query => query.Arguments is null ? MayReadTarget : query.Query.Node is RoutineCallNode { IsVolatile: false });
 
     // The target itself is among the relations once.
@@ -102,8 +102,25 @@ internal sealed class PlanContext
     /// <summary>Collects what names mean, for a text that the catalog keeps. Null for other statements, and inside other texts.</summary>
     public UsedNames? Names { get => IsInStoredText ? null : field; set; }
 
-    /// <summary>Tables of which the statement updates or deletes rows.</summary>
-    public HashSet<long> ChangedTables { get; } = [];
+    /// <summary>The relations that the statement uses, in the order in which it names them, each with its table lock.</summary>
+    public List<TableLock> TableLocks { get; } = [];
+
+    /// <summary>What the statement does depends on who holds its rows, or must not be done twice, so it cannot rely on validation.</summary>
+    public bool NeedsLocks { get; set; }
+
+    public void NoteRelation(long id)
+    {
+        if (!TableLocks.Exists(each => each.Id == id))
+            TableLocks.Add(new TableLock(id, TableLockMode.AccessShare));
+    }
+
+    public void AddTarget(long table, TableLockMode mode)
+    {
+        Targets.Add(table);
+        NoteRelation(table);
+        int at = TableLocks.FindIndex(each => each.Id == table);
+        TableLocks[at] = TableLocks[at].Mode < mode ? new TableLock(table, mode) : TableLocks[at];
+    }
 
     public bool CallsVolatileRoutine { get; set; }
 

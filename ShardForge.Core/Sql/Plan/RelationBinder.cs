@@ -29,8 +29,6 @@ internal sealed class RelationBinder(PlanContext plan)
                 plan.UnpopulatedView = view.Name;
         }
 
-        if ((needed & (Privileges.Update | Privileges.Delete)) != Privileges.None)
-            plan.ChangedTables.Add(table.Id);
         ScopeColumn[] columns = BindColumns(source, table.Id, table.Schema, table.Columns, needed);
         if (needed.HasFlag(Privileges.Insert) && Authorization.FindIndexDenial(plan.Evaluation, table, table.Indexes) is { } denial)
             throw denial;
@@ -73,6 +71,7 @@ internal sealed class RelationBinder(PlanContext plan)
         UsedRelation used = new(source, relation, schema, source.Name.Name, [.. columns.Select((column, i) => (column.Id, bound[i]))]);
         Authorization.Check(plan, used, needed);
         plan.Relations.Add(used);
+        plan.NoteRelation(relation);
         return bound;
     }
 }

@@ -48,7 +48,8 @@ internal sealed class SelectPlanner(PlanContext plan)
         }
 
         bool isVolatile = plan.SideEffects > sideEffects;
-        LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan, output.IsGrouped || isDistinct);
+        LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan,
+            output.IsGrouped || isDistinct || output.Windows.Calls.Count > 0 || !output.Functions.IsEmpty);
         foreach (ObjectName name in plan.Names is null ? [] : syntax.Locks.SelectMany(static clause => clause.Tables))
         {
             if (scope.FindTable([name.Name]) is { } locked)

@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
@@ -32,7 +33,14 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>So it may write, although it is a query.</summary>
     public bool CallsVolatileRoutine { get; private init; }
 
-    public IReadOnlyCollection<long> ChangedTables { get; private init; } = [];
+    /// <summary>Its reads must not see what it, or a function that it calls, writes.</summary>
+    public bool ReadsWhileWriting { get; private init; }
+
+    /// <summary>Whether the first attempt of an autocommit statement may lock no row and rely on validation (R52).</summary>
+    public bool CanSkipLocks { get; private init; }
+
+    /// <summary>See <see cref="PlanContext.TableLocks"/>. Only a statement that <see cref="Writes"/> takes them.</summary>
+    public TableLock[] TableLocks { get; private init; } = [];
 
     /// <summary>Whether it is a <see cref="Session.KeyQuery"/>, once it has run alone.</summary>
     public System.Runtime.CompilerServices.StrongBox<Session.KeyQuery?>? ShortWay { get; set; }
@@ -69,7 +77,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             _ => throw SqlException.NotSupported(statement.GetType().Name, statement.Position),
         };
 
-        if (plan.Changes.Count > 0 || plan.HoldsWritesBack)
+        if (plan.Changes.Count > 0)
             query = query with { Node = new ChangesNode(query.Node, plan.Changes) };
         if (statement is Query && ReadPlaces.Of(query) is { } read)
             plan.Layout.KeepOnly(read);
@@ -91,8 +99,26 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             IsReusable = !plan.Types.HasReadClock && constants.Error is null,
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
-            ChangedTables = plan.ChangedTables,
+            ReadsWhileWriting = plan.ReadsWhileWriting || plan.Changes.Count > 0 || plan.CallsVolatileRoutine,
+            CanSkipLocks = statement is not Query && plan is { NeedsLocks: false, SideEffects: 0, CallsVolatileRoutine: false, Changes: [] }
+                && plan.Targets.TrueForAll(id => HasNoRulesAcrossRows(plan.Catalog, plan.Catalog.GetTable(id))),
+            TableLocks = [.. plan.TableLocks],
             Estimates = plan.Estimates,
         };
     }
+
+    /// <summary>The plan of COPY FROM, whose rows come from its client.</summary>
+    public static StatementPlan OfCopy(QueryPlan rows, PlanContext plan) => new("INSERT", rows, plan.Layout.Count, [], plan.Catalog)
+    {
+        Targets = plan.Targets,
+        Writes = true,
+        CallsVolatileRoutine = plan.CallsVolatileRoutine,
+        ReadsWhileWriting = plan.CallsVolatileRoutine,
+        TableLocks = [.. plan.TableLocks],
+    };
+
+    // An entry in another shard than its row could be prewritten while the row's prewrite meets a lock, and then be in the holder's way.
+    private static bool HasNoRulesAcrossRows(CatalogImage catalog, Table table) =>
+        catalog.GetReferences(table) is { Outgoing: [], Incoming: [], Deferrable: [] }
+        && table.Indexes.All(static index => index.IsUnique || index.PlacedBy.Count == 0);
 }

@@ -126,7 +126,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         plan.CallsVolatileRoutine |= instance.Routine.Volatility == Volatility.Volatile;
         SqlType type = instance.Routine.ReturnsSet ? instance.Result.Base.Array : instance.Result;
         int slot = plan.Layout.Allocate();
-        RoutineCallNode node = new(instance, inputs, plan.ChangedTables, slot);
+        RoutineCallNode node = new(instance, inputs, slot);
         bool isCorrelated = instance.Routine.Volatility == Volatility.Volatile
             || inputs.Any(static input => SlotFinder.Any(input, static _ => true) || VolatilityCheck.IsVolatile(input));
         QueryPlan query = new(node, [new OutputColumn(instance.Routine.Name, new SlotValue(type, TypeModifier.None, slot))], isCorrelated);

@@ -1,21 +1,23 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>What the routines that are running have in common. <paramref name="ChangedTables"/>: their callers update or delete rows
-/// there.</summary>
-internal sealed record CallFrame(int Depth, bool MayWrite, IReadOnlyList<long> ChangedTables);
+/// <summary>What the routines that are running have in common.</summary>
+internal sealed record CallFrame(int Depth, bool MayWrite);
 
-/// <summary>One row with the result of a routine, whose statements run in the transaction and at the snapshot of the caller.</summary>
-internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<BoundExpression> arguments, IReadOnlySet<long> changedTables,
-    int slot) : PlanNode
+/// <summary>One row with the result of a routine, whose statements run in the transaction of the caller.</summary>
+/// <remarks>A stable routine reads the caller's snapshot. Each statement of a volatile one sees all that the transaction has written, and at
+/// READ COMMITTED it takes a new snapshot.</remarks>
+internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<BoundExpression> arguments, int slot) : PlanNode
 {
     private const int DepthMax = 1_000;
 
@@ -40,8 +42,8 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
     private async Task<SqlValue> CallAsync(SqlValue[] values, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
-        CallFrame outer = run.Context.Frame ?? new CallFrame(0, MayWrite: true, []);
-        CallFrame frame = new(outer.Depth + 1, outer.MayWrite && IsVolatile, [.. outer.ChangedTables.Union(changedTables)]);
+        CallFrame outer = run.Context.Frame ?? new CallFrame(0, MayWrite: true);
+        CallFrame frame = new(outer.Depth + 1, outer.MayWrite && IsVolatile);
         if (frame.Depth > DepthMax)
             throw StackGuard.TooDeep();
         if (frame.Depth % LevelsPerStack == 0)
@@ -64,11 +66,14 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
         bool isSet = instance.Routine.ReturnsSet;
         using StatementMemory.Share memory = caller.Memory.Open();
         List<SqlValue> results = [];
-        foreach ((int index, StatementPlan statement) in body.Statements.Index())
+        if (context.Frame!.MayWrite && caller.Store is StoreView { Owner: { Session: not null } owner })
+            caller = caller.With(owner);
+        for (int index = 0; index < body.Statements.Count; index++)
         {
+            if (context.Frame!.MayWrite && caller.Store is TransactionStore { Session: not null } store)
+                (body, context) = await BeginStatementAsync(store, index, context, caller.Cancellation).ConfigureAwait(false);
+            StatementPlan statement = body.Statements[index];
             CheckWrites(statement, context);
-            if (statement.Targets.Count > 0 && caller.Store is TransactionStore store)
-                await store.Writer(context.Server.Session).EnterAsync(statement.Targets, caller.Cancellation).ConfigureAwait(false);
             StatementRun run = caller.ForRoutine(statement, values, context);
             await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(statement, run).ConfigureAwait(false))
             {
@@ -84,6 +89,31 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
         return isSet ? SqlValue.From(SqlArray.Of(instance.Result.Base, [.. results])) : results.FirstOrDefault();
     }
 
+    /// <summary>Takes the snapshot and the table locks of a statement. The body is planned again if a table has changed.</summary>
+    private async ValueTask<(RoutinePlan Body, EvaluationContext Context)> BeginStatementAsync(
+        TransactionStore store, int index, EvaluationContext context, CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
+            CatalogImage catalog =
+                await store.ReadCatalogAsync(store.Session!.Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
+            if (catalog != context.Server!.Catalog)
+                context = context with { Server = new ServerView(catalog, store.Session) { User = context.Server.User } };
+            RoutinePlan body = RoutinePlan.Get(instance, catalog, context);
+            try
+            {
+                CheckWrites(body.Statements[index], context);
+                await store.LockTablesAsync(body.Statements[index], cancellationToken).ConfigureAwait(false);
+                return (body, context);
+            }
+            catch (StatementOutdatedException)
+            {
+                // The lock is held now.
+            }
+        }
+    }
+
     private static void CheckWrites(StatementPlan statement, EvaluationContext context)
     {
         if (!statement.Writes)
@@ -91,17 +121,5 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
         if (!context.Frame!.MayWrite)
             throw new SqlException(SqlState.FeatureNotSupported, $"{statement.Tag} is not allowed in a non-volatile function");
         context.Server!.Session.Transaction.RequireWritable(statement.Tag, statement.Catalog, statement.Targets);
-
-        // The caller has read its rows already, and would derive index entries from values that are no longer there.
-        List<long> reached = [.. statement.ChangedTables];
-        for (int i = 0; i < reached.Count && context.Frame.ChangedTables.Count > 0; i++)
-        {
-            if (context.Frame.ChangedTables.Contains(reached[i]))
-                throw SqlException.NotSupported("A function that updates or deletes rows of the table that its caller changes");
-            reached.AddRange([.. statement.Catalog.ReferencesTo(reached[i])
-                .Where(each => each.Key.OnUpdate >= ReferentialAction.Cascade
-                    || (statement.Tag != "UPDATE" && each.Key.OnDelete >= ReferentialAction.Cascade))
-                .Select(static each => each.Table.Id).Except(reached)]);
-        }
     }
 }

@@ -238,6 +238,7 @@ internal sealed class SecurityRunner(DefinitionContext context)
 
     private void Put(Role role)
     {
+        context.Change.NewNames.Add(("", role.Name));
         StoredEntry row = RowOf(role);
         context.Store.Put(row.Key, row.Value);
     }

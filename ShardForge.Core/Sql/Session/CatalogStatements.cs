@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Cursors;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
@@ -43,9 +44,10 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
         PlanContext planning = new(catalog, evaluation, parameters) { CursorQuery = declare.Query };
         StatementPlan plan = StatementPlan.CreateToRun(declare.Query, planning);
+        await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
 
-        // The cursor goes on seeing the rows as they are now.
-        IRowStore? frozen = declare.IsHeld || !declare.Query.OnlyReads() ? null : store.Freeze();
+        // The cursor goes on seeing the rows as they are now, and locks each when it is fetched.
+        IRowStore? frozen = declare.IsHeld ? null : store.Freeze();
         CursorSource source = new(plan, stop =>
         {
             StatementRun run = session.CreateRun(plan, script, store, evaluation, stop);
@@ -77,9 +79,6 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
 
     // ---- locks
 
-    /// <summary>Modes that keep nobody out but changes of definitions and stronger locks are there without a word.</summary>
-    /// <remarks>The lock is on the row of the catalog that defines the table. So it keeps out other locks and changes of the definition, and
-    /// nobody who reads or changes rows.</remarks>
     private async ValueTask LockAsync(LockTable statement, CancellationToken cancellationToken)
     {
         if (session.Transaction.Status == TransactionStatus.Idle)
@@ -88,21 +87,13 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         Privileges enough = Privileges.Update | Privileges.Delete | Privileges.Truncate
             | statement.Mode switch { "access share" => Privileges.Select, "row exclusive" => Privileges.Insert, _ => Privileges.None };
         List<(long Id, EvaluationContext User)> relations = [.. statement.Tables.Select(each => (Find(plan, each.Name), evaluation))];
-        List<Table> tables = FindTables(relations, enough);
-        if (statement.Mode is "access share" or "row share" or "row exclusive")
-            return;
-        foreach (Table table in tables)
+        foreach (RelationEntry relation in FindRelations(relations, enough))
         {
-            byte[] key = CatalogRows.Of(table).First().Key;
-            if (!statement.IsNoWait)
-            {
-                await store.Transaction.GetForUpdateAsync([key], cancellationToken).ConfigureAwait(false);
-            }
-            else if (!(await store.Transaction.TryGetForUpdateAsync(key, isShared: false, waits: false, cancellationToken)
-                .ConfigureAwait(false)).IsLocked)
-            {
-                throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on relation \"{table.Name}\"");
-            }
+            TableLock wanted = new(relation.Table?.Id ?? relation.View!.Id, TableLockModes.Parse(statement.Mode));
+            if (!await store.Tables!.TakeAsync(wanted, waits: !statement.IsNoWait, cancellationToken).ConfigureAwait(false))
+                throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on relation \"{relation.Name}\"");
+            if (relation.Table is { } table)
+                await store.Tables.NoteLockedAsync(table, cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -114,10 +105,10 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         return view?.Id ?? table!.Id;
     }
 
-    /// <summary>A view stands for the tables that it reads, and its owner needs the right on them.</summary>
-    private List<Table> FindTables(List<(long Id, EvaluationContext User)> relations, Privileges enough)
+    /// <summary>A view brings the relations that it reads, and its owner needs the privilege on them.</summary>
+    private List<RelationEntry> FindRelations(List<(long Id, EvaluationContext User)> relations, Privileges enough)
     {
-        List<Table> tables = [];
+        List<RelationEntry> found = [];
         for (int i = 0; i < relations.Count; i++)
         {
             (long id, EvaluationContext user) = relations[i];
@@ -130,12 +121,10 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
                     known => known.Id == source && known.User.Server!.User.Oid == reader.Server!.User.Oid))
                     .Select(source => (source, reader))]);
             }
-            else
-            {
-                tables.Add(relation.Table!);
-            }
+
+            found.Add(relation);
         }
 
-        return tables;
+        return found;
     }
 }

@@ -58,7 +58,7 @@ internal sealed class DatabaseRunner(
         if (session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
             throw new SqlException(RuntimeState.ActiveTransaction, $"{tag} cannot run inside a transaction block");
         bool exists = name == CommonName || (name == session.Engine.DatabaseName
-            && (await store.GetToWriteAsync([s_key], cancellationToken).ConfigureAwait(false))[0] is null);
+            && await store.Rows.LockSystemKeyAsync(s_key, cancellationToken).ConfigureAwait(false) is null);
         if (statement is not Drop drop)
             Create((CreateDatabase)statement, exists);
         else if (exists)

@@ -83,6 +83,7 @@ internal sealed class ExplainRunner
         begun = Stopwatch.GetTimestamp();
         if (_isAnalyze)
         {
+            await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
             StatementRun run = session.CreateRun(plan, script, store, evaluation, cancellationToken);
             run.Profile = _profile = new StatementProfile();
             await foreach (List<SqlValue[]> _ in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))

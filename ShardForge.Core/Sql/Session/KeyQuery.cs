@@ -62,7 +62,7 @@ internal sealed class KeyQuery
     /// <remarks><paramref name="store"/>: of the transaction that it is in, if there is one. <paramref name="room"/>: a list whose rows
     /// nobody needs any more, and which may come back with those of the result.</remarks>
     public List<SqlValue[]>? TryRunNow(
-        SqlSession session, StatementParameter[] parameters, CommittedStore? store, List<SqlValue[]> room)
+        SqlSession session, StatementParameter[] parameters, TransactionStore? store, List<SqlValue[]> room)
     {
         TransactionWrites? own = store?.Transaction.Writes;
         TransactionContext context = session.Engine.Client.Context;
@@ -73,7 +73,7 @@ internal sealed class KeyQuery
             return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
-                ? Finish(run, row, key, value, store, room) : null;
+                ? Finish(run, row, key, value, room) : null;
         }
         catch (Exception error) when (ShortRun.GivesUpAt(error))
         {
@@ -83,7 +83,7 @@ internal sealed class KeyQuery
 
     /// <summary>The same where other nodes have to be asked.</summary>
     public async ValueTask<StatementResult?> TryRunAsync(
-        SqlSession session, StatementParameter[] parameters, CommittedStore? store, CancellationToken cancellationToken)
+        SqlSession session, StatementParameter[] parameters, TransactionStore? store, CancellationToken cancellationToken)
     {
         TransactionWrites? own = store?.Transaction.Writes;
         cancellationToken.ThrowIfCancellationRequested();
@@ -109,7 +109,7 @@ internal sealed class KeyQuery
             }
 
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
-                ? ResultOf(Finish(run, row, key, value, store, room)) : null;
+                ? ResultOf(Finish(run, row, key, value, room)) : null;
         }
         catch (Exception error) when (ShortRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
         {
@@ -145,13 +145,11 @@ internal sealed class KeyQuery
         return (run.Statement, run.Places, _isOneRow ? _scan.SingleKeyOf(run.Statement, run.Places) : null);
     }
 
-    private List<SqlValue[]> Finish(
-        StatementRun run, SqlValue[] row, byte[] key, byte[]? value, CommittedStore? store, List<SqlValue[]> room)
+    private List<SqlValue[]> Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value, List<SqlValue[]> room)
     {
         room.Clear();
         if (value is null)
             return room;
-        store?.NoteSeen(key, value);
         if (_scan.Show(key, value, row, run) is { } shown)
             room.Add(shown);
         return room;

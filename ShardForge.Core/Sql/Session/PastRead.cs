@@ -38,7 +38,7 @@ internal static class PastRead
         StoreClient client = session.Engine.Client;
         (CatalogImage catalog, DateTimeOffset now) = await client.RunInTransactionAsync(
             async (present, cancellation) =>
-                (await session.Engine.Catalogs.ReadAsync(new SnapshotStore(present, default), cancellation).ConfigureAwait(false),
+                (await session.Engine.Catalogs.ReadAsync(new TransactionStore(present, client), cancellation).ConfigureAwait(false),
                     present.Start.Time),
             options: null, cancellationToken).ConfigureAwait(false);
         EvaluationContext context = session.CreateContext(catalog);

@@ -25,6 +25,11 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(
         State.NodesBut(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
 
+    /// <summary>Asks the nodes whose builds have a fitting feature level.</summary>
+    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(State.NodesBut(nodeId)
+        .Where(node => fitsLevel(node.SupportedFeatureLevel) && network.IsConnected(node.NodeId))
+        .Select(node => AskAsync(node.NodeId, service, request)));
+
     /// <returns>Null if the node did not answer in time.</returns>
     public async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
     {

@@ -5,14 +5,19 @@ using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A statement that inserts one row, or changes or deletes one by its primary key, and has run before.</summary>
-/// <remarks>It does what the ordinary way does, without batches of rows and without a look at what kind of statement it is. Where the
-/// table's gate would have to be waited for, or its plan is outdated, it leaves the statement to the ordinary way. Where a snapshot would
-/// cost round trips, it tries to do without one (<see cref="CommittedStore.TryBeginStatementWithoutSnapshot"/>). Safe for concurrent use.
-/// </remarks>
+/// <summary>Fast path for a statement that inserts one row, or changes or deletes one by its primary key, at READ COMMITTED.</summary>
+/// <remarks>Applies when: the statement has run before, and its plan is one such change.
+/// <para>Saves: the batches of the general path, and, if it reads only the keys that it locks, the snapshot. That makes one round trip
+/// instead of four.</para>
+/// <para>Correct because: it locks and writes by the same code as the general path. Without a snapshot, the catalog's version is asked
+/// for beside the lock, and the change is taken back unless it is that of the plan.</para>
+/// <para>Falls back when: a table lock would have to be waited for, the catalog has changed, or the row is locked and there is no snapshot.
+/// </para>
+/// Safe for concurrent use.</remarks>
 internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[] givenTypes, string settings)
 {
     private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 ? null
@@ -20,101 +25,79 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
 
     private readonly bool _hasReferences = plan.Catalog.GetReferences(change.Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
 
-    private readonly PureChange? _pure = PureChange.TryCreate(plan, change);
-
-    /// <summary>Its way outside of a transaction; null: it has no shorter one there.</summary>
-    public LoneChange? Lone => _pure is null ? null : field ??= new LoneChange(_pure, givenTypes, settings);
-
     /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
     public static RowChange? TryCreate(StatementPlan plan, StatementParameter[] parameters, string settings) =>
-        plan is { IsReusable: true, CallsVolatileRoutine: false, Estimates.Matter: false }
+        plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.Matter: false }
         && plan.Rows.Node is IRowChange { IsOfOneRow: true } change
             ? new RowChange(plan, change, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
 
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
-    /// <summary>False: it takes the ordinary way.</summary>
-    public bool Fits(SqlSession session, StatementParameter[] parameters, CommittedStore store) =>
+    /// <summary>False: it takes the general path.</summary>
+    public bool Fits(SqlSession session, StatementParameter[] parameters, TransactionStore store) =>
         session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, parameters)
-        && !session.Transaction.IsReadOnly && store.HasCommittedCatalog(session.Engine.Catalogs);
+        && !session.Transaction.IsReadOnly && store.HasCommittedCatalog;
 
-    /// <summary>Runs one that <see cref="Fits"/> on the caller's thread, where it is a <see cref="PureChange"/> and nobody is in its way.
-    /// </summary>
-    /// <returns>Null: nothing was written, and <see cref="RunAsync"/> has to follow.</returns>
-    public StatementResult? TryRunNow(SqlSession session, StatementParameter[] parameters, CommittedStore store)
+    /// <summary>Runs a statement that <see cref="Fits"/>.</summary>
+    public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, TransactionStore store)
     {
         CatalogReader catalogs = session.Engine.Catalogs;
-        if (_pure is null || catalogs.Version.SeemsElsewhere || store is not { Use: SnapshotUse.Statement, Transaction.HasRead: false }
-            || !store.TryBeginStatementNow(catalogs, plan.Catalog) || !store.Writer(session).TryEnter(plan.Targets))
+        bool isCurrent = store.TryBeginStatementNow(catalogs, plan.Catalog);
+        byte[]? unconfirmed = isCurrent || store.IsFresh || _hasReferences || !change.ReadsOnlyItsKeys ? null : catalogs.VersionOf(plan.Catalog);
+        if (!isCurrent && unconfirmed is null)
         {
-            return null;
+            await store.BeginStatementAsync(script.Cancellation).ConfigureAwait(false);
+            isCurrent = await store.ReadCatalogAsync(catalogs, onlyReads: false, script.Cancellation).ConfigureAwait(false) == plan.Catalog;
         }
 
-        long bytesLeft = session.Engine.Client.Context.Limits.TransactionBytesMax - store.Transaction.Writes.Bytes;
-        return _pure.TryBuild(session, parameters, store.ReadAt, store.Id, bytesLeft) is { } writes
-            && store.TryWriteNow(_pure.Table, writes, _pure.IsInsert) ? _pure.Changed : null;
-    }
-
-    /// <summary>One that <see cref="Fits"/>. Where the statement has to begin again (R45), it does so the ordinary way.</summary>
-    public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, CommittedStore store)
-    {
-        CatalogReader catalogs = session.Engine.Catalogs;
-        StatementResult? result = null;
-        try
-        {
-            bool hasBegun = store.TryBeginStatementNow(catalogs, plan.Catalog)
-                || (!_hasReferences && change.ReadsOnlyItsKeys && store.TryBeginStatementWithoutSnapshot(catalogs, plan.Catalog))
-                || await store.TryBeginStatementAsync(catalogs, plan.Catalog, script.Cancellation).ConfigureAwait(false);
-            if (hasBegun && store.Writer(session).TryEnter(plan.Targets))
-                result = await TryChangeAsync(session, script, store).ConfigureAwait(false);
-        }
-        finally
-        {
-            store.EndStatement();
-        }
-
-        return result ?? await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
+        return ((isCurrent || unconfirmed is not null) && store.Tables!.TryTake(plan)
+            ? await TryChangeAsync(session, script, store, unconfirmed).ConfigureAwait(false) : null)
+            ?? await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
     }
 
     /// <returns>Null: nothing was done that counts.</returns>
-    private async ValueTask<StatementResult?> TryChangeAsync(SqlSession session, ScriptRun script, CommittedStore store)
+    private async ValueTask<StatementResult?> TryChangeAsync(SqlSession session, ScriptRun script, TransactionStore store, byte[]? unconfirmed)
     {
-        // Only foreign keys can find a statement outdated once it has written.
-        Action? undo = _hasReferences && store.LocksRows ? store.SetSavepoint() : null;
+        store.ChooseLocking(plan);
+        Action? undo = unconfirmed is not null || _hasReferences ? store.SetSavepoint() : null;
+        SharedKey.Newest version = unconfirmed is null ? default : session.Engine.Catalogs.Version.AskNewest(session.Engine.Client.Context);
         object? unsent = session.UnsentMark;
-        StatementRun? run = null;
+        StatementResult? result = null;
         try
         {
-            script.Promised?.RequireSame(ResultRows.Describe(plan));
-            ReferenceQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
-            run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), references, script.Cancellation);
-            SqlValue[]? row = await change.ChangeOneAsync(run, new SqlValue[plan.Width]).ConfigureAwait(false);
-            if (store.IsCatalogUnconfirmed)
-                return null;
-            StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
-            if (references is not null)
-                await references.CompleteAsync(run).ConfigureAwait(false);
-            return result;
+            result = await ChangeAsync(session, script, store, hasSnapshot: unconfirmed is null).ConfigureAwait(false);
         }
-        catch (StatementOutdatedException) when (store.LocksRows)
+        catch (StatementOutdatedException)
         {
-            undo?.Invoke();
-            session.TakeBackUnsent(unsent);
-            return null;
+            // The general path follows.
         }
-        catch (SqlException) when (store.IsCatalogUnconfirmed)
+        catch (SqlException) when (unconfirmed is not null)
         {
-            // Not run again without need: it may have drawn numbers.
-            if (await store.TryRenewSnapshotAsync(script.Cancellation).ConfigureAwait(false))
+            if (await IsConfirmedAsync().ConfigureAwait(false))
                 throw;
-            session.TakeBackUnsent(unsent);
-            return null;
         }
-        finally
-        {
-            if (run is not null)
-                await run.DisposeAsync().ConfigureAwait(false);
-        }
+
+        if (result is not null && await IsConfirmedAsync().ConfigureAwait(false))
+            return result;
+        undo?.Invoke();
+        session.TakeBackUnsent(unsent);
+        return null;
+
+        async ValueTask<bool> IsConfirmedAsync() =>
+            unconfirmed is null || (await version.WaitAsync(script.Cancellation).ConfigureAwait(false)).AsSpan().SequenceEqual(unconfirmed);
+    }
+
+    private async ValueTask<StatementResult> ChangeAsync(SqlSession session, ScriptRun script, TransactionStore store, bool hasSnapshot)
+    {
+        script.Promised?.RequireSame(ResultRows.Describe(plan));
+        ReferenceQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
+        StatementRun run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), references, script.Cancellation);
+        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
+        SqlValue[]? row = await change.ChangeOneAsync(run, new SqlValue[plan.Width], hasSnapshot).ConfigureAwait(false);
+        StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
+        if (references is not null)
+            await references.CompleteAsync(run).ConfigureAwait(false);
+        return result;
     }
 
     private StatementResult Show(SqlValue[]? row, StatementRun run)

@@ -65,12 +65,12 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
             session.Transaction.Begin(modes: null, isImplicit: true);
         session.DeliverNotices();
         return IsLastOfBatch && session.Transaction.IsImplicit ? GuardAsync(index: null)
-            : session.Locks.Released.IsCompleted ? default : AwaitReleaseAsync();
+            : session.Released.IsCompleted ? default : AwaitReleaseAsync();
     }
 
     private async ValueTask<StatementResult?> AwaitReleaseAsync()
     {
-        await session.Locks.Released.ConfigureAwait(false);
+        await session.Released.ConfigureAwait(false);
         return null;
     }
 
@@ -109,26 +109,11 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (isAlone && !session.Settings.View.HasModes && statement is not Copy)
         {
             _settingsBefore = run._settingsBefore = session.Settings.Current;
-            return ComputeParameters is null && !Cancellation.IsCancellationRequested
-                && Text.RowChange?.Lone is { } lone && lone.TryStart(session, Parameters) is { } commit
-                ? CommitAloneAsync(commit, lone.Changed) : session.RunAloneAsync(run, index);
+            return session.RunAloneAsync(run, index);
         }
 
         transaction.Begin(modes: null, isImplicit: true);
         return session.RunInTransactionAsync(run, index);
-    }
-
-    private async ValueTask<StatementResult> CommitAloneAsync(ValueTask<Timestamp> commit, StatementResult changed)
-    {
-        try
-        {
-            await commit.ConfigureAwait(false);
-            return changed;
-        }
-        catch (ShardForgeException error) when (error.IsTransient)
-        {
-            return await session.RunAloneAsync(this, 0).ConfigureAwait(false);
-        }
     }
 
     /// <summary>An error ends the text, and the transaction with it or until it is rolled back.</summary>
@@ -159,7 +144,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         finally
         {
             // A lock that this statement has released, by ROLLBACK or by failing, is free before the client hears of it.
-            await session.Locks.Released.ConfigureAwait(false);
+            await session.Released.ConfigureAwait(false);
         }
     }
 

@@ -42,6 +42,9 @@ internal sealed class SessionSettings
         ["lc_time"] = "C",
         ["lock_timeout"] = "0",
         ["transaction_timeout"] = "5min",
+        ["deadlock_timeout"] = "1s",
+
+        // It is accepted and has no effect: DDL waits for writers as long as lock_timeout allows.
         ["schema_change_wait"] = "20s",
         ["max_connections"] = "1000",
         ["max_identifier_length"] = "63",
@@ -277,8 +280,8 @@ internal sealed record SettingsView(
     /// <summary>Likewise while it has a transaction open.</summary>
     public TimeSpan IdleInTransactionTimeout { get; private init; }
 
-    /// <summary>How long a schema change waits for transactions that write to its table.</summary>
-    public TimeSpan SchemaChangeWait { get; private init; }
+    /// <summary>How long a statement waits for a lock before it looks for a deadlock.</summary>
+    public TimeSpan DeadlockTimeout { get; private init; }
 
     /// <summary>Of transactions that may write.</summary>
     public TransactionOptions Transactions { get; private init; } = null!;
@@ -307,7 +310,7 @@ internal sealed record SettingsView(
             DefaultLevel = SettingValues.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),
-            SchemaChangeWait = ParseTime(values, "schema_change_wait"),
+            DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
             Transactions = SessionTransaction.OptionsFor(ParseTime(values, "transaction_timeout")),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),

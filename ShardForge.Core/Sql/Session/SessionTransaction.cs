@@ -22,7 +22,6 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 {
     private readonly List<(string Name, Action Undo)> _savepoints = [];
     private int _openParts;
-    private bool _hasOnlySavepoints;        // it is used, but its snapshot is still that of the next statement
     private Action? _restoreSession;
 
     public TransactionStatus Status { get; private set; }
@@ -86,8 +85,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             if (IsUsed)
                 throw new SqlException(RuntimeState.ActiveTransaction, "SET TRANSACTION ISOLATION LEVEL must be called before any query");
             Level = level;
-            Store?.Transaction.Rollback();
-            Store = null;
+            Store?.Level = level;
         }
 
         if (IsReadOnly && modes.IsReadOnly == false && IsUsed)
@@ -95,21 +93,16 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
     }
 
-    /// <summary>What <see cref="GetStoreAsync"/> would give, where that has nothing to do; else null.</summary>
-    public TransactionStore? ReadyStore => IsUsed && !_hasOnlySavepoints && Store is { Schema: null } ? Store : null;
-
     /// <summary>The store for the next statement. Only one that <paramref name="beginsNow"/> may read at the start of a new one.</summary>
     public async ValueTask<TransactionStore> GetStoreAsync(bool beginsNow, CancellationToken cancellationToken)
     {
         bool isNew = Store is null;
         TransactionStore store = await OpenAsync(cancellationToken).ConfigureAwait(false);
-        if (isNew && store is CommittedStore committed)
-            committed.IsFresh = beginsNow;
-        if (!isNew && (!IsUsed || _hasOnlySavepoints) && store is SnapshotStore)
-            store.Transaction.MoveTo(await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
+        if (isNew)
+            store.IsFresh = beginsNow;
         if (store.Schema is { } schema)
             await schema.SettleAsync(cancellationToken).ConfigureAwait(false);
-        (IsUsed, _hasOnlySavepoints) = (true, false);
+        IsUsed = true;
         return store;
     }
 
@@ -118,15 +111,10 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         if (Store is null)
         {
+            long lockClock = session.Engine.Locks.Local.Clock;
             ClientTransaction transaction = await client.BeginTransactionAsync(session.Settings.View.Transactions, cancellationToken)
                 .ConfigureAwait(false);
-            OperationId id = client.Context.NextId();
-            Store = Level switch
-            {
-                SqlIsolationLevel.Serializable => new SerializableStore(transaction, id, session.Engine),
-                SqlIsolationLevel.RepeatableRead => new CommittedStore(transaction, id, client, SnapshotUse.Transaction),
-                _ => new CommittedStore(transaction, id, client, SnapshotUse.Statement),
-            };
+            Store = new TransactionStore(transaction, session, lockClock) { Level = Level };
         }
 
         return Store;
@@ -136,7 +124,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public void ReadPast(ClientTransaction past)
     {
         Store?.Transaction.Rollback();
-        Store = new CommittedStore(past, client.Context.NextId(), client, SnapshotUse.Transaction) { IsFresh = true };
+        Store = new TransactionStore(past, session, lockClock: 0) { Level = SqlIsolationLevel.RepeatableRead, ReadsPast = true };
         (Level, IsReadOnly, ReadsPast, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true, true);
     }
 
@@ -154,12 +142,33 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public static SqlException ReadOnly(string what) =>
         new(RuntimeState.ReadOnlyTransaction, $"cannot execute {what} in a read-only transaction");
 
+    /// <summary>As in PostgreSQL, an error releases at once the locks that were taken since the last savepoint (R53).</summary>
     public void Fail()
     {
         if (Status == TransactionStatus.Idle || (IsImplicit && _openParts == 0))
+        {
             session.Rollback();
-        else
-            Status = TransactionStatus.Failed;
+            return;
+        }
+
+        Status = TransactionStatus.Failed;
+        if (_openParts > 0)
+            return;
+        if (_savepoints is [.., var last])
+        {
+            last.Undo();
+            return;
+        }
+
+        Store?.Transaction.Rollback();
+        session.Locks.EndTransaction();
+    }
+
+    /// <returns>Takes back what is written, locked and set from now on.</returns>
+    private Action Remember(TransactionStore store)
+    {
+        int advisory = session.Locks.Mark();
+        return store.SetSavepoint() + store.Tables!.SetSavepoint() + (() => session.Locks.ReleaseSince(advisory)) + session.Remember();
     }
 
     /// <summary>Begins a part whose failure need not be that of the transaction, until <see cref="ClosePart"/>.</summary>
@@ -167,7 +176,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public async ValueTask<Action> OpenPartAsync(CancellationToken cancellationToken)
     {
         TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
-        Action undo = store.SetSavepoint() + session.Remember();
+        Action undo = Remember(store);
         _openParts++;
         return () =>
         {
@@ -189,8 +198,6 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
                 return false;
             if (store is not null)
             {
-                await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
-
                 // "Cancelled" promises that nothing was written, so a commit that has begun is waited for.
                 cancellationToken.ThrowIfCancellationRequested();
                 await store.Transaction.CommitAsync(CancellationToken.None).ConfigureAwait(false);
@@ -208,7 +215,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// <summary>Keys of the user's, read and written in the same transaction.</summary>
     public ClientTransaction ShareWithKeys()
     {
-        (IsUsed, _hasOnlySavepoints) = (true, false);
+        IsUsed = true;
         return Store!.Transaction;
     }
 
@@ -217,7 +224,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         _restoreSession?.Invoke();
         _restoreSession = null;
-        IsUsed = IsReadOnly = ReadsPast = _hasOnlySavepoints = false;
+        IsUsed = IsReadOnly = ReadsPast = false;
         Store?.Transaction.Rollback();
         Store = null;
         _savepoints.Clear();
@@ -230,11 +237,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public async ValueTask SetSavepointAsync(string name, CancellationToken cancellationToken)
     {
         RequireBlock("SAVEPOINT");
-        bool comesFirst = !IsUsed || _hasOnlySavepoints;
         TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
-        _hasOnlySavepoints = comesFirst;
         bool wasReadOnly = IsReadOnly;
-        _savepoints.Add((name, store.SetSavepoint() + session.Remember() + session.Cursors.SetSavepoint() + (() => IsReadOnly = wasReadOnly)));
+        _savepoints.Add((name, Remember(store) + session.Cursors.SetSavepoint() + (() => IsReadOnly = wasReadOnly)));
     }
 
     public void Release(string name)

@@ -58,7 +58,7 @@ internal static partial class SettingValues
         "lc_messages" or "lc_monetary" or "lc_numeric" or "lc_time" => value is "C.UTF-8" or "POSIX" ? value : RequireDefault(key, value),
         "extra_float_digits" => Parse(key, value, [], min: -15, max: 3) > 0 ? value : RequireDefault(key, value),
         "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout"
-            or "transaction_timeout" or "schema_change_wait" =>
+            or "transaction_timeout" or "schema_change_wait" or "deadlock_timeout" =>
             Show(ToMilliseconds(key, value), s_times),
         "work_mem" or "temp_file_limit" => Show(ToKilobytes(key, value), s_sizes),
         _ => TuningSettings.IsFlag(key) ? ToFlag(key, value) : value,

@@ -23,9 +23,6 @@ internal sealed class ShortRun
     /// <summary>The row that expressions read.</summary>
     public SqlValue[] Places { get; }
 
-    /// <summary>Of a <see cref="PureChange"/>: what it would write, in the order of the keys.</summary>
-    public List<RowWrite> Writes => field ??= [];
-
     /// <summary>Finds or makes the session's run of a plan, and gives it its parameters.</summary>
     /// <exception cref="SqlException">A parameter is no value of its type.</exception>
     public static ShortRun Begin(SqlSession session, StatementPlan plan, StatementParameter[] parameters, bool mayReadClock)

@@ -1,4 +1,3 @@
-using ShardForge.Sql.Execution;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types;
 
@@ -19,7 +18,7 @@ internal static class ShortWays
             return query.TryRunNow(session, parameters, store: null, room);
         }
 
-        if (FindStore(session) is not { } store || !store.HasCommittedCatalog(session.Engine.Catalogs))
+        if (FindStore(session) is not { } store || !store.HasCommittedCatalog)
             return null;
         List<SqlValue[]>? rows = query.TryRunNow(session, parameters, store, room);
         session.Transaction.IsUsed |= rows is not null;
@@ -28,36 +27,27 @@ internal static class ShortWays
 
     /// <summary>The same in the open transaction, where other nodes may have to be asked.</summary>
     public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>
-        script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog(session.Engine.Catalogs)
+        script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog
             ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation) : default;
-
-    /// <summary>In the open transaction.</summary>
-    public static StatementResult? TryChange(SqlSession session, RowChange change, StatementParameter[] parameters)
-    {
-        if (FindStore(session) is not { } store || !change.Fits(session, parameters, store))
-            return null;
-        session.Transaction.IsUsed = true;
-        return change.TryRunNow(session, parameters, store);
-    }
 
     /// <summary>A query is about to take the ordinary way.</summary>
     public static void NoteQuery(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
     {
-        if (IsOfAnySession(session, script, store))
+        if (IsOfAnySession(script, store))
             script.Text.KeyQuery = KeyQuery.TryCreate(plan, script.Parameters, session.Settings.View.Key);
     }
 
     /// <summary>A statement has changed rows the ordinary way.</summary>
-    public static void NoteChange(SqlSession session, ScriptRun script, StatementPlan plan, StatementRun run)
+    public static void NoteChange(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
     {
-        if (script.Text.RowChange?.IsOf(plan) != true && IsOfAnySession(session, script, run.Store))
+        if (script.Text.RowChange?.IsOf(plan) != true && IsOfAnySession(script, store))
             script.Text.RowChange = RowChange.TryCreate(plan, script.Parameters, session.Settings.View.Key);
     }
 
-    private static CommittedStore? FindStore(SqlSession session) =>
-        session.Transaction is { Status: TransactionStatus.Open, IsReadOnly: false, Store: CommittedStore store }
+    private static TransactionStore? FindStore(SqlSession session) =>
+        session.Transaction is { Status: TransactionStatus.Open, IsReadOnly: false, Store: { } store }
         && !session.Locks.HoldsAny && session.Lease.IsCertain && store.Transaction.IsInTime ? store : null;
 
-    private static bool IsOfAnySession(SqlSession session, ScriptRun script, IRowStore store) =>
-        script.Text.Statements is [{ AsOf: null }] && (store as CommittedStore)?.HasCommittedCatalog(session.Engine.Catalogs) == true;
+    private static bool IsOfAnySession(ScriptRun script, TransactionStore store) =>
+        script.Text.Statements is [{ AsOf: null }] && store.HasCommittedCatalog;
 }

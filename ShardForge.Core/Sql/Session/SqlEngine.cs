@@ -4,6 +4,7 @@ using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Advisory;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Leases;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Sequences;
@@ -20,7 +21,8 @@ namespace ShardForge.Sql.Session;
 /// </code></remarks>
 internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers, PeerBroadcast broadcast)
 {
-    private int _lastProcessId;
+    // Each node counts from a random number, so the id of a session tells it apart from those of other nodes.
+    private int _lastProcessId = (int)(client.Context.NextRandom() * ClusterClients.FirstProcessId);
 
     public StoreClient Client { get; } = client;
 
@@ -37,7 +39,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public SchemaChangeService SchemaChanges { get; } = new(client, broadcast);
 
-    public AdvisoryLocks AdvisoryLocks { get; } = new(client, broadcast);
+    public AdvisoryLocks AdvisoryLocks => Locks.Advisory;
+
+    public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast));
 
     public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
 

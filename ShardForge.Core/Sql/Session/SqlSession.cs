@@ -11,6 +11,7 @@ using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.Leases;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Sequences;
@@ -30,12 +31,10 @@ namespace ShardForge.Sql.Session;
 /// </code></remarks>
 internal sealed class SqlSession(SqlEngine engine) : IDisposable
 {
-    // A row that changes under each new snapshot is a queue, and its lock is this statement's from the first time on.
-    private const int RestartsMax = 100;
+    // A statement keeps its table locks when it begins again, so each restart needs another table or more ids.
+    private const int RestartsMax = 10_000;
 
-    // A statement alone locks nothing at first. After so many conflicts it does, and so waits for those who hold its rows.
-    private const int UnlockedAttemptsMax = 2;
-
+    private static readonly TimeSpan s_releaseWaitMax = TimeSpan.FromSeconds(2);
     private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
 
     // In place of a result: the query calls a function that may write, so a snapshot is not enough for it.
@@ -45,6 +44,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private SessionChannels? _channels;
     private SessionNotices? _notices;
     private SessionLocks? _locks;
+    private SessionTableLocks? _tableLocks;
+    private Task _endedRowLocks = Task.CompletedTask;
     private TemporaryObjects? _temporary;
     private StatementMemory? _memory;
     private SettingsView? _viewOfContext;
@@ -70,9 +71,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     /// <summary>A LISTEN, UNLISTEN or notification waits for a commit.</summary>
     public bool HasChannelWork => _channels is { HasWork: true };
 
-    /// <summary>A commit has more to do than to write.</summary>
-    public bool HasWorkAtCommit => HasChannelWork || _temporary is not null;
-
     public SessionSettings Settings { get; } = new();
 
     public SessionTransaction Transaction => field ??= new SessionTransaction(Engine.Client, this);
@@ -92,6 +90,33 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     public SessionLocks Locks => _locks ??= new SessionLocks(this);
 
     public SessionLease Lease => field ??= new SessionLease(this);
+
+    public SessionTableLocks TableLocks => _tableLocks ??= new SessionTableLocks(this);
+
+    public SessionWaits Waits => field ??= new SessionWaits(this);
+
+    /// <summary>Completes when every lock that the session has released is free for others, or its holder cannot be reached.</summary>
+    public Task Released
+    {
+        get
+        {
+            Task rows = Transaction.Store?.Transaction.RowLocksReleased ?? _endedRowLocks;
+            (Task tables, Task advisory) = (_tableLocks?.Released ?? Task.CompletedTask, _locks?.Released ?? Task.CompletedTask);
+            return rows.IsCompleted && tables.IsCompleted ? advisory
+                : Task.WhenAll(advisory, WaitShortlyAsync(Task.WhenAll(rows, tables)));
+
+            static async Task WaitShortlyAsync(Task release) =>
+                await release.WaitAsync(s_releaseWaitMax).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <summary>A transaction of the session has ended, either way.</summary>
+    public void NoteEnded(Transactions.ClientTransaction transaction)
+    {
+        _endedRowLocks = transaction.RowLocksReleased;
+        TableLocks.ReleaseSince(mark: 0);
+        TableLocks.Shared.Transaction = null;
+    }
 
     /// <summary>The first of those that it keeps; null: no statement has taken a short way.</summary>
     public ShortRun? NewestShortRun { get; set; }
@@ -160,7 +185,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         if (Transaction.Status != TransactionStatus.Idle)
         {
             TransactionStore open = await Transaction.OpenAsync(cancellationToken).ConfigureAwait(false);
-            await open.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
+            await open.BeginStatementAsync(cancellationToken, takesSnapshot: false).ConfigureAwait(false);
             return await DescribeAsync(text, types, open, cancellationToken).ConfigureAwait(false);
         }
 
@@ -168,7 +193,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             await Engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
         try
         {
-            return await DescribeAsync(text, types, new SnapshotStore(transaction, default), cancellationToken).ConfigureAwait(false);
+            return await DescribeAsync(text, types, new TransactionStore(transaction, Engine.Client), cancellationToken).ConfigureAwait(false);
         }
         finally
         {
@@ -200,36 +225,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             script.Dispose();
         }
 
-        TransactionStore? store = null;
-        int attempts = 0;
-        StatementResult result = DefinitionRunner.CanRun(statement) && statement is not CreateTableAs
-            ? await LoneDefinition.RunAsync(this, script.Text.Statements[index], AttemptAsync, script.Cancellation).ConfigureAwait(false)
-            : await Engine.Client.RunInTransactionAsync(
-                (transaction, cancellationToken) =>
-                {
-                    SnapshotUse use = statement is Query or CreateTableAs || ++attempts > UnlockedAttemptsMax
-                        ? SnapshotUse.Statement : SnapshotUse.Alone;
-                    CommittedStore attempt = new(transaction, Engine.Client.Context.NextId(), Engine.Client, use) { IsFresh = true };
-                    return AttemptAsync(attempt, cancellationToken);
-                },
-                Settings.View.Transactions, script.Cancellation).ConfigureAwait(false);
-        if (HasChannelWork)
-            await Channels.CompleteCommitAsync(store!).ConfigureAwait(false);
-        return result;
-
-        async Task<StatementResult> AttemptAsync(TransactionStore attempt, CancellationToken cancellationToken)
-        {
-            store = attempt;
-            TakeBackUnsent(mark: null);
-            script.RestoreSettings();
-            StatementResult done = await ChooseWayAsync(script, index, store, cancellationToken).ConfigureAwait(false);
-            await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
-            if (HasChannelWork)
-                await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
-            await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
-            await store.CheckEpochsAsync(cancellationToken).ConfigureAwait(false);
-            return done;
-        }
+        return await new AutocommitStatement(this, script, index).RunAsync().ConfigureAwait(false);
     }
 
     /// <summary>Rows are read while the caller reads them; its snapshot is given back then.</summary>
@@ -245,7 +241,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             .ConfigureAwait(false);
         try
         {
-            CommittedStore store = new(transaction, default, Engine.Client, SnapshotUse.Alone);
+            TransactionStore store = new(transaction, Engine.Client);
             StatementResult result = await RunAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
             script.Reading = transaction;
             return result;
@@ -258,57 +254,44 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     }
 
     /// <summary>In the transaction that is open.</summary>
-    public ValueTask<StatementResult> RunInTransactionAsync(ScriptRun script, int index) =>
-        Transaction.ReadyStore is { } store ? RunInStoreAsync(script, index, store) : OpenAndRunAsync(script, index);
-
-    private async ValueTask<StatementResult> OpenAndRunAsync(ScriptRun script, int index) =>
-        await RunInStoreAsync(script, index, await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation).ConfigureAwait(false))
-            .ConfigureAwait(false);
-
-    private ValueTask<StatementResult> RunInStoreAsync(ScriptRun script, int index, TransactionStore store)
+    public async ValueTask<StatementResult> RunInTransactionAsync(ScriptRun script, int index)
     {
+        // LOCK TABLE takes no snapshot, so the isolation level can still be set after it.
+        TransactionStore store = script.Text.Statements[index].Statement is LockTable
+            ? await Transaction.OpenAsync(script.Cancellation).ConfigureAwait(false)
+            : await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation).ConfigureAwait(false);
         script.Cancellation.ThrowIfCancellationRequested();
-        if (script is { ComputeParameters: null, Text.RowChange: { } change }
-            && ShortWays.TryChange(this, change, script.Parameters) is { } done)
-            return new(done);
-        return script is { ComputeParameters: null, Text.KeyQuery: not null }
-            ? TryShortWayAsync(script, index, store) : ChooseWayAsync(script, index, store, script.Cancellation);
-    }
-
-    private async ValueTask<StatementResult> TryShortWayAsync(ScriptRun script, int index, TransactionStore store)
-    {
-        if (await ShortWays.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
-            return await ChooseWayAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
-        (store as CommittedStore)?.IsFresh = false;
+        if (script.ComputeParameters is not null || await ShortWays.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
+            return await RunInAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
+        store.IsFresh = false;
         return result;
     }
 
-    private ValueTask<StatementResult> ChooseWayAsync(
-        ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
+    public ValueTask<StatementResult> RunInAsync(ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
-        CommittedStore? committed = store as CommittedStore;
-        committed?.LockTimeout = Settings.View.LockTimeout;
-        return committed is not null && script is { ComputeParameters: null, Text.RowChange: { } change }
-            && change.Fits(this, script.Parameters, committed)
-            ? change.RunAsync(this, script, committed) : RunUntilCurrentAsync(script, index, store, cancellationToken);
+        store.Tables?.BeginStatement();
+        return script is { ComputeParameters: null, Text.RowChange: { } change } && change.Fits(this, script.Parameters, store)
+            ? change.RunAsync(this, script, store) : RunUntilCurrentAsync(script, index, store, cancellationToken);
     }
 
-    /// <summary>Again where a row that it locks has changed since its snapshot (R45).</summary>
+    /// <summary>The general path. The statement is planned again if a table has changed before it got the table's lock (R44).</summary>
     public async ValueTask<StatementResult> RunUntilCurrentAsync(
         ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
+        Statement statement = script.Text.Statements[index].Statement;
         for (int attempt = 1; ; attempt++)
         {
-            await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
-            Action undo = store.LocksRows ? store.SetSavepoint() : static () => { };
-            object? channels = UnsentMark;
+            await store.BeginStatementAsync(cancellationToken, takesSnapshot: statement is not LockTable).ConfigureAwait(false);
+            Action? undo = statement is Query ? null : store.SetSavepoint();
+            (object? channels, long putCount) = (UnsentMark, store.Transaction.Writes.PutCount);
             try
             {
                 return await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
             }
-            catch (StatementOutdatedException) when (attempt < RestartsMax && store is CommittedStore { Use: SnapshotUse.Statement })
+            catch (StatementOutdatedException)
+                when (attempt < RestartsMax && !store.ReadsPast && (undo is not null || store.Transaction.Writes.PutCount == putCount))
             {
-                undo();
+                undo?.Invoke();
                 TakeBackUnsent(channels);
             }
         }
@@ -327,9 +310,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private async ValueTask<StatementResult> RunAsync(ScriptRun script, int index, TransactionStore store,
         CancellationToken cancellationToken)
     {
-        CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        EvaluationContext evaluation = CreateContext(catalog).EndedBy(cancellationToken);
         Statement statement = script.Text.Statements[index].Statement;
+        if (DefinitionRunner.CanRun(statement) && statement is not (CreateTableAs or RefreshView))
+            store.LeaveSnapshot();
+        bool isPlainQuery = !store.Snapshot.IsZero && statement is Query query && query.OnlyReads();
+        CatalogImage catalog = await store.ReadCatalogAsync(Engine.Catalogs, isPlainQuery, cancellationToken).ConfigureAwait(false);
+        EvaluationContext evaluation = CreateContext(catalog).EndedBy(cancellationToken);
         _temporary?.RequireSchema(catalog, store);
         script.SetParameters(catalog, evaluation);
         if (statement is Explain explain)
@@ -377,14 +363,17 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         if (plan.ConstantError is { } error)
             throw error;
-        if (plan.Targets.Count > 0)
-            await store.Writer(this).EnterAsync(plan.Targets, cancellationToken).ConfigureAwait(false);
-        if (plan.CallsVolatileRoutine && statement is Query && store is CommittedStore { Use: SnapshotUse.Alone })
-            return s_needsTransaction;
         bool onlyReads = !plan.Writes && !plan.CallsVolatileRoutine;
+        if (!onlyReads && store.Session is null)
+            return s_needsTransaction;
+        if (!onlyReads && catalog.Snapshot is not null)
+            throw new TransactionConflictException("A table that the transaction has read was changed meanwhile. Nothing was written.");
+        await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
+        store.Tables?.ReleaseAllBut(plan);
+        store.ChooseLocking(plan);
         StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
-        if (script.MaySuspend && onlyReads && store.Freeze() is { } frozen)
-            run = run.With(frozen);
+        if (script.MaySuspend && onlyReads)
+            run = run.With(store.Freeze());
         IAsyncEnumerable<List<SqlValue[]>> rows = ResultRows.ReadAsync(plan, run);
         if (onlyReads)
         {
@@ -399,7 +388,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         List<SqlValue[]> all = [];
         await foreach (List<SqlValue[]> some in rows.ConfigureAwait(false))
             all.AddRange(some);
-        ShortWays.NoteChange(this, script, plan, run);
+        ShortWays.NoteChange(this, script, plan, store);
         return new StatementResult
         {
             Tag = plan.Tag,
@@ -412,12 +401,11 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     private async ValueTask<StatementResult> DefineAsync(Statement statement, ScriptRun script, DefinitionContext context)
     {
-        if (Transaction.Status != TransactionStatus.Idle || context.Store.LocksRows)
-            await context.Schema.LockCatalogAsync(context.Cancellation).ConfigureAwait(false);
-        return TemporaryObjects.FindName(statement) is null ? await RunInAsync(statement, context.Catalog).ConfigureAwait(false)
-            : await Temporary.CreateAsync(statement, context, RunInAsync).ConfigureAwait(false);
+        await context.Locks.TakeBeforeAsync(statement).ConfigureAwait(false);
+        return TemporaryObjects.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
+            : await Temporary.CreateAsync(statement, context, RunWithAsync).ConfigureAwait(false);
 
-        async ValueTask<StatementResult> RunInAsync(Statement placed, CatalogImage catalog)
+        async ValueTask<StatementResult> RunWithAsync(Statement placed, CatalogImage catalog)
         {
             DefinitionContext current = new(context.Store, catalog, CreateContext(catalog).EndedBy(context.Cancellation), context.Cancellation);
             return placed is CreateTableAs { IsMaterializedView: false } create
@@ -436,8 +424,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         await definition.CompleteAsync().ConfigureAwait(false);
         if (insert is null)
             return SessionStatements.Done("CREATE TABLE AS");
-        CatalogImage changed = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        CatalogImage changed = await store.ReadCatalogAsync(Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
         StatementPlan plan = StatementPlan.Create(insert, changed, evaluation, script.CreateParameters());
+        await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
         StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
         long count = 0;
         await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))
@@ -458,7 +447,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         {
             Parameters = parameters,
             Context = evaluation,
-            Store = store,
+            Store = store.ViewFor(plan),
+            IsRowByRow = plan.CallsVolatileRoutine,
             Sequences = Sequences,
             Width = plan.Width,
             TransactionId = store.Id,
@@ -483,27 +473,26 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             References = new ReferenceQueue(catalog, store.Deferred),
         };
 
-    /// <summary>Everything that has waited for the commit.</summary>
-    private ValueTask CompleteDeferredAsync(TransactionStore store, CancellationToken cancellationToken) =>
-        _temporary is null && store is CommittedStore { Schema: null, Deferred.Count: 0, Transaction.IsOld: false }
-            ? default : CompleteAllAsync(store, cancellationToken);
-
-    private async ValueTask CompleteAllAsync(TransactionStore store, CancellationToken cancellationToken)
+    /// <summary>Does everything that has waited for the commit, and tells the transaction what it has to validate.</summary>
+    public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
     {
-        await CompleteConstraintsAsync(store, cancellationToken).ConfigureAwait(false);
+        if (store.Deferred.Count > 0)
+        {
+            store.Tables!.BeginStatement();
+            await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
+            CatalogImage catalog = await store.ReadCatalogAsync(Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
+            StatementRun run = CreateRun(catalog, store, CreateContext(catalog), cancellationToken);
+            await store.Deferred.CompleteAsync(catalog, run, isCommit: true).ConfigureAwait(false);
+        }
+
         if (_temporary is not null)
             await _temporary.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
-    }
-
-    private async ValueTask CompleteConstraintsAsync(TransactionStore store, CancellationToken cancellationToken)
-    {
-        await store.PrepareCommitAsync(Engine.Client, cancellationToken).ConfigureAwait(false);
-        if (store.Deferred.Count == 0)
-            return;
-        await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
-        CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        StatementRun run = CreateRun(catalog, store, CreateContext(catalog), cancellationToken);
-        await store.Deferred.CompleteAsync(catalog, run, isCommit: true).ConfigureAwait(false);
+        if (HasChannelWork)
+            await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
+        if (store == Transaction.Store)
+            await Cursors.EndTransactionAsync(isCommitted: true).ConfigureAwait(false);
+        await store.PrepareCommitAsync(cancellationToken).ConfigureAwait(false);
+        await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>For a statement that does not ask for the time: that of the last one does, unless anything else has changed.</summary>
@@ -556,17 +545,12 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         {
             bool isOpen = Transaction.Status == TransactionStatus.Open;
             if (isOpen && HasChannelWork)
-            {
                 await Transaction.OpenAsync(cancellationToken).ConfigureAwait(false);
-                await Channels.PrepareCommitAsync(Transaction.Store!, cancellationToken).ConfigureAwait(false);
-            }
-
             TransactionStore? store = Transaction.Store;
             if (isOpen && store is not null)
-                await CompleteDeferredAsync(store, cancellationToken).ConfigureAwait(false);
-            await Cursors.EndTransactionAsync(isOpen).ConfigureAwait(false);
-            if (isOpen && store is not null)
-                await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
+                await PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
+            else
+                await Cursors.EndTransactionAsync(isOpen).ConfigureAwait(false);
             if (!await Transaction.CommitAsync(cancellationToken).ConfigureAwait(false))
                 return false;
             if (store is null)
@@ -581,11 +565,11 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
     }
 
-    /// <summary>Ends the transaction, and completes when its advisory locks are free for others.</summary>
+    /// <summary>Ends the transaction, and completes when its locks are free for others.</summary>
     public Task RollbackAsync()
     {
         Rollback();
-        return _locks?.Released ?? Task.CompletedTask;
+        return Released;
     }
 
     /// <summary>Ends the transaction. What was committed stays.</summary>
@@ -602,6 +586,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         Transaction.Rollback();
         _channels?.Reset();
         _locks?.EndSession();
+        _tableLocks?.Dispose();
         _temporary?.Close();
         _memory?.Dispose();
     }

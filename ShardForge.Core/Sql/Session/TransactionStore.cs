@@ -1,198 +1,209 @@
 using System.Buffers.Binary;
-using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Execution.Changes;
 using ShardForge.Sql.Execution.Changes.References;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A transaction of the store as SQL statements use it. What differs between isolation levels is which moment a statement reads,
-/// and what it locks.</summary>
-internal abstract class TransactionStore(ClientTransaction transaction, OperationId id) : IRowStore
+/// <summary>A transaction of the store as SQL uses it, and the view of its current statement.</summary>
+/// <remarks>All isolation levels lock and write in the same way. They differ in what a statement reads:
+/// <code>
+/// READ COMMITTED     a new snapshot for each statement
+/// REPEATABLE READ    the snapshot of the first statement
+/// SERIALIZABLE       the same, and the commit validates what was read
+/// </code>
+/// Definitions are those of the statement's own moment at every level (<see cref="SnapshotCatalog"/>).</remarks>
+internal sealed class TransactionStore : StoreView
 {
-    private readonly Dictionary<(long Table, int Part), Guid?> _epochs = [];
-    private readonly List<(long Storage, Guid? Old, Guid New)> _replacedEpochs = [];
-    private readonly List<TableStorage> _changedTables = [];
+    private readonly OperationId _rowIds;
     private uint _rowCount;
-    private GatedWriter? _writer;
 
-    public ClientTransaction Transaction { get; } = transaction;
-
-    /// <summary>32 bits for the rows that it writes.</summary>
-    public uint Id => RowMarkOf(Operation);
-
-    public OperationId Operation { get; } = id;
-
-    /// <summary>The moment that statements read now.</summary>
-    public virtual Timestamp ReadAt => Transaction.Start;
-
-    /// <summary>Whether its isolation level allows <see cref="AdvanceAsync"/>.</summary>
-    public virtual bool CanAdvance => true;
-
-    /// <summary>Null: it has changed no definition.</summary>
-    public SchemaWork? Schema
+    /// <summary>A transaction that takes no locks: it only reads, or it relies on validation alone.</summary>
+    public TransactionStore(ClientTransaction transaction, StoreClient client)
+        : base(owner: null)
     {
-        get;
-        set
-        {
-            field = value;
-            Transaction.OnEnd += value!.End;
-        }
+        (Transaction, Client, _rowIds) = (transaction, client, transaction.Id);
+        CatalogAt = PrivateAt = ReadAt = transaction.Start;
     }
 
+    /// <param name="transaction">It has just begun.</param>
+    /// <param name="session">Whose locks it takes.</param>
+    /// <param name="lockClock"><see cref="NodeTableLocks.Clock"/> from before the transaction began.</param>
+    public TransactionStore(ClientTransaction transaction, SqlSession session, long lockClock)
+        : this(transaction, session.Engine.Client)
+    {
+        Session = session;
+        Tables = new TransactionTables(this, session, lockClock);
+        session.TableLocks.Shared.Transaction = transaction;
+        transaction.OnEnd += End;
+    }
+
+    public ClientTransaction Transaction { get; }
+
+    public StoreClient Client { get; }
+
+    /// <summary>Null for a transaction that takes no locks.</summary>
+    public SqlSession? Session { get; }
+
+    /// <summary>Its table locks. Null for a transaction that takes no locks.</summary>
+    public TransactionTables? Tables { get; }
+
+    public RowLocker Rows => field ??= new RowLocker(this);
+
+    public SnapshotCatalog SnapshotCatalog => field ??= new SnapshotCatalog(this);
+
+    /// <summary>32 bits for the rows that it writes.</summary>
+    public uint Id => RowMarkOf(_rowIds);
+
+    /// <summary>It may change until the first statement has taken its snapshot.</summary>
+    public SqlIsolationLevel Level { get; set; } = SqlIsolationLevel.ReadCommitted;
+
+    /// <summary>The snapshot of REPEATABLE READ and SERIALIZABLE. It is zero before their first statement, and at READ COMMITTED.</summary>
+    public Timestamp Snapshot { get; private set; }
+
+    /// <summary>The moment at which the current statement reads definitions.</summary>
+    public Timestamp CatalogAt { get; private set; }
+
+    /// <summary>The catalog that <see cref="ReadCatalogAsync"/> gave last.</summary>
+    public CatalogImage? Catalog { get; set; }
+
+    /// <summary>The transaction was begun for the next statement, so its own timestamp is as good as a new one.</summary>
+    public bool IsFresh { get; set; }
+
+    /// <summary>It reads an earlier moment, definitions too.</summary>
+    public bool ReadsPast { get; init; }
+
+    /// <summary>It is the first attempt of an autocommit statement, which may rely on validation alone if its plan allows (R52).</summary>
+    public bool MaySkipLocks { get; init; }
+
+    public bool SkipsLocks { get; private set; }
+
+    /// <summary>Null: it has changed no definition.</summary>
+    public SchemaWork? Schema { get; set; }
+
     /// <summary>What keys begin with that are of no use once it is committed: of a table, or of an index.</summary>
-    public List<byte[]> DroppedKeys { get; } = [];
+    public List<byte[]> DroppedKeys => field ??= [];
 
     /// <summary>Foreign keys that wait for the commit.</summary>
     public DeferredReferences Deferred { get; } = new();
 
-    public abstract bool LocksRows { get; }
+    /// <summary>Ranges that must not change between the moment at which they were read and the commit.</summary>
+    public List<(PlacedRange Range, Timestamp Moment)> UnchangedRanges => field ??= [];
+
+    public bool HasChangedCatalog => Schema is not null && Transaction.Writes.Contains(CatalogRows.VersionKey);
 
     /// <summary>The low half of an id is a counter that every node has, so the random half is added.</summary>
     public static uint RowMarkOf(OperationId id) => unchecked((uint)(id.High + id.Low));
 
-    public GatedWriter Writer(SqlSession session)
-    {
-        if (_writer is null)
-            Transaction.OnEnd += (_writer = new GatedWriter(session, this)).Leave;
-        return _writer;
-    }
-
-    /// <summary>Statements read a later moment from now on, and so see what was written in bulk.</summary>
-    /// <exception cref="TransactionConflictException">What had to stay as it was has changed.</exception>
-    public virtual ValueTask AdvanceAsync(Timestamp later, CancellationToken cancellationToken) =>
-        Transaction.AdvanceAsync(later, IsPrivate, cancellationToken);
-
-    /// <summary>Comes after the last statement, and before <see cref="CheckEpochsAsync"/>.</summary>
-    public virtual async ValueTask PrepareCommitAsync(StoreClient client, CancellationToken cancellationToken)
-    {
-        if (Schema is not null)
-            await Schema.PublishAsync(cancellationToken).ConfigureAwait(false);
-        if (!Transaction.IsOld || Transaction.Writes.Count == 0)
-            return;
-        Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
-        await Transaction.AdvanceAsync(now, IsPrivate, cancellationToken).ConfigureAwait(false);
-    }
-
-    /// <summary>As <see cref="KeepUnchanged(PlacedRange)"/>, of a range that was not read through this store.</summary>
-    public virtual void KeepUnchangedFromNow(PlacedRange range) => Transaction.KeepUnchanged(range);
-
     /// <summary>See <see cref="SchemaWork"/>.</summary>
-    protected bool IsPrivate(ReadOnlyMemory<byte> key) => Schema?.IsPrivate(key.Span) == true;
+    public bool IsPrivate(ReadOnlySpan<byte> key) => Schema?.IsPrivate(key) == true;
 
-    /// <summary>Comes before each statement.</summary>
-    public virtual ValueTask BeginStatementAsync(CancellationToken cancellationToken) => default;
+    // ---- statements
 
-    public abstract ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken);
-
-    public abstract IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
-        PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
-
-    public async ValueTask<(bool IsLocked, byte[]? Value)> TryLockAsync(
-        byte[] key, bool isShared, bool waits, CancellationToken cancellationToken) => IsPrivate(key)
-        ? (true, (await GetManyAsync([key], cancellationToken).ConfigureAwait(false))[0])
-        : await Transaction.TryGetForUpdateAsync(key, isShared, waits, cancellationToken).ConfigureAwait(false);
-
-    /// <summary>The rows as they are now, whatever the transaction writes from now on; null: nobody can see that later.</summary>
-    public virtual IRowStore? Freeze() => null;
-
-    public abstract IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken);
-
-    public virtual ValueTask<byte[]?[]> GetToWriteAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
-        LocksRows ? Transaction.GetForUpdateAsync(keys, cancellationToken) : GetManyAsync(keys, cancellationToken);
-
-    public virtual void Put(byte[] key, byte[]? value) => Transaction.PutOwned(key, value);
-
-    public abstract void KeepUnchanged(byte[] key);
-
-    public abstract void KeepUnchanged(PlacedRange range);
-
-    public void NoteChange(Table table, byte[] rowKey)
+    /// <summary>Comes before each statement. LOCK TABLE does not take the snapshot of REPEATABLE READ.</summary>
+    public async ValueTask BeginStatementAsync(CancellationToken cancellationToken, bool takesSnapshot = true)
     {
-        if (IsPrivate(rowKey) || !_epochs.TryAdd((table.StorageId, TableEpoch.PartOf(rowKey)), table.Epoch))
-            return;
-        if (!_changedTables.Contains(table.Storage))
-            _changedTables.Add(table.Storage);
-    }
-
-    /// <summary>From the commit on, nobody writes to the storage who has planned with this definition.</summary>
-    /// <remarks>The transaction's own writes were brought into line with the new one, unless their plans were older still.</remarks>
-    public void ReplaceEpoch(Table old, Guid epoch)
-    {
-        byte[] bytes = epoch.ToByteArray();
-        for (int part = 0; part < TableEpoch.PartCount; part++)
-            Put(TableEpoch.KeyOf(old.StorageId, part), bytes);
-        _replacedEpochs.Add((old.StorageId, old.Epoch, epoch));
-        RenameEpoch(old.StorageId, old.Epoch, epoch);
-    }
-
-    /// <summary>Writers of the table that are alive may not know what this transaction has defined.</summary>
-    public bool HasReplacedEpoch(Table table) =>
-        _replacedEpochs.Count > 0 && Transaction.Writes.TryGet(TableEpoch.KeyOf(table.StorageId, part: 0), out _);
-
-    private void RenameEpoch(long storage, Guid? from, Guid? to)
-    {
-        foreach ((long Table, int Part) part in _epochs.Keys.Where(part => part.Table == storage && _epochs[part] == from).ToArray())
-            _epochs[part] = to;
-    }
-
-    /// <summary>Comes right before the commit, which checks that what is read here stays so (R16).</summary>
-    /// <exception cref="TransactionConflictException">A table has an index or rule by now of which a write knows nothing.</exception>
-    public virtual async ValueTask CheckEpochsAsync(CancellationToken cancellationToken)
-    {
-        foreach (byte[] prefix in DroppedKeys)
-            Put(DroppedRows.NoteOf(prefix), prefix);
-        if (_epochs.Count == 0)
-            return;
-        if (await HasCatalogOfSnapshotAsync(cancellationToken).ConfigureAwait(false))
+        // A statement that begins again must not see what it had loaded.
+        if (Schema is not null)
+            await Schema.SettleAsync(cancellationToken).ConfigureAwait(false);
+        if (!IsFresh && !ReadsPast)
+            await RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
+        IsFresh = false;
+        if (takesSnapshot && Snapshot.IsZero && Level is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable)
         {
-            // An epoch changes with the catalog alone, so those of the snapshot need not be read.
-            Transaction.Fence = TableEpoch.FenceOf(_changedTables);
-            return;
+            Transaction.MoveTo(CatalogAt);
+            Snapshot = Transaction.Start;
+            if (Level == SqlIsolationLevel.Serializable)
+                Transaction.PinSnapshot();
         }
 
-        (long Table, int Part)[] parts = [.. _epochs.Keys];
-        ReadOnlyMemory<byte>[] keys = Array.ConvertAll(parts, static part => (ReadOnlyMemory<byte>)TableEpoch.KeyOf(part.Table, part.Part));
-        byte[]?[] stored = keys.Length == 1
-            ? [await Transaction.GetAsync(keys[0], cancellationToken).ConfigureAwait(false)]
-            : await Transaction.GetManyAsync(keys, cancellationToken).ConfigureAwait(false);
-        for (int i = 0; i < parts.Length; i++)
-        {
-            if (!TableEpoch.Matches(stored[i], _epochs[parts[i]]))
-            {
-                throw new TransactionConflictException(
-                    "The definition of a table has changed since the statement was planned. Nothing was written.");
-            }
-        }
+        (ReadAt, PrivateAt) = (Snapshot.IsZero ? CatalogAt : Snapshot, CatalogAt);
+        (ValidatesReads, HidesLaterStorages) = (Level == SqlIsolationLevel.Serializable && !Snapshot.IsZero, !Snapshot.IsZero);
     }
 
-    /// <summary>Whether all statements are known to have been planned with the catalog of the transaction's snapshot.</summary>
-    protected virtual ValueTask<bool> HasCatalogOfSnapshotAsync(CancellationToken cancellationToken) => new(result: false);
-
-    /// <returns>Takes back everything that is written from now on.</returns>
-    public virtual Action SetSavepoint()
+    /// <summary>Moves <see cref="CatalogAt"/> to now. The rows that the statement reads stay as they are.</summary>
+    public async ValueTask RefreshCatalogAsync(CancellationToken cancellationToken)
     {
-        TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
-        DeferredReferences.Mark deferred = Deferred.Position;
-        int replacedCount = _replacedEpochs.Count;
-        (int, TableLoad.Mark) schema = Schema?.Mark ?? default;
-        Timestamp snapshot = Transaction.Start;
-        int droppedCount = DroppedKeys.Count;
-        return () =>
-        {
-            Transaction.TryRollbackTo(savepoint);
-            Deferred.Position = deferred;
-            Schema?.RollBackTo(schema, snapshot);
-            for (; _replacedEpochs.Count > replacedCount; _replacedEpochs.RemoveAt(_replacedEpochs.Count - 1))
-                RenameEpoch(_replacedEpochs[^1].Storage, _replacedEpochs[^1].New, _replacedEpochs[^1].Old);
-            DroppedKeys.RemoveRange(droppedCount, DroppedKeys.Count - droppedCount);
-        };
+        Tables?.NoteCatalogRead();
+        Timestamp before = CatalogAt;
+        CatalogAt = await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        if (HasChangedCatalog)
+            await Schema!.Merge.RebaseAsync(before, cancellationToken).ConfigureAwait(false);
     }
+
+    /// <summary>Begins a statement at READ COMMITTED without a wait, if this node knows that the plan's catalog is current.</summary>
+    public bool TryBeginStatementNow(CatalogReader catalogs, CatalogImage planned)
+    {
+        long clock = Session!.Engine.Locks.Local.Clock;
+        Timestamp now = IsFresh ? CatalogAt : Client.Context.Timestamps.NextAtOnce();
+        if (now.IsZero || !catalogs.IsCurrent(planned, Client.Context, now))
+            return false;
+        if (!IsFresh)
+            Tables!.NoteCatalogRead(clock);
+        (CatalogAt, ReadAt, PrivateAt, IsFresh, Catalog) = (now, now, now, false, planned);
+        return true;
+    }
+
+    /// <summary>Whether its statements are planned as autocommit statements are, with the committed catalog of their moment.</summary>
+    public bool HasCommittedCatalog => Schema is null && Level is not (SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable);
+
+    /// <summary>The catalog with which the current statement is planned. <paramref name="onlyReads"/> is set for a plain SELECT.</summary>
+    public async ValueTask<CatalogImage> ReadCatalogAsync(CatalogReader catalogs, bool onlyReads, CancellationToken cancellationToken)
+    {
+        CatalogImage present = await catalogs.ReadAsync(this, cancellationToken).ConfigureAwait(false);
+        return Catalog = HidesLaterStorages
+            ? await SnapshotCatalog.ChooseAsync(catalogs, present, onlyReads, cancellationToken).ConfigureAwait(false) : present;
+    }
+
+    /// <summary>Takes the table locks of a planned statement. A plain SELECT takes none.</summary>
+    /// <exception cref="StatementOutdatedException">A table may have another definition than the statement was planned with.</exception>
+    public ValueTask LockTablesAsync(StatementPlan plan, CancellationToken cancellationToken)
+    {
+        if (HidesLaterStorages)
+            SnapshotCatalog.NoteRead(plan);
+        return plan.Writes ? Tables!.TakeAsync(plan, cancellationToken) : default;
+    }
+
+    /// <summary>Decides for the plan of a client's statement whether its rows are locked.</summary>
+    public void ChooseLocking(StatementPlan plan) => SkipsLocks = MaySkipLocks && plan.CanSkipLocks;
+
+    /// <summary>A view of this moment at any isolation level, as the checks of constraints need it.</summary>
+    public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
+        At(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
+
+    /// <summary>The current statement is DDL, which works on the rows of now at any isolation level.</summary>
+    public void LeaveSnapshot() => (ReadAt, ValidatesReads, HidesLaterStorages) = (CatalogAt, false, false);
+
+    /// <summary>The statement reads a later moment from now on, and so sees what was written in bulk. A snapshot stays as it is.</summary>
+    public void Advance(Timestamp later)
+    {
+        PrivateAt = Timestamp.Later(PrivateAt, later);
+        if (!HidesLaterStorages)
+            ReadAt = Timestamp.Later(ReadAt, later);
+    }
+
+    // ---- writes
+
+    /// <summary>Writes a key. Unless it has a moment already, the commit validates it from the moment of the statement (R62).</summary>
+    public void Write(byte[] key, byte[]? value)
+    {
+        // The version row is locked at the commit, and has the moment of that lock.
+        if (!IsPrivate(key) && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
+            Transaction.Rows.ValidateFrom(key, CatalogAt, evenUnwritten: false);
+        Transaction.PutOwned(key, value);
+    }
+
+    /// <summary>Writes a key that changes only together with a row that the transaction writes, such as an entry of a plain index.</summary>
+    public void WriteDerived(byte[] key, byte[]? value) => Transaction.PutOwned(key, value);
 
     /// <remarks><code>| timestamp of the transaction 8 | its id 4 | number of the row 4 |</code></remarks>
-    public Guid NextRowId()
+    public Guid TakeRowId()
     {
         Span<byte> bytes = stackalloc byte[16];
         BinaryPrimitives.WriteUInt64BigEndian(bytes, Transaction.Start.Value);
@@ -200,33 +211,35 @@ internal abstract class TransactionStore(ClientTransaction transaction, Operatio
         BinaryPrimitives.WriteUInt32BigEndian(bytes[12..], _rowCount++);
         return new Guid(bytes, bigEndian: true);
     }
-}
 
-/// <summary>Every statement reads the snapshot of the transaction, through the transaction: so SERIALIZABLE has what it read checked, and
-/// a query alone has no detour.</summary>
-internal class SnapshotStore(ClientTransaction transaction, OperationId id) : TransactionStore(transaction, id)
-{
-    public override bool LocksRows => false;
-
-    /// <summary>What was read stays so anyway.</summary>
-    public override void KeepUnchanged(byte[] key)
+    /// <returns>Takes back everything that is written from now on, and the row locks that are taken (R53).</returns>
+    public Action SetSavepoint()
     {
+        TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
+        DeferredReferences.Mark deferred = Deferred.Position;
+        (int, TableLoad.Mark) schema = Schema?.Mark ?? default;
+        RowTraces traces = Rows.Traces;
+        Timestamp loadedUpTo = PrivateAt;
+        (int rows, int droppedCount, int rangeCount) = (Transaction.Rows.Mark(), DroppedKeys.Count, UnchangedRanges.Count);
+        return () =>
+        {
+            Transaction.TryRollbackTo(savepoint);
+            Transaction.Rows.RollbackTo(rows);
+            (Deferred.Position, Rows.Traces) = (deferred, traces);
+            Schema?.RollBackTo(schema, loadedUpTo);
+            DroppedKeys.RemoveRange(droppedCount, DroppedKeys.Count - droppedCount);
+            UnchangedRanges.RemoveRange(rangeCount, UnchangedRanges.Count - rangeCount);
+        };
     }
 
-    public override void KeepUnchanged(PlacedRange range)
+    /// <summary>Comes right before the commit.</summary>
+    /// <exception cref="TransactionConflictException">Something that the transaction relies on has changed.</exception>
+    public ValueTask PrepareCommitAsync(CancellationToken cancellationToken) =>
+        Transaction.Writes.Count == 0 ? default : new CommitChecks(this).PrepareAsync(cancellationToken);
+
+    private void End()
     {
+        Session!.NoteEnded(Transaction);
+        Schema?.End();
     }
-
-    public override async ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys,
-        CancellationToken cancellationToken) =>
-        keys.Count == 1
-            ? [await Transaction.GetAsync(keys[0], cancellationToken).ConfigureAwait(false)]
-            : await Transaction.GetManyAsync(keys, cancellationToken).ConfigureAwait(false);
-
-    public override IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
-        PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
-        Transaction.ScanAsync(range, options, cancellationToken);
-
-    public override IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) =>
-        Transaction.TryCompute(range, program, cancellationToken);
 }

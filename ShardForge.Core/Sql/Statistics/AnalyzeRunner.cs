@@ -32,7 +32,8 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             }
 
             // Sessions that analyse one table take turns.
-            await store.GetToWriteAsync([StoredStatistics.KeyOf(table)], cancellationToken).ConfigureAwait(false);
+            await store.Rows.LockSystemKeyAsync(StoredStatistics.KeyOf(table), cancellationToken).ConfigureAwait(false);
+            await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
             long now = plan.Evaluation.StatementStart;
             TableStatistics found = await new TableSampler(table, store.ScanAsync, cancellationToken)
                 .AnalyzeAsync(new SeededRandom((ulong)table.Id)).ConfigureAwait(false);

@@ -39,6 +39,9 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
     /// <summary>Of all nodes; null until the statement reads <c>pg_stat_activity</c>.</summary>
     public List<Session.Clients.ClientReport>? Clients { get; set; }
 
+    /// <summary>Null until the statement reads <c>pg_locks</c> or <c>pg_stat_activity</c>.</summary>
+    public Session.Locks.WaitForGraph? Waits { get; set; }
+
     /// <summary>Null until the statement reads <c>pg_database</c>.</summary>
     public bool? IsDatabaseDropped { get; set; }
 

@@ -1,4 +1,7 @@
+using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Types;
 
@@ -8,23 +11,43 @@ namespace ShardForge.Sql.Execution.Changes;
 internal readonly record struct KeyEvent(Table Table, TableIndex Index, SqlValue[] Row);
 
 /// <summary>Checks deferrable unique constraints, whose indexes can hold a value twice.</summary>
-/// <remarks>The check counts the entries of a value, and the commit validates that range: of two transactions that bring the same
-/// value, the second sees the first or meets a conflict.</remarks>
+/// <remarks>A transaction that brings a value locks a key that stands for the value, so a second one waits for it at its check. The check
+/// counts the entries of the value, and the commit validates that range.</remarks>
 internal static class DeferredKeys
 {
-    public static async ValueTask CheckAsync(KeyEvent each, StatementRun run)
+    /// <summary>Locks the values of new rows: at once where that is possible, and by waiting if they are about to be checked.</summary>
+    public static async ValueTask LockAsync(IEnumerable<KeyEvent> events, LockWait wait, StatementRun run)
     {
-        IndexLayout layout = each.Table.Storage.LayoutOf(each.Index);
-        if (IsExempt(layout, each.Row))
-            return;
-        byte[] columns = layout.ColumnsOf(each.Row);
-        PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, [.. layout.Prefix, .. columns]),
-            layout.SlotsOf(columns, layout.Columns.Length));
-        run.Store.KeepUnchanged(range);
-        if (await run.Store.ScanAsync(range, new ScanOptions { Limit = 2 }, run.Cancellation).CountAsync(run.Cancellation)
-            .ConfigureAwait(false) > 1)
-            throw DuplicateKey.OfNewRow(each.Table, each.Index, each.Row, run.Context);
+        foreach (KeyEvent[] some in events.Where(each => !IsExempt(each) && run.Transaction.Rows.LocksRowsOf(each.Table)).Chunk(PlanNode.BatchRowsMax))
+        {
+            KeyToLock[] keys = Array.ConvertAll(some, each => new KeyToLock(each.Table,
+                new RowLockWish(each.Table.Storage.GuardKeyOf(each.Index, each.Row), RowLockLevel.Writer, RowLockKeep.Always), wait));
+            await run.Transaction.Rows.LockAsync(keys, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation)
+                .ConfigureAwait(false);
+        }
     }
+
+    public static async ValueTask CheckAsync(IReadOnlyList<KeyEvent> events, StatementRun run)
+    {
+        if (events.Count == 0)
+            return;
+        await LockAsync(events, LockWait.Wait, run).ConfigureAwait(false);
+        StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
+        foreach (KeyEvent each in events.Where(static each => !IsExempt(each)))
+        {
+            IndexLayout layout = each.Table.Storage.LayoutOf(each.Index);
+            byte[] columns = layout.ColumnsOf(each.Row);
+            PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, [.. layout.Prefix, .. columns]),
+                layout.SlotsOf(columns, layout.Columns.Length));
+            if (run.Transaction.Rows.LocksRowsOf(each.Table))
+                run.Transaction.UnchangedRanges.Add((range, latest.ReadAt));
+            if (await latest.ScanAsync(range, new ScanOptions { Limit = 2 }, run.Cancellation).CountAsync(run.Cancellation)
+                .ConfigureAwait(false) > 1)
+                throw DuplicateKey.OfNewRow(each.Table, each.Index, each.Row, run.Context);
+        }
+    }
+
+    private static bool IsExempt(KeyEvent each) => IsExempt(each.Table.Storage.LayoutOf(each.Index), each.Row);
 
     /// <summary>Of an index that was just filled.</summary>
     public static async ValueTask CheckAllAsync(

@@ -1,54 +1,93 @@
+using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>The rows that a statement is about to change: all of them are found before the first is changed, and each counts once,
-/// whatever it was joined with.</summary>
-internal static class FoundRows
+/// <summary>The rows that an UPDATE or a DELETE is about to change. Each counts once, whatever it was joined with.</summary>
+/// <remarks><paramref name="recheck"/> is null if the rows are locked already, as those of MERGE are.</remarks>
+internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck? recheck)
 {
-    public static async ValueTask<List<SqlValue[]>> ReadAsync(PlanNode source, int keySlot, int valueSlot, StatementRun run,
-        SqlValue[] seed)
+    public PlanNode Source => source;
+
+    public LockedTable Target => target;
+
+    public bool AreLocked => recheck is null;
+
+    /// <summary>All rows are found before the first is changed, unless a volatile function has to see each change before the next row.
+    /// </summary>
+    public async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
-        if (source is TableScanNode { IsPureLookup: true } lookup && run is { Store: not CommonTables.PendingStore, Profile: null })
-            return await ReadOneAsync(lookup, run, seed).ConfigureAwait(false) is { } only ? [only] : [];
         using StatementMemory.Share memory = run.Memory.Open();
-        List<SqlValue[]> found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        if (run.Store is CommonTables.PendingStore pending)
-            found.RemoveAll(row => pending.HasChanged(row[keySlot].Bytes));
-        if (found.Count > 1)
+        HashSet<byte[]> seen = new(ByteOrder.Instance);
+        if (run.IsRowByRow)
         {
-            HashSet<byte[]> seen = new(ByteOrder.Instance);
-            found.RemoveAll(row => !seen.Add(row[keySlot].Bytes));
+            await foreach (List<SqlValue[]> rows in source.ReadAsync(run, seed).ConfigureAwait(false))
+            {
+                foreach (SqlValue[] row in rows.Where(row => seen.Add(KeyOf(row))))
+                    yield return [row];
+            }
+
+            yield break;
         }
 
-        if (found.Count > 0)
-            await LockRowsNode.LockAsync(found, keySlot, valueSlot, run).ConfigureAwait(false);
-        return found;
+        List<SqlValue[]> found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        if (found.Count > 1)
+            found.RemoveAll(row => !seen.Add(KeyOf(row)));
+        for (int first = 0; first < found.Count; first += PlanNode.BatchRowsMax)
+            yield return found.Count <= PlanNode.BatchRowsMax ? found : found.GetRange(first, Math.Min(PlanNode.BatchRowsMax, found.Count - first));
     }
 
-    /// <summary>Of a look-up by the primary key; null: no row is found.</summary>
-    public static async ValueTask<SqlValue[]?> ReadOneAsync(TableScanNode lookup, StatementRun run, SqlValue[] seed)
+    /// <summary>Finds the row of a lookup by the primary key, or null.</summary>
+    public async ValueTask<SqlValue[]?> ReadOneAsync(StatementRun run, SqlValue[] seed)
     {
+        TableScanNode lookup = (TableScanNode)source;
+        return lookup.SingleKeyOf(run, seed) is { } key
+            && (await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false))[0] is { } value
+            ? lookup.RowOf(key, value, run, seed) : null;
+    }
+
+    /// <summary>Locks the row of a lookup without a filter and reads it in the same request, which needs no snapshot.</summary>
+    /// <exception cref="StatementOutdatedException">The statement has to wait for the row, and needs a snapshot for that.</exception>
+    public async ValueTask<SqlValue[]?> LockOneAsync(RowLockLevel level, StatementRun run, SqlValue[] seed)
+    {
+        TableScanNode lookup = (TableScanNode)source;
         if (lookup.SingleKeyOf(run, seed) is not { } key)
             return null;
+        KeyToLock wanted = new(target.Table, new RowLockWish(key, level, RowLockKeep.IfPresent), Language.Syntax.LockWait.SkipLocked);
+        RowLockResult result = (await run.Transaction.Rows
+            .LockAsync([wanted], Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
+        return result.IsBlocked ? throw new StatementOutdatedException() : result.Value is { } value ? lookup.RowOf(key, value, run, seed) : null;
+    }
 
-        // Without a filter, it is enough to know that the row is there: its lock brings its value.
-        ReadOnlyMemory<byte>[] keys = [key];
-        byte[]? peeked = lookup.HasFilter || run.IsInner ? null : run.Store.Peek(key);
-        byte[]? value = peeked ?? (await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false))[0];
-        SqlValue[]? row = value is null ? null : lookup.RowOf(key, value, run, seed);
-        if (row is null || !run.Store.LocksRows)
-            return row;
-        byte[]? newest = (await run.Store.GetToWriteAsync(keys, run.Cancellation).ConfigureAwait(false))[0];
-        if (newest is not null && newest.AsSpan().SequenceEqual(value))
-            return row;
-        if (newest is null && peeked is not null)
-            await run.Store.UnlockAsync(key).WaitAsync(run.Cancellation).ConfigureAwait(false);
+    public byte[] KeyOf(SqlValue[] row) => row[target.KeySlot].Bytes;
 
-        // Others queue for the row while this statement holds it, and beginning again by an exception takes longer than the statement.
-        // The lock has the newest value, which is that of the new snapshot. A statement around this one has read from the old one.
-        if (run.IsInner || !await run.Store.TryRenewSnapshotAsync(run.Cancellation).ConfigureAwait(false))
-            throw new StatementOutdatedException();
-        return newest is null ? null : lookup.RowOf(key, newest, run, seed);
+    public SqlValue[] ColumnsOf(SqlValue[] row) => target.Table.Storage.Read(KeyOf(row), row[target.ValueSlot].Bytes);
+
+    /// <summary>Locks the first rows, one for each level. A row that has changed and still meets the conditions shows its new version.
+    /// </summary>
+    public async ValueTask<RowState[]> LockAsync(List<SqlValue[]> rows, List<RowLockLevel> levels, StatementRun run)
+    {
+        RowToLock[] wanted = new RowToLock[levels.Count];
+        for (int i = 0; i < wanted.Length; i++)
+            wanted[i] = new RowToLock(target.Table, KeyOf(rows[i]), rows[i][target.ValueSlot].Bytes, levels[i]);
+
+        // In the order of their keys, so that two statements that change the same rows do not wait for each other in a cycle.
+        int[] places = [.. Enumerable.Range(0, wanted.Length)];
+        if (wanted.Length > 1)
+            Array.Sort(wanted, places, Comparer<RowToLock>.Create(static (left, right) => ByteOrder.Instance.Compare(left.Key, right.Key)));
+        LockedRow[] locked = await RowVersions.LockAsync(wanted, run).ConfigureAwait(false);
+        RowState[] states = new RowState[locked.Length];
+        for (int i = 0; i < locked.Length; i++)
+        {
+            if ((states[places[i]] = locked[i].State) != RowState.Changed)
+                continue;
+            target.Show(locked[i].Key, locked[i].Value!, rows[places[i]]);
+            if (await recheck!.HoldsAsync(rows[places[i]], run).ConfigureAwait(false))
+                continue;
+            states[places[i]] = RowState.Gone;
+            run.Transaction.Rows.KeepLockOnly(locked[i].Key);
+        }
+
+        return states;
     }
 }

@@ -1,3 +1,4 @@
+using System.Runtime.ExceptionServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan.Expressions;
@@ -38,9 +39,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool IsOfOneRow => Source is ValuesNode { Rows.Count: 1 };
 
-    public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null;
-
-    public TableScanNode? Lookup => null;
+    public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null && NextValues.Length == 0;
 
     // The sequences that each row calls.
     private uint[] NextValues => field ??= [.. Sequences.Where((sequence, i) => sequence is not null && Values[i] is null)
@@ -48,44 +47,21 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public override string Describe() => $"Insert on {Table.Name}";
 
-    public bool IsPure(References.TableReferences references) =>
-        ReadsOnlyItsKeys && references is { Outgoing: [], Deferrable: [] } && Rules.ArePure
-        && PureExpressions.AreAll(((ValuesNode)Source).Rows[0])
-        && Array.TrueForAll(Values, static value => value is not null && PureExpressions.Is(value));
-
-    public SqlValue[] ComputePure(SqlValue[]? old, SqlValue[] shown, StatementRun run)
-    {
-        ValuesNode source = (ValuesNode)Source;
-        BoundExpression[] given = source.Rows[0];
-        for (int i = 0; i < given.Length; i++)
-            shown[source.Slots[i]] = given[i].Evaluate(shown, run);
-        SqlValue[] row = BoundExpression.EvaluateAll(Values!, shown, run);
-        Rules.Generate(row, shown, run);
-        Rules.Show(row, shown);
-        Rules.Check(row, shown, run);
-        return row;
-    }
-
-    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
-    {
-        SqlValue[] shown = ((ValuesNode)Source).RowOf(0, run, seed), row = await BuildAsync(shown, run).ConfigureAwait(false);
-        TableWriter writer = new(Table, run) { IsOfOneRow = true };
-        byte[] key = Table.Storage.KeyOf(row);
-        await writer.PrepareAsync([row], failsOnConflict: OnConflict is null, [key]).ConfigureAwait(false);
-        return await WriteAsync(writer, key, row, shown, touched: null, run).ConfigureAwait(false) ? shown : null;
-    }
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
+        await WriteAsync([((ValuesNode)Source).RowOf(0, run, seed)], CreateUpsert(run), run).ConfigureAwait(false) is [var row] ? row : null;
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
-        Checks is null && OnConflict is null && TableLoad.Find(run.Store, Table) is { } load
+        Checks is null && OnConflict is null && TableLoad.Find(run.Transaction, Table) is { } load
             ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
 
     /// <summary>Any number of rows, a batch at a time, into a table that only this transaction knows.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LoadAsync(TableLoad load, StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();
-        IRowStore? frozen = SourceOnlyReads ? ((TransactionStore)run.Store).Freeze() : null;
-        StatementRun reading = run.With(frozen ?? run.Store);
-        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = reading.ConfigureAwait(false);
+        IRowStore? frozen = run.View.IsFrozen ? run.Store : SourceOnlyReads ? run.View.Freeze() : null;
+        StatementRun reading = frozen is null || frozen == run.Store ? run : run.With(frozen);
+        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending =
+            (reading == run ? StatementRun.For(run.Context) : reading).ConfigureAwait(false);
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
             : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
         await foreach (List<SqlValue[]> some in source.ConfigureAwait(false))
@@ -117,34 +93,56 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private async IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
     {
-        TableWriter writer = new(Table, run);
-        HashSet<byte[]> touched = new(ByteOrder.Instance);
-
-        // All of the source first: it may be the same table.
+        // The source may be the same table, so all of it is read first. A statement that goes row by row has a frozen view instead.
         using StatementMemory.Share memory = run.Memory.Open();
-        List<SqlValue[]> source = await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        for (int first = 0; first < source.Count; first += BatchRowsMax)
+        IAsyncEnumerable<List<SqlValue[]>> source = run.IsRowByRow ? Source.ReadAsync(run, seed)
+            : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
+        Upsert? upsert = CreateUpsert(run);
+        int batchRows = run.IsRowByRow ? 1 : BatchRowsMax;
+        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
-            List<SqlValue[]> shown = source.GetRange(first, Math.Min(BatchRowsMax, source.Count - first));
-            List<SqlValue[]> rows = new(shown.Count);
-            using (new SequenceBatch(run, NextValues, shown.Count))
+            for (int first = 0; first < rows.Count; first += batchRows)
             {
-                foreach (SqlValue[] row in shown)
-                    rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
+                List<SqlValue[]> shown = rows.GetRange(first, Math.Min(batchRows, rows.Count - first));
+                if (await WriteAsync(shown, upsert, run).ConfigureAwait(false) is { Count: > 0 } written)
+                    yield return written;
             }
-
-            byte[][] keys = [.. rows.Select(row => Table.Storage.KeyOf(row))];
-            await writer.PrepareAsync(rows, failsOnConflict: OnConflict is null, keys).ConfigureAwait(false);
-            List<SqlValue[]> written = new(rows.Count);
-            for (int i = 0; i < rows.Count; i++)
-            {
-                if (await WriteAsync(writer, keys[i], rows[i], shown[i], touched, run).ConfigureAwait(false))
-                    written.Add(shown[i]);
-            }
-
-            if (written.Count > 0)
-                yield return written;
         }
+    }
+
+    private Upsert? CreateUpsert(StatementRun run) => OnConflict is null ? null : new Upsert(Table, OnConflict, Rules, run);
+
+    private async ValueTask<List<SqlValue[]>> WriteAsync(List<SqlValue[]> shown, Upsert? upsert, StatementRun run)
+    {
+        List<NewRow> rows = new(shown.Count);
+        ExceptionDispatchInfo? failure = null;
+        try
+        {
+            using SequenceBatch numbers = new(run, NextValues, shown.Count);
+            foreach (SqlValue[] source in shown)
+            {
+                SqlValue[] row = await BuildAsync(source, run).ConfigureAwait(false);
+                Rules.Show(row, source);
+                Rules.Check(row, source, run);
+                if (Checks is not null)
+                    await Checks.CheckAsync(row, source, run).ConfigureAwait(false);
+                rows.Add(new NewRow(Table.Storage.KeyOf(row), row, source));
+            }
+        }
+        catch (SqlException error)
+        {
+            // The rows before this one are waited for, and may fail, first.
+            failure = ExceptionDispatchInfo.Capture(error);
+        }
+
+        SqlValue[]? failed = run.InsertedRow;
+        if (upsert is null)
+            await new TableWriter(Table, run).InsertAsync(rows).ConfigureAwait(false);
+        else
+            shown = await upsert.WriteAsync(rows).ConfigureAwait(false);
+        run.InsertedRow = failed;
+        failure?.Throw();
+        return shown;
     }
 
     private ValueTask<SqlValue[]> BuildAsync(SqlValue[] source, StatementRun run)
@@ -174,59 +172,5 @@ internal sealed class InsertNode : PlanNode, IRowChange
     {
         row[at] = Casts.ToInteger(await run.Sequences!.NextAsync(Sequences[at]!, run.Cancellation).ConfigureAwait(false), Table.Columns[at].Type);
         return await BuildAsync(row, at + 1, source, run).ConfigureAwait(false);
-    }
-
-    private ValueTask<bool> WriteAsync(TableWriter writer, byte[] key, SqlValue[] row, SqlValue[] shown, HashSet<byte[]>? touched,
-        StatementRun run)
-    {
-        run.InsertedRow = shown;
-        Rules.Show(row, shown);
-        Rules.Check(row, shown, run);
-        if (Checks is not null || OnConflict is not null)
-            return WriteOrResolveAsync(writer, key, row, shown, touched, run);
-        if (writer.FindConflict(key, row, ownKey: null) is { } conflict)
-            throw writer.Duplicate(conflict.Index, row);
-        writer.Insert(key, row);
-        return new(result: true);
-    }
-
-    private async ValueTask<bool> WriteOrResolveAsync(
-        TableWriter writer, byte[] key, SqlValue[] row, SqlValue[] shown, HashSet<byte[]>? touched, StatementRun run)
-    {
-        if (Checks is not null)
-            await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
-
-        // A conflict that the clause names comes before any other.
-        RowConflict? named = OnConflict?.Indexes is { } indexes ? writer.FindConflict(key, row, ownKey: null, indexes) : null;
-        if ((named ?? writer.FindConflict(key, row, ownKey: null)) is not { } conflict)
-        {
-            writer.Insert(key, row);
-            if (OnConflict is not null)
-                touched?.Add(key);
-            return true;
-        }
-
-        if (OnConflict is null || !OnConflict.IsMeant(conflict.Index))
-            throw writer.Duplicate(conflict.Index, row);
-        if (run.Store.InsistsOnSnapshot(conflict.RowKey))
-            await writer.RequireUnchangedAsync(conflict.RowKey).ConfigureAwait(false);
-        if (OnConflict.Update is not { } update)
-            return false;
-        if (touched?.Contains(conflict.RowKey) == true)
-        {
-            throw new SqlException(SqlState.CardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time")
-            {
-                Hint = "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
-            };
-        }
-
-        (byte[] stored, SqlValue[] old) = await writer.ReadRowAsync(conflict.RowKey).ConfigureAwait(false);
-        OnConflict.ShowExcluded(row, shown);
-        Rules.Show(old, shown);
-        Rules.ShowTransaction(new Encodings.RowReader(stored).Transaction, shown);
-        if (await update.ApplyAsync(writer, conflict.RowKey, old, shown, run).ConfigureAwait(false) is not { } updated)
-            return false;
-        touched?.Add(Table.Storage.KeyOf(updated));
-        return true;
     }
 }

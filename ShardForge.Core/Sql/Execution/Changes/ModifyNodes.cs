@@ -1,112 +1,129 @@
+using System.Runtime.ExceptionServices;
+using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution.Changes.References;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
 /// <summary>UPDATE: changes the rows that it gets, each once, and gives them on as they are now.</summary>
-/// <remarks><paramref name="keySlot"/>, <paramref name="valueSlot"/>: of the row in the store.</remarks>
-internal sealed class UpdateNode(PlanNode source, RowUpdate update, int keySlot, int valueSlot) : PlanNode, IRowChange
+/// <remarks>As in PostgreSQL, the new row is computed and checked before the old one is locked, because the lock's mode depends on
+/// whether a key changes. If the row has changed meanwhile, the new row is computed again.</remarks>
+internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, IRowChange
 {
-    public override IReadOnlyList<PlanNode> Inputs => [source];
+    private static readonly RowLockLevel s_keepingKeys = new(RowLockMode.NoKeyUpdate, Writes: true);
+
+    public override IReadOnlyList<PlanNode> Inputs => [found.Source];
 
     public Table Table => update.Table;
 
-    public bool IsOfOneRow => source is TableScanNode { IsPureLookup: true } && update.Checks is null;
+    public bool IsOfOneRow => found.Source is TableScanNode { IsPureLookup: true } && update.Checks is null;
 
-    public TableScanNode Lookup => (TableScanNode)source;
+    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys;
 
     public override string Describe() => $"Update on {update.Table.Name}";
 
-    public bool IsPure(TableReferences references) =>
-        update.IsPure && references.Deferrable is [] && references.Guarded.Append(Table.PrimaryKey).All(update.Keeps)
-        && Table.ForeignKeys.All(key => key.Columns.All(update.KeepsColumn));
-
-    public SqlValue[] ComputePure(SqlValue[]? old, SqlValue[] shown, StatementRun run) => update.Compute(old!, shown, run);
-
-    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
-    {
-        if (await FoundRows.ReadOneAsync(Lookup, run, seed).ConfigureAwait(false) is not { } shown)
-            return null;
-        byte[] key = shown[keySlot].Bytes;
-        SqlValue[] old = Table.Storage.Read(key, shown[valueSlot].Bytes), row = update.Compute(old, shown, run);
-        TableWriter writer = new(Table, run) { IsOfOneRow = true };
-        if (update.KeepsUniqueKeys)
-        {
-            writer.UpdateInPlace(key, old, row);
-            return shown;
-        }
-
-        await writer.PrepareChangesAsync([old], [row]).ConfigureAwait(false);
-        writer.Update(key, old, row);
-        return shown;
-    }
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
+        await (hasSnapshot ? found.ReadOneAsync(run, seed) : found.LockOneAsync(s_keepingKeys, run, seed)).ConfigureAwait(false) is { } shown
+        && await ChangeAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var changed] ? changed : null;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        List<SqlValue[]> found = await FoundRows.ReadAsync(source, keySlot, valueSlot, run, seed).ConfigureAwait(false);
-        TableWriter writer = new(update.Table, run);
-        for (int first = 0; first < found.Count; first += BatchRowsMax)
+        await foreach (List<SqlValue[]> rows in found.ReadAsync(run, seed).ConfigureAwait(false))
         {
-            List<SqlValue[]> shown = found.GetRange(first, Math.Min(BatchRowsMax, found.Count - first));
-            List<SqlValue[]> olds = shown.ConvertAll(row => update.Table.Storage.Read(row[keySlot].Bytes, row[valueSlot].Bytes));
-            List<SqlValue[]> rows = new(shown.Count);
-            for (int i = 0; i < shown.Count; i++)
-                rows.Add(update.Compute(olds[i], shown[i], run));
-            await writer.PrepareChangesAsync(olds, rows).ConfigureAwait(false);
-            for (int i = 0; i < shown.Count; i++)
-            {
-                if (update.Checks is { } checks)
-                    await checks.CheckAsync(rows[i], shown[i], run).ConfigureAwait(false);
-                writer.Update(shown[i][keySlot].Bytes, olds[i], rows[i]);
-            }
-
-            yield return shown;
+            if (await ChangeAsync(rows, found.AreLocked, run).ConfigureAwait(false) is { Count: > 0 } changed)
+                yield return changed;
         }
     }
+
+    private async ValueTask<List<SqlValue[]>> ChangeAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
+    {
+        List<ChangedRow> rows = new(shown.Count);
+        ExceptionDispatchInfo? failure = null;
+        try
+        {
+            foreach (SqlValue[] row in shown)
+                rows.Add(await ComputeAsync(row, run).ConfigureAwait(false));
+        }
+        catch (SqlException error)
+        {
+            // The rows before this one are waited for, and may fail, first.
+            failure = ExceptionDispatchInfo.Capture(error);
+        }
+
+        bool hasNewLevels = areLocked;
+        RowState[] states = areLocked ? new RowState[rows.Count] : await found.LockAsync(shown, rows.ConvertAll(LevelOf), run).ConfigureAwait(false);
+        int count = 0;
+        for (int i = 0; i < states.Length; i++)
+        {
+            hasNewLevels |= states[i] == RowState.Changed && !update.KeepsUniqueKeys;
+            if (states[i] == RowState.Gone)
+                continue;
+            rows[count] = states[i] == RowState.Changed ? await ComputeAsync(shown[i], run).ConfigureAwait(false) : rows[i];
+            shown[count++] = shown[i];
+        }
+
+        rows.RemoveRange(count, rows.Count - count);
+        shown.RemoveRange(count, shown.Count - count);
+        if (hasNewLevels)
+            await run.Transaction.Rows.StrengthenAsync(Table, rows.Select(row => (row.Key, LevelOf(row))), run.Cancellation).ConfigureAwait(false);
+        await new TableWriter(Table, run).UpdateAsync(rows, update.KeepsUniqueKeys).ConfigureAwait(false);
+        failure?.Throw();
+        return shown;
+    }
+
+    private async ValueTask<ChangedRow> ComputeAsync(SqlValue[] shown, StatementRun run)
+    {
+        SqlValue[] old = found.ColumnsOf(shown);
+        return new ChangedRow(found.KeyOf(shown), old, await update.ComputeAsync(old, shown, run).ConfigureAwait(false));
+    }
+
+    private RowLockLevel LevelOf(ChangedRow row) =>
+        update.KeepsUniqueKeys || RowVersions.KeepsKeys(Table, row.Old, row.New) ? s_keepingKeys : DeleteNode.Level;
 }
 
 /// <summary>DELETE: takes away the rows that it gets, and gives them on as they were.</summary>
-internal sealed class DeleteNode(PlanNode source, Table table, int keySlot, int valueSlot) : PlanNode, IRowChange
+internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
 {
-    public override IReadOnlyList<PlanNode> Inputs => [source];
+    public static RowLockLevel Level => new(RowLockMode.Update, Writes: true);
 
-    public Table Table => table;
+    public override IReadOnlyList<PlanNode> Inputs => [found.Source];
 
-    public bool IsOfOneRow => source is TableScanNode { IsPureLookup: true };
+    public Table Table => found.Target.Table;
 
-    public TableScanNode Lookup => (TableScanNode)source;
+    public bool IsOfOneRow => found.Source is TableScanNode { IsPureLookup: true };
 
-    public override string Describe() => $"Delete on {table.Name}";
+    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false };
 
-    public bool IsPure(TableReferences references) => references.Incoming is [];
+    public override string Describe() => $"Delete on {Table.Name}";
 
-    public SqlValue[]? ComputePure(SqlValue[]? old, SqlValue[] shown, StatementRun run) => null;
-
-    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed)
-    {
-        if (await FoundRows.ReadOneAsync(Lookup, run, seed).ConfigureAwait(false) is not { } shown)
-            return null;
-        SqlValue[] row = table.Storage.Read(shown[keySlot].Bytes, shown[valueSlot].Bytes);
-        TableWriter writer = new(table, run);
-        await writer.PrepareDeletesAsync([row]).ConfigureAwait(false);
-        writer.Delete(shown[keySlot].Bytes, row);
-        return shown;
-    }
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
+        await (hasSnapshot ? found.ReadOneAsync(run, seed) : found.LockOneAsync(Level, run, seed)).ConfigureAwait(false) is { } shown
+        && await DeleteAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var deleted] ? deleted : null;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        List<SqlValue[]> found = await FoundRows.ReadAsync(source, keySlot, valueSlot, run, seed).ConfigureAwait(false);
-        TableWriter writer = new(table, run);
-        foreach (SqlValue[][] shown in found.Chunk(BatchRowsMax))
+        await foreach (List<SqlValue[]> rows in found.ReadAsync(run, seed).ConfigureAwait(false))
         {
-            SqlValue[][] rows = Array.ConvertAll(shown, row => table.Storage.Read(row[keySlot].Bytes, row[valueSlot].Bytes));
-            await writer.PrepareDeletesAsync(rows).ConfigureAwait(false);
-            for (int i = 0; i < rows.Length; i++)
-                writer.Delete(shown[i][keySlot].Bytes, rows[i]);
+            if (await DeleteAsync(rows, found.AreLocked, run).ConfigureAwait(false) is { Count: > 0 } deleted)
+                yield return deleted;
+        }
+    }
+
+    private async ValueTask<List<SqlValue[]>> DeleteAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
+    {
+        if (areLocked)
+        {
+            await run.Transaction.Rows.StrengthenAsync(Table, shown.Select(row => (found.KeyOf(row), Level)), run.Cancellation)
+                .ConfigureAwait(false);
+        }
+        else
+        {
+            RowState[] states = await found.LockAsync(shown, shown.ConvertAll(static _ => Level), run).ConfigureAwait(false);
+            shown = [.. shown.Where((_, i) => states[i] != RowState.Gone)];
         }
 
-        if (found.Count > 0)
-            yield return found;
+        await new TableWriter(Table, run).DeleteAsync(shown.ConvertAll(row => (found.KeyOf(row), found.ColumnsOf(row)))).ConfigureAwait(false);
+        return shown;
     }
 }

@@ -16,6 +16,7 @@ internal sealed class NextValueNode(Sequence sequence, bool needsPrivilege, int 
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, plan.Layout.Allocate());
         NextValueNode node = new(plan.Catalog.GetSequence(column.SequenceId!.Value), column.Identity == IdentityKind.None, value.Slot);
         QueryPlan query = new(node, [new OutputColumn("nextval", value)], IsCorrelated: true);
+        plan.NeedsLocks = true;
         scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, value.Slot) { Arguments = [] });
         return value;
     }

@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Session.SchemaChanges;
 
@@ -11,21 +12,24 @@ namespace ShardForge.Sql.Execution.Changes;
 internal static class OutdatedEntries
 {
     /// <summary>Fills in the values that the keys would have if the indexes were rebuilt.</summary>
-    public static async ValueTask CompleteAsync(Table table, List<ReadOnlyMemory<byte>> keys, byte[]?[] values, StatementRun run)
+    public static async ValueTask CompleteAsync(Table table, List<KeyToLock> keys, RowLockResult[] results, StatementRun run)
     {
         if (run.Context.Server?.Session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks) != true)
             return;
         Dictionary<byte[], int> places = new(ByteOrder.Instance);
         for (int i = 0; i < keys.Count; i++)
-            places[keys[i].ToArray()] = i;
+            places[keys[i].Wish.Key] = i;
         await foreach ((byte[] key, byte[] value) in run.Store.ScanAsync(RowSnapshot.RowsOf(table), new ScanOptions(), run.Cancellation)
             .ConfigureAwait(false))
         {
             await run.YieldIfDue(1);
             foreach (TableIndex index in table.Storage.OutdatedUniqueIndexes)
             {
-                if (table.Storage.EntryOf(index, table.Storage.Read(key, value)) is { } entry && places.TryGetValue(entry.Key, out int place))
-                    values[place] ??= entry.Value;
+                if (table.Storage.EntryOf(index, table.Storage.Read(key, value)) is { } entry
+                    && places.TryGetValue(entry.Key, out int place) && results[place].Outcome == RowLockOutcome.Absent)
+                {
+                    results[place] = new RowLockResult(RowLockOutcome.Present, entry.Value);
+                }
             }
         }
     }

@@ -11,9 +11,6 @@ namespace ShardForge.Sql.Execution.Changes;
 internal sealed class RowRules(Table table, ScopeTable names, IReadOnlyList<(CheckRule Rule, BoundExpression Condition)> checks,
     IReadOnlyList<(int Ordinal, BoundExpression Value)> generated)
 {
-    public bool ArePure => checks.All(static check => PureExpressions.Is(check.Condition))
-        && generated.All(static column => PureExpressions.Is(column.Value));
-
     /// <summary>Computes generated columns from the others. <paramref name="shown"/>: gets all values.</summary>
     public void Generate(SqlValue[] values, SqlValue[] shown, StatementRun run)
     {

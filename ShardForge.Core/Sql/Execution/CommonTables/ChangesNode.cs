@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.CommonTables;
@@ -13,18 +12,14 @@ internal sealed class ChangesNode(PlanNode main, IReadOnlyList<PlanNode> changes
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        PendingStore pending = new(run.Store);
-        StatementRun inner = run.With(pending);
-        await using ConfiguredAsyncDisposable ending = inner.ConfigureAwait(false);
         using StatementMemory.Share memory = run.Memory.Open();
-        List<SqlValue[]> rows = await main.ReadAllAsync(inner, seed, memory).ConfigureAwait(false);
+        List<SqlValue[]> rows = await main.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
         foreach (PlanNode change in changes)
         {
-            await foreach (List<SqlValue[]> _ in change.ReadAsync(inner, seed).ConfigureAwait(false))
+            await foreach (List<SqlValue[]> _ in change.ReadAsync(run, seed).ConfigureAwait(false))
                 run.Cancellation.ThrowIfCancellationRequested();
         }
 
-        pending.Apply();
         if (rows.Count > 0)
             yield return rows;
     }

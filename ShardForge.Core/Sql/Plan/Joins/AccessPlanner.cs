@@ -65,7 +65,8 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     private Access ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
         BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
-        IndexPath[] paths = [.. item.Table.Indexes.Select(index => new IndexMatch(item, index))
+        IndexPath[] paths = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
+            .Select(index => new IndexMatch(item, index))
             .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false } && match.HoldsAllRowsOf(conditions))
             .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;

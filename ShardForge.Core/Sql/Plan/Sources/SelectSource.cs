@@ -119,11 +119,11 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
         if (!GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
-        Access finished = Finish(access, pending, isReadWhole: Limit is null && goal.IsAll);
+        Access finished = Finish(access, all, pending, isReadWhole: Limit is null && goal.IsAll);
         return finished with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
     }
 
-    private Access Finish(Access access, SubquerySet pending, bool isReadWhole)
+    private Access Finish(Access access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
     {
         List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Shown];
         BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct];
@@ -139,7 +139,12 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             access = Deduplicate(access, distinct, isReadWhole);
         if (GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
-        access = access.Then(Locks?.Apply(access.Node) ?? access.Node);
+        if (Locks is { IsEmpty: false })
+        {
+            access = access.Then(Locks.Apply(access.Node, plan, items, all, [.. queries.Where(query => pending.Find(query.Slot) is null)],
+                isRowByRow: plan.CursorQuery is not null || (Limit is null && !isReadWhole)));
+        }
+
         access = Limit?.Apply(access, output.Order) ?? access;
         access = access.Compute(pending.TakeRest(Shown.Concat(_pinned.Select(static each => each.Value))));
         return pinsEarly ? access : Pin(access, pending);

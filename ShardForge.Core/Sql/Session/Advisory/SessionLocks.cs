@@ -1,7 +1,7 @@
-using ShardForge.Common;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Session.Leases;
+using ShardForge.Sql.Session.Locks;
 
 namespace ShardForge.Sql.Session.Advisory;
 
@@ -127,17 +127,12 @@ internal sealed class SessionLocks(SqlSession session)
 
     private async ValueTask<AdvisoryOutcome> WaitInTimeAsync(HeldLock wanted, CancellationToken cancellationToken)
     {
-        if (session.Settings.View.LockTimeout is not { Ticks: > 0 } limit)
-            return await WaitAsync(wanted, cancellationToken).ConfigureAwait(false);
-        using Deadline deadline = new(limit, session.Engine.Client.Context.TimeProvider, cancellationToken);
-        try
-        {
-            return await WaitAsync(wanted, deadline.Token).ConfigureAwait(false);
-        }
-        catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
-        {
-            throw new SqlException(RuntimeState.LockNotAvailable, "canceling statement due to lock timeout", innerException: error);
-        }
+        AdvisoryOutcome outcome = AdvisoryOutcome.Queued;
+        SessionWait wait = new(WaitKind.Advisory) { Promote = () => Cluster.PromoteAsync(wanted.Key, session.ProcessId, cancellationToken) };
+        await session.Waits.RunAsync(
+            wait, async cancellation => outcome = await WaitAsync(wanted, cancellation).ConfigureAwait(false), cancellationToken)
+            .ConfigureAwait(false);
+        return outcome;
     }
 
     /// <summary>All waiting for other sessions happens here. If it is cancelled, the request has left the queue when it throws.</summary>

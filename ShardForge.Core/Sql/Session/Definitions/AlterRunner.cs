@@ -233,7 +233,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         {
             // The table is being copied, so the functions must not write.
             PlanNode calls = SubqueryBinder.Apply(new SingleRowNode(), steps);
-            run = run.With(run.Context with { Frame = new CallFrame(Depth: 0, MayWrite: false, ChangedTables: []) });
+            run = run.With(run.Context with { Frame = new CallFrame(Depth: 0, MayWrite: false) });
             return async () => value!.Evaluate(
                 (await calls.ReadAsync(run, new SqlValue[run.Width]).FirstAsync(run.Cancellation).ConfigureAwait(false))[0], run);
         }

@@ -28,10 +28,16 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
     public CatalogChange Change { get; } = new(store, catalog)
     {
         Owner = evaluation.Server?.User,
+        DrawId = lowest => store.Schema!.DrawId(lowest),
         Qualify = text => BoundText.Qualify(text, new PlanContext(catalog, evaluation, new ParameterTable([], names: null))),
         FixLiterals = (text, columns, type) => !text.Contains('\'', StringComparison.Ordinal) ? text
             : new StoredTexts(new DefinitionContext(store, catalog, evaluation, cancellationToken)).Bind(text, columns, type).FixLiterals(),
     };
+
+    public DefinitionLocks Locks => new(this);
+
+    /// <summary>The statement only validates constraints, which every writer knows already.</summary>
+    public bool OnlyValidates { get; set; }
 
     public ObjectFinder Finder => new(CreatePlan());
 
@@ -52,6 +58,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
         await CompleteAsync().ConfigureAwait(false);
         SqlSession session = Evaluation.Server!.Session;
         CatalogImage current = await session.Engine.Catalogs.ReadAsync(Store, Cancellation).ConfigureAwait(false);
+        await Schema.PrepareIdsAsync(current, Cancellation).ConfigureAwait(false);
         ServerView server = new(current, session) { User = Evaluation.Server.User };
         return new DefinitionContext(Store, current, Evaluation with { Server = server, ChecksNothing = checksNothing }, Cancellation);
     }
@@ -82,19 +89,6 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
             return default;
         _isComplete = true;
         return SchemaFence.CompleteAsync(this);
-    }
-
-    /// <summary>Moves the statement to a later snapshot, where the isolation level allows it.</summary>
-    /// <exception cref="StatementOutdatedException">Definitions have changed since it began.</exception>
-    public async ValueTask AdvanceAsync(Timestamp later)
-    {
-        if (!Store.CanAdvance)
-            return;
-        byte[]? before = (await Store.GetManyAsync([CatalogRows.VersionKey], Cancellation).ConfigureAwait(false))[0];
-        await Store.AdvanceAsync(later, Cancellation).ConfigureAwait(false);
-        byte[]? after = (await Store.GetManyAsync([CatalogRows.VersionKey], Cancellation).ConfigureAwait(false))[0];
-        if (!before.AsSpan().SequenceEqual(after))
-            throw new StatementOutdatedException();
     }
 
     /// <summary>For expressions that were bound with the plan.</summary>

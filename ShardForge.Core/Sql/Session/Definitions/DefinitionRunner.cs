@@ -31,6 +31,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         if (context.Command.EndsWith("CONCURRENTLY", StringComparison.Ordinal)
             && context.Schema.Session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
             throw new SqlException(RuntimeState.ActiveTransaction, $"{context.Command} cannot run inside a transaction block");
+        context.OnlyValidates = statement is Alter checks && checks.Actions.All(static action => action is ValidateConstraint);
         string tag = await ChangeAsync(statement).ConfigureAwait(false);
         new SequenceRunner(context).ReleaseDropped(statement is Drop { IsCascade: true }
             || (statement is Alter alter && alter.Actions.Any(static action => action is DropColumn { IsCascade: true })));

@@ -28,7 +28,7 @@ internal sealed class TableChange(DefinitionContext context)
         table = await new TableRebuild(context, old, table, rewrite).RunAsync().ConfigureAwait(false);
         if (rewrite is not null)
             context.Store.DroppedKeys.Add(old.Storage.TablePrefix);
-        return Announce(old, table);
+        return context.OnlyValidates ? Replace(old, table) : Announce(old, table);
     }
 
     /// <summary>Records which Unicode and time zone data fill the indexes. While an older node may still write entries with the data of

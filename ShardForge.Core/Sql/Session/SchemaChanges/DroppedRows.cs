@@ -60,9 +60,6 @@ internal sealed class DroppedRows(SchemaChangeService service)
             .ToListAsync(cancellationToken).ConfigureAwait(false);
         if (notes.Count == 0)
             return;
-
-        // A transaction that still maintains a dropped index would meet the deletes as conflicts.
-        await service.Gates.WatchAsync(_client.Context.NextId(), [], ClusterGates.DefaultPatience, cancellationToken).ConfigureAwait(false);
         foreach ((byte[] note, byte[] prefix) in notes)
         {
             bool isFirst = note.AsSpan().SequenceEqual(NoteOf(prefix));

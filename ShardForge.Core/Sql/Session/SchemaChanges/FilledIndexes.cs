@@ -7,7 +7,5 @@ namespace ShardForge.Sql.Session.SchemaChanges;
 /// <paramref name="At"/>: they have the entries of this moment.</remarks>
 internal sealed record FilledIndexes(Table Wanted, Table Table, Timestamp At)
 {
-    public bool AreFor(Table table) => BytesOf(table).SequenceEqual(BytesOf(Wanted));
-
-    private static IEnumerable<byte> BytesOf(Table table) => CatalogRows.Of(table).SelectMany(static row => row.Key.Concat(row.Value!));
+    public bool AreFor(Table table) => CatalogRows.AreEqual(table, Wanted);
 }

@@ -49,7 +49,8 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         ClientTransaction transaction = await engine.Client.BeginTransactionAsync(options: null, _context.Stopping).ConfigureAwait(false);
         try
         {
-            return await engine.Catalogs.ReadAsync(new SnapshotStore(transaction, default), _context.Stopping).ConfigureAwait(false);
+            return await engine.Catalogs.ReadAsync(new TransactionStore(transaction, engine.Client), _context.Stopping)
+                .ConfigureAwait(false);
         }
         finally
         {

@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using ShardForge.Metadata;
-using ShardForge.Network;
 using ShardForge.Sql.Catalog;
 using ShardForge.Transactions;
 
@@ -9,10 +8,10 @@ namespace ShardForge.Sql.Session.SchemaChanges;
 
 /// <summary>What the schema changes of one node share. How they work: docs/internals/schema-changes.md.</summary>
 /// <remarks><code>
-/// a change     TableRebuild ─► RowConversion ─► EntryBuffer ─► BulkEntries;  ChangedRows;  ClosedTables ─► ClusterGates ─► TableGates
-/// its state    SchemaWork (of a transaction), SchemaJob ─► JobRows (durable), StorageIds
+/// a change     TableRebuild ─► RowConversion ─► EntryBuffer ─► BulkEntries;  ChangedRows
+/// its state    SchemaWork (of a transaction), SchemaJob ─► JobRows (durable), StorageIds, CatalogIds
 /// a load       TableLoad ─► BulkEntries
-/// a writer     GatedWriter ─► TableGates
+/// its commit   CatalogMerge
 /// afterwards   JobRecovery, DroppedRows
 /// </code></remarks>
 internal sealed class SchemaChangeService
@@ -22,15 +21,14 @@ internal sealed class SchemaChangeService
     public SchemaChangeService(StoreClient client, PeerBroadcast peers)
     {
         (Client, _peers) = (client, peers);
-        Gates = new ClusterGates(client.Context, peers);
-        peers.Register(PeerService.TableGates, Gates);
         Ids = new StorageIds(client);
+        ObjectIds = new CatalogIds(Ids);
         Dropped = new DroppedRows(this);
     }
 
     public StoreClient Client { get; }
 
-    public ClusterGates Gates { get; }
+    public CatalogIds ObjectIds { get; }
 
     public StorageIds Ids { get; }
 

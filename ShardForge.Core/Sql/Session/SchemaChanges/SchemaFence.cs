@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Changes.References;
@@ -6,14 +7,14 @@ using ShardForge.Sql.Session.Definitions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>The last step of every definition: fences off the writers whose plans it makes wrong (R47, R49).</summary>
-/// <remarks>A statement only says which tables have a new <see cref="Table.Epoch"/> or a new storage. Here they are closed, their epochs
-/// are written, and new storages become private ranges.</remarks>
+/// <summary>The last step of every DDL statement: it locks what was changed, and gives new tables and sequences their storage.</summary>
+/// <remarks>The commit starts a new epoch of each table whose writers are kept out (<see cref="CommitChecks"/>).</remarks>
 internal static class SchemaFence
 {
     public static async ValueTask CompleteAsync(DefinitionContext context)
     {
         (SchemaWork work, CatalogChange change) = (context.Schema, context.Change);
+        await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
         {
             Table drawn = table with { StorageId = await work.Service.Ids.TakeForTableAsync(context.Cancellation).ConfigureAwait(false) };
@@ -43,14 +44,7 @@ internal static class SchemaFence
                 change.Replace(table, table with { Epoch = null });
         }
 
-        fenced = Array.FindAll(fenced, pair => !work.IsPrivate(pair.Old));
-        await work.Closed.CloseAsync(fenced.Select(static pair => pair.Old.Id), context.Cancellation).ConfigureAwait(false);
-        foreach ((Table old, Table table) in fenced)
-            context.Store.ReplaceEpoch(old, old.StorageId == table.StorageId ? table.Epoch!.Value : context.Store.NextRowId());
-
-        // Locks move the snapshot of the transaction, so the check of the version (R43) is pinned to what this statement has read.
-        if (context.Store.LocksRows)
-            context.Store.Transaction.NoteUnlocked(CatalogRows.VersionKey, context.Store.ReadAt);
+        await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         if (work.Session.Transaction.Status != TransactionStatus.Idle)
             work.Job.Filled = null;
     }
@@ -58,8 +52,10 @@ internal static class SchemaFence
     /// <summary>Other tables whose writers check foreign keys in key ranges that this change gives up.</summary>
     public static IEnumerable<long> FindDependents(DefinitionContext context, Table old, Table table)
     {
-        IEnumerable<long> targets = table.ForeignKeys.Where(key =>
-                !IsSameRange(ReferenceLink.FindIndex(old, key.Columns), ReferenceLink.FindIndex(table, key.Columns)))
+        // Only nodes of older builds validate the index that finds the children of a row.
+        bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
+        IEnumerable<long> targets = table.ForeignKeys.Where(key => hasOlderNodes
+                && !IsSameRange(ReferenceLink.FindIndex(old, key.Columns), ReferenceLink.FindIndex(table, key.Columns)))
             .Select(static key => key.ReferencedTable);
         IEnumerable<long> referring = context.Change.GetReferences(table.Id)
             .Where(reference => reference.Table.Id != table.Id)

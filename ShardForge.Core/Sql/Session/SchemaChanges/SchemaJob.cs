@@ -54,7 +54,7 @@ internal sealed class SchemaJob(SchemaChangeService service)
         if (!_claims.TryGetValue(prefix, out Timestamp claimedAt))
             return;
         byte[] key = JobRows.KeyOfClaim(Id, prefix);
-        transaction.NoteUnlocked(key, claimedAt);
+        transaction.Rows.ValidateFrom(key, claimedAt, evenUnwritten: false);
         transaction.Put(key, null);
     }
 

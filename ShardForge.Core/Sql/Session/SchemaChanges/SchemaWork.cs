@@ -1,18 +1,21 @@
-using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Session.Locks;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>What a transaction that changes definitions holds besides its writes: closed tables, a job, and private key ranges.</summary>
+/// <summary>What a transaction that changes definitions holds besides its writes: a job, private key ranges, and ids.</summary>
 /// <remarks>A range is private when the transaction has drawn its id. No other transaction knows it, so its keys need neither locks nor
 /// epochs, and may be written in bulk before the commit.</remarks>
 internal sealed class SchemaWork(SqlSession session, TransactionStore store, SchemaJob? outerJob = null)
 {
     private readonly List<byte[]> _private = [];
     private readonly List<ChangedRows> _feeds = [];
-    private int _keptCount;
+
+    // Nodes of older builds take ids from the catalog's version row, so beside them DDL runs one transaction at a time, under its lock.
+    private readonly bool _hasOlderNodes = !session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks);
+    private int _keptCount, _drawnCount;
     private TableLoad? _load;
 
     public SqlSession Session { get; } = session;
@@ -21,30 +24,42 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
 
     public SchemaJob Job { get; } = outerJob ?? new SchemaJob(session.Engine.SchemaChanges);
 
-    public ClosedTables Closed { get; } = new(session, store);
+    public CatalogMerge Merge { get; } = new(store, session.Engine.Catalogs);
+
+    /// <summary>The tables that the current statement has opened to writers for a copy, with the modes that it has to take again.</summary>
+    public Dictionary<long, TableLockMode> Lowered { get; } = [];
+
+    /// <summary>The tables whose rows the current statement has checked or copied, so that writers have to stay out.</summary>
+    public HashSet<long> Checked { get; } = [];
 
     public TableLoad Load => _load ??= new TableLoad(this, store);
 
     /// <summary>What a savepoint has to remember.</summary>
     public (int Ranges, TableLoad.Mark Load) Mark => (_keptCount, _load?.Position ?? default);
 
-    /// <summary>Queues behind other transactions that change definitions: of two that overlap, one would fail (R43).</summary>
+    /// <summary>Comes before each DDL statement, and before each restart of one.</summary>
     /// <exception cref="StatementOutdatedException">Definitions have changed since the snapshot of the statement.</exception>
-    public async ValueTask LockCatalogAsync(CancellationToken cancellationToken)
+    public async ValueTask BeginAsync(CatalogImage catalog, CancellationToken cancellationToken)
     {
-        TimeSpan limit = Session.Settings.View.LockTimeout is { Ticks: > 0 } given ? given : TransactionOptions.PatientTimeoutMax;
-        using Deadline deadline = new(limit, Service.Client.Context.TimeProvider, cancellationToken);
-        try
-        {
-            byte[]? newest = (await store.Transaction.GetForUpdateAsync([CatalogRows.VersionKey], deadline.Token).ConfigureAwait(false))[0];
-            byte[]? seen = (await store.GetManyAsync([CatalogRows.VersionKey], cancellationToken).ConfigureAwait(false))[0];
-            if (!newest.AsSpan().SequenceEqual(seen))
-                throw new StatementOutdatedException();
-        }
-        catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
-        {
-            throw new SqlException(RuntimeState.LockNotAvailable, "canceling statement due to lock timeout", innerException: error);
-        }
+        Lowered.Clear();
+        Checked.Clear();
+        await PrepareIdsAsync(catalog, cancellationToken).ConfigureAwait(false);
+        _drawnCount = 0;
+        if (!_hasOlderNodes || store.HasChangedCatalog)
+            return;
+        byte[]? newest = await store.Rows.LockSystemKeyAsync(CatalogRows.VersionKey, cancellationToken).ConfigureAwait(false);
+        byte[]? seen = await store.ForCatalog().GetSharedAsync(Session.Engine.Catalogs.Version, cancellationToken).ConfigureAwait(false);
+        if (!newest.AsSpan().SequenceEqual(seen))
+            throw new StatementOutdatedException();
+    }
+
+    public ValueTask PrepareIdsAsync(CatalogImage catalog, CancellationToken cancellationToken) =>
+        _hasOlderNodes ? default : Service.ObjectIds.PrepareAsync(catalog.NextId, _drawnCount, cancellationToken);
+
+    public long DrawId(long lowest)
+    {
+        _drawnCount++;
+        return _hasOlderNodes ? lowest : Service.ObjectIds.Take(lowest);
     }
 
     public void AddPrivate(byte[] prefix) => _private.Insert(_keptCount++, prefix);
@@ -79,6 +94,7 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
     public void RollBackTo((int Ranges, TableLoad.Mark Load) mark, Timestamp snapshot)
     {
         _keptCount = mark.Ranges;
+        Merge.NoteRollback();
         _load?.RollBackTo(mark.Load, snapshot);
     }
 
@@ -93,7 +109,6 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
     /// <summary>The transaction has ended, either way.</summary>
     public void End()
     {
-        Closed.Open();
         Service.Client.Context.Background.Track(EndAsync());
         if (store.DroppedKeys.Count > 0)
             Service.Dropped.Wake();

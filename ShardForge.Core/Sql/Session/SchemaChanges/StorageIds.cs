@@ -29,18 +29,24 @@ internal sealed class StorageIds(StoreClient client)
     {
         if (_taken.TryDequeue(out long id))
             return id;
-        id = await client.RunInTransactionAsync(
-            static async (transaction, cancellation) =>
-            {
-                byte[] key = s_counter.KeyOf([SqlValue.From(0L), default]);
-                byte[]? stored = (await transaction.GetForUpdateAsync([key], cancellation).ConfigureAwait(false))[0];
-                long first = stored is null ? 1 : s_counter.Read(key, stored)[1].Integer;
-                transaction.Put(key, s_counter.ValueOf([default, SqlValue.From(first + BlockIds)], transaction: 0));
-                return first;
-            },
-            JobRows.Options, cancellationToken).ConfigureAwait(false);
+        id = await DrawAsync(counter: 0, lowest: 1, BlockIds, cancellationToken).ConfigureAwait(false);
         for (int i = 1; i < BlockIds; i++)
             _taken.Enqueue(id + i);
         return id;
     }
+
+    /// <summary>Draws a block for <see cref="CatalogIds"/> from a counter of its own, and gives its first id.</summary>
+    public Task<long> DrawObjectIdsAsync(long lowest, int count, CancellationToken cancellationToken) =>
+        DrawAsync(counter: 1, lowest, count, cancellationToken);
+
+    private Task<long> DrawAsync(long counter, long lowest, int count, CancellationToken cancellationToken) => client.RunInTransactionAsync(
+        async (transaction, cancellation) =>
+        {
+            byte[] key = s_counter.KeyOf([SqlValue.From(counter), default]);
+            byte[]? stored = (await transaction.GetForUpdateAsync([key], cancellation).ConfigureAwait(false))[0];
+            long first = Math.Max(lowest, stored is null ? 0 : s_counter.Read(key, stored)[1].Integer);
+            transaction.Put(key, s_counter.ValueOf([default, SqlValue.From(first + count)], transaction: 0));
+            return first;
+        },
+        JobRows.Options, cancellationToken);
 }

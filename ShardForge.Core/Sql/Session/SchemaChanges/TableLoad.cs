@@ -31,8 +31,8 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
     public Mark Position { get; private set; }
 
     /// <returns>Null: others know the table, or the statement has to read the rows that it inserts.</returns>
-    public static TableLoad? Find(IRowStore store, Table table) =>
-        store is TransactionStore { Schema: { } work, CanAdvance: true } && work.IsPrivate(table)
+    public static TableLoad? Find(TransactionStore store, Table table) =>
+        store.Schema is { } work && work.IsPrivate(table)
         && !table.ForeignKeys.Any(key => key.ReferencedTable == table.Id) && !table.Indexes.Any(static index => index.IsDeferrable)
             ? work.Load : null;
 
@@ -73,7 +73,7 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
 
         if (_pending.Count == 0)
             _pendingKeys.Clear();
-        RowSnapshot snapshot = new(_client.Context.Reads, Timestamp.Later(_writtenUpTo, store.ReadAt), store.Transaction.Writes.Current);
+        RowSnapshot snapshot = new(_client.Context.Reads, Timestamp.Later(_writtenUpTo, store.PrivateAt), store.Transaction.Writes.Current);
         byte[]?[] found = await snapshot.GetManyAsync(unique, run.Cancellation).ConfigureAwait(false);
         int next = 0;
         foreach ((int row, TableIndex index, StoredEntry entry) in entries)
@@ -118,8 +118,7 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
         if (_undoAfter is { } after)
             await UndoAsync(after, cancellationToken).ConfigureAwait(false);
         _undoAfter = null;
-        await store.AdvanceAsync(await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false), cancellationToken)
-            .ConfigureAwait(false);
+        store.Advance(await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
         Position = Position with { IsUnsettled = false };
     }
 

@@ -7,11 +7,11 @@ namespace ShardForge.Sql.Session.SchemaChanges;
 
 /// <summary>Brings the rows and index entries of a table into line with a new definition, while others write to it. Used once.</summary>
 /// <remarks><code>
-/// large table    copy at a snapshot ─► catch up, until little is left ─► close ─► catch up ─► commit
-/// small table                                                            close ─► copy into the transaction ─► commit
+/// large table    lock ─► let writers in ─► copy at a snapshot ─► catch up, until little is left ─► lock ─► catch up ─► commit
+/// small table    lock ─► copy into the transaction ─► commit
 /// </code>
-/// The commit checks that no row has changed since the last snapshot, and gives the table a new epoch, which refuses whoever planned with
-/// the old definition (R47, R48). Closing only keeps either from happening.</remarks>
+/// The commit checks that no row has changed since the last lock, and gives the table a new epoch, which refuses whoever planned with
+/// the old definition (R47, R48). The lock only keeps either from happening.</remarks>
 internal sealed class TableRebuild(DefinitionContext context, Table old, Table wanted, RowRewrite? rewrite)
 {
     private const int SmallTableBytesMax = 256 * 1024, CatchUpsMax = 8, RowsLeftMax = 1_000;
@@ -46,19 +46,17 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
         byte[][] ranges = rewrite is null ? Array.ConvertAll(conversion.Indexes, table.Storage.PrefixOf) : [table.Storage.TablePrefix];
         Array.ForEach(ranges, _work.AddPrivate);
         Table[] read = [.. references.Select(static reference => reference.Target).Append(old).Where(each => !_work.IsPrivate(each))];
-        long[] closing = [.. read.Select(static each => each.Id), .. SchemaFence.FindDependents(context, old, table)];
+        Table[] closing = context.OnlyValidates ? [] : [.. read, .. SchemaFence.FindDependents(context, old, table).Select(context.Catalog.GetTable)];
 
-        bool isBulk = filled is not null || (_store.CanAdvance && await IsLargeAsync().ConfigureAwait(false));
+        bool isBulk = filled is not null || (!context.OnlyValidates && await IsLargeAsync().ConfigureAwait(false));
         if (isBulk)
             await StartJobAsync(ranges).ConfigureAwait(false);
         TableCopy copy = new(context, old, conversion, references, isBulk);
-        bool isOnline = isBulk && rewrite?.IsRepeatable != false && !read.All(each => _work.Closed.Contains(each.Id));
+        bool isOnline = false;
+        foreach (Table each in isBulk && rewrite?.IsRepeatable != false ? read : [])
+            isOnline |= await context.Locks.LetWritersInAsync(each).ConfigureAwait(false);
         if (!isOnline)
-        {
-            await _work.Closed.CloseAsync(closing, _cancellation).ConfigureAwait(false);
-            if (read.Length > 0)
-                await context.AdvanceAsync(await NowAsync().ConfigureAwait(false)).ConfigureAwait(false);
-        }
+            await KeepWritersOutAsync(closing).ConfigureAwait(false);
 
         Timestamp at = filled?.At ?? _store.ReadAt;
         if (filled is null)
@@ -68,13 +66,10 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
             at = await CatchUpAsync(copy, references, closing, at).ConfigureAwait(false);
             if (conversion.OnlyIndexes && references.Length == 0 && !hasOwnRows)
                 _work.Job.Filled = new FilledIndexes(wanted, table, at);
-            await context.AdvanceAsync(at).ConfigureAwait(false);
         }
 
-        foreach (Table each in read)
-            _store.KeepUnchangedFromNow(RowSnapshot.RowsOf(each));
         if (isBulk)
-            await context.AdvanceAsync(await NowAsync().ConfigureAwait(false)).ConfigureAwait(false);
+            _store.Advance(await NowAsync().ConfigureAwait(false));
         foreach (ReferenceCheck reference in references)
             await reference.CompleteAsync(SnapshotAt(_store.ReadAt)).ConfigureAwait(false);
         foreach (TableIndex index in conversion.Indexes.Where(static index => index.IsDeferrable))
@@ -82,6 +77,12 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
                 .ConfigureAwait(false);
         await EnterAsync(RebuildPhase.Committing).ConfigureAwait(false);
         return table;
+    }
+
+    private async ValueTask KeepWritersOutAsync(Table[] tables)
+    {
+        foreach (Table table in tables)
+            await context.Locks.KeepWritersOutAsync(table).ConfigureAwait(false);
     }
 
     private async ValueTask FillAsync(TableCopy copy, RowSnapshot snapshot)
@@ -92,8 +93,8 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
         await copy.FlushAsync(snapshot).ConfigureAwait(false);
     }
 
-    /// <returns>The moment that the copy has reached, with the tables closed.</returns>
-    private async ValueTask<Timestamp> CatchUpAsync(TableCopy copy, ReferenceCheck[] references, long[] closing, Timestamp from)
+    /// <returns>The moment that the copy has reached, with writers kept out.</returns>
+    private async ValueTask<Timestamp> CatchUpAsync(TableCopy copy, ReferenceCheck[] references, Table[] closing, Timestamp from)
     {
         await EnterAsync(RebuildPhase.CatchingUp).ConfigureAwait(false);
         ChangedRows changes = _work.Follow(old, from);
@@ -106,7 +107,7 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
         }
 
         await EnterAsync(RebuildPhase.WaitingForWriters).ConfigureAwait(false);
-        await _work.Closed.CloseAsync(closing, _cancellation).ConfigureAwait(false);
+        await KeepWritersOutAsync(closing).ConfigureAwait(false);
         await EnterAsync(RebuildPhase.Finishing).ConfigureAwait(false);
         await copy.CatchUpAsync(changes, SnapshotAt(await NowAsync().ConfigureAwait(false))).ConfigureAwait(false);
         return changes.Position;

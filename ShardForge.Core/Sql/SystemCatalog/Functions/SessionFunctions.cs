@@ -89,7 +89,6 @@ internal static class SessionFunctions
         Add(catalog, "pg_is_other_temp_schema(oid) bool", static (arguments, server, context) => Flag(server.Objects.Schemas
             .Any(schema =>
                 schema.Oid == OidOf(arguments[0]) && TemporarySchemas.IsOne(schema.Name) && schema.Name != context.TemporarySchema)));
-        AddConstant(catalog, "pg_blocking_pids(int4) int4[]", Cell.Array(SqlTypes.Int4, []));
         AddConstant(catalog, "pg_client_encoding() name", Text("UTF8"));
         AddConstant(catalog, "getdatabaseencoding() name", Text("UTF8"));
     }

@@ -23,6 +23,8 @@ internal static class WaitingFunctions
         Add(catalog, "pg_advisory_unlock_all() void");
         Add(catalog, "pg_cancel_backend(int4) bool");
         Add(catalog, "pg_terminate_backend(int4) bool");
+        Add(catalog, "pg_blocking_pids(int4) int4[]");
+        Add(catalog, "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
         Add(catalog, "pg_sleep(float8) void");
     }
 

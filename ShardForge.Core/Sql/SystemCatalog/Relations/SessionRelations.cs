@@ -46,7 +46,10 @@ internal static class SessionRelations
             ["backend_type"] = static client => Text(client.State is null ? null : "client backend"),
             ["datname"] = static client => Text(client.Database),
         }.With("usesysid", static (client, context) => Optional(client.UserOid ?? ClientRights.RoleOf(context.Server!, client)?.Oid))
-            .With("usename", static (client, context) => Text(ClientRights.RoleOf(context.Server!, client)?.Name)),
+            .With("usename", static (client, context) => Text(ClientRights.RoleOf(context.Server!, client)?.Name))
+            .With("wait_event_type", static (client, context) => Text(WaitOf(client, context.Server!).Type))
+            .With("wait_event", static (client, context) => Text(WaitOf(client, context.Server!).Event)),
+        ["pg_locks"] = LockRelations.Locks,
         ["pg_cursors"] = new SystemRows<Cursor>(static server => [.. server.Session.Cursors.All])
         {
             ["name"] = static cursor => Text(cursor.Name),
@@ -67,10 +70,19 @@ internal static class SessionRelations
         },
     };
 
+    // A client whose state is hidden from the user has none.
+    private static (string? Type, string? Event) WaitOf(ClientReport client, ServerView server) => client.State switch
+    {
+        null => default,
+        "active" => LockRelations.WaitEventOf(server.Waits!, client.ProcessId) is { } kind ? ("Lock", kind) : default,
+        _ => ("Client", "ClientRead"),
+    };
+
     private static async ValueTask LoadClientsAsync(ServerView server, StatementRun run)
     {
         if (server.Clients is not null)
             return;
+        await LockRelations.LoadAsync(server, run).ConfigureAwait(false);
         SqlSession own = server.Session;
         server.Clients = await own.Engine.Clients.RunAsync(new ClientRequest(), run.Cancellation).ConfigureAwait(false);
         if (own.Client is not null)

@@ -28,12 +28,12 @@ internal sealed class DeferredReferences
 
     public void Add(IEnumerable<ReferenceEvent> events) => _events = _events.AddRange(events);
 
-    public ValueTask CheckOrDeferAsync(KeyEvent each, StatementRun run)
+    public async ValueTask CheckOrDeferAsync(List<KeyEvent> events, StatementRun run)
     {
-        if (!IsDeferred(each))
-            return DeferredKeys.CheckAsync(each, run);
-        _keys = _keys.Add(each);
-        return default;
+        List<KeyEvent> later = events.FindAll(IsDeferred);
+        _keys = _keys.AddRange(later);
+        await DeferredKeys.LockAsync(later, LockWait.SkipLocked, run).ConfigureAwait(false);
+        await DeferredKeys.CheckAsync(events.FindAll(each => !IsDeferred(each)), run).ConfigureAwait(false);
     }
 
     /// <summary>Whether something waits that will read the table.</summary>
@@ -84,24 +84,28 @@ internal sealed class DeferredReferences
     {
         ReferenceEvent[] due = [.. _events.Where(each => isCommit || !IsDeferred(each.Link.Key, each.Link.Table.Id))];
         _events = isCommit ? [] : _events.FindAll(each => IsDeferred(each.Link.Key, each.Link.Table.Id));
-        foreach (KeyEvent each in _keys.Where(each => isCommit || !IsDeferred(each)))
-        {
-            if (catalog.Tables.Any(table => table.Id == each.Table.Id && table.Indexes.Any(index => index.Id == each.Index.Id)))
-                await DeferredKeys.CheckAsync(each, run).ConfigureAwait(false);
-        }
-
+        await DeferredKeys.CheckAsync([.. _keys.Where(each => (isCommit || !IsDeferred(each))
+            && catalog.FindTable(each.Table.Id)?.Indexes.Any(index => index.Id == each.Index.Id) == true)], run).ConfigureAwait(false);
         _keys = isCommit ? [] : _keys.FindAll(IsDeferred);
-        foreach (ReferenceEvent each in due)
+        foreach (IGrouping<(ReferenceLink Link, bool IsOfTarget), ReferenceEvent> group in due.GroupBy(static each => (each.Link, each.IsOfTarget)))
         {
             // The constraint, or its table, may have been dropped in the same transaction.
-            bool exists = catalog.Tables.Any(
-                table => table.Id == each.Link.Table.Id && table.ForeignKeys.Any(key => key.Id == each.Link.Key.Id));
-            if (!exists)
+            if (catalog.FindTable(group.Key.Link.Table.Id)?.ForeignKeys.Any(key => key.Id == group.Key.Link.Key.Id) != true)
                 continue;
-            if (each.IsOfTarget)
-                await ReferenceQueue.RequireNoneAsync(each, ReferentialAction.NoAction, run).ConfigureAwait(false);
-            else if (await IsThereAsync(each, run).ConfigureAwait(false) || await ReferenceQueue.HasPeerAsync(each, run).ConfigureAwait(false))
-                await ReferenceQueue.RequireTargetsAsync(each.Link, [each.Row], run).ConfigureAwait(false);
+            if (group.Key.IsOfTarget)
+            {
+                await ReferenceQueue.RequireNoneAsync(group.Key.Link, group, run).ConfigureAwait(false);
+                continue;
+            }
+
+            List<SqlValue[]> rows = [];
+            foreach (ReferenceEvent each in group)
+            {
+                if (await IsThereAsync(each, run).ConfigureAwait(false) || await ReferenceQueue.HasPeerAsync(each, run).ConfigureAwait(false))
+                    rows.Add(each.Row);
+            }
+
+            await ParentRows.RequireAsync(group.Key.Link, rows, run).ConfigureAwait(false);
         }
     }
 

@@ -56,6 +56,12 @@ internal sealed class ReferenceLink
     /// <summary>Finds the rows that refer to another one; null: all rows have to be read.</summary>
     public TableIndex? Finder { get; }
 
+    /// <summary>Whether children refer to the primary key, so that the key of the parent follows from a child.</summary>
+    public bool IsToPrimaryKey => _target.IsPrimary;
+
+    /// <summary>See <see cref="CatalogImage.UnreadableIndexes"/>.</summary>
+    public bool IsIndexUnreadable => Catalog.UnreadableIndexes?.Contains(_target) == true;
+
     /// <summary>Whose rows are referred to.</summary>
     public Table Target { get; }
 
@@ -132,6 +138,9 @@ internal sealed class ReferenceLink
     public byte[] EntryKeyOf(SqlValue[] target) =>
         _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target)!.Value.Key;
 
+    /// <summary>The key of the parent that an entry at <see cref="EntryKeyOf"/> stands for.</summary>
+    public byte[] RowKeyOf(byte[] key, byte[] value) => _target.IsPrimary ? key : Target.Storage.RowKeyOf(_target, key, value);
+
     /// <summary>See <see cref="TableStorage.GuardKeyOf"/>.</summary>
     public byte[] GuardKeyOf(SqlValue[] target) => Target.Storage.GuardKeyOf(_target, target);
 
@@ -180,7 +189,7 @@ internal sealed class ReferenceLink
         SqlType[] types = Array.ConvertAll(_targetOrdinals, ordinal => Target.Columns[ordinal].Type);
         if (action is ReferentialAction.NoAction or ReferentialAction.Restrict && _denial.Value is { } denied)
             throw Authorization.Denied(denied);
-        return Plan(TextOf(action, isDelete), [.. types, .. types], evaluation, checksNothing: false);
+        return Plan(TextOf(action, isDelete), [.. types, .. types], evaluation, checksNothing: action < ReferentialAction.Cascade);
     }
 
     /// <summary>The query for a row that has the same referring values as this one, NULLs too.</summary>
@@ -219,7 +228,7 @@ internal sealed class ReferenceLink
             ? Key.OnDeleteColumns.Select(id => Identifiers.Quote(Table.Columns[Table.IndexOfColumn(id)].Name)) : columns;
         return action switch
         {
-            ReferentialAction.NoAction or ReferentialAction.Restrict => $"SELECT 1 FROM ONLY {table} WHERE {where} LIMIT 1",
+            ReferentialAction.NoAction or ReferentialAction.Restrict => $"SELECT 1 FROM ONLY {table} WHERE {where} LIMIT 1 FOR KEY SHARE",
             ReferentialAction.Cascade when isDelete => $"DELETE FROM ONLY {table} WHERE {where}",
             ReferentialAction.Cascade =>
                 $"UPDATE ONLY {table} SET {string.Join(", ", columns.Select((column, i) => $"{column} = ${columns.Length + i + 1}"))} WHERE {where}",

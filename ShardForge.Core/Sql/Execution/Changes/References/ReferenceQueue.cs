@@ -1,8 +1,10 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes.References;
@@ -18,15 +20,15 @@ internal readonly record struct ReferenceEvent(ReferenceLink Link, bool IsOfTarg
 /// a row refers to another        the other one must be there, and stay until the commit
 /// a row is gone, or its key      those that refer to it go as well, or change, or are in the way; and no new one may come until the commit
 /// </code>
-/// What cascades is a statement of its own with this queue, so its changes are the next round. Two transactions, one that refers to a row
-/// and one that deletes it, have each read what the other writes: the later commit fails (R16).</remarks>
+/// What cascades is a statement of its own with this queue, so its changes are the next round. A child locks its parent FOR KEY SHARE, which
+/// the delete of the parent waits for. In case a lock is lost, each of the two validates a key that the other one writes (R50, R51).</remarks>
 internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences deferred)
 {
     private List<ReferenceEvent> _events = [];
     private List<KeyEvent>? _keys;
 
     /// <summary>For a statement that begins and ends within this one.</summary>
-    public ReferenceQueue CreateInner() => new(catalog, deferred);
+    public ReferenceQueue CreateInner(CatalogImage planned) => new(planned, deferred);
 
     public void NoteInsert(Table table, SqlValue[] row)
     {
@@ -36,16 +38,16 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
             _events.Add(new ReferenceEvent(link, IsOfTarget: false, row, null));
     }
 
-    public void NoteDelete(Table table, SqlValue[] row, IRowStore store)
+    public void NoteDelete(Table table, SqlValue[] row, TransactionStore store)
     {
         TableReferences references = catalog.GetReferences(table);
         foreach (TableIndex index in references.Guarded)
-            store.Put(table.Storage.GuardKeyOf(index, row), null);
+            store.WriteDerived(table.Storage.GuardKeyOf(index, row), null);
         foreach (ReferenceLink link in references.Incoming)
             _events.Add(new ReferenceEvent(link, IsOfTarget: true, row, null));
     }
 
-    public void NoteUpdate(Table table, SqlValue[] old, SqlValue[] row, IRowStore store)
+    public void NoteUpdate(Table table, SqlValue[] old, SqlValue[] row, TransactionStore store)
     {
         TableReferences references = catalog.GetReferences(table);
         foreach (TableIndex index in references.Deferrable)
@@ -58,7 +60,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         {
             byte[] guard = table.Storage.GuardKeyOf(index, old);
             if (!guard.AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)))
-                store.Put(guard, null);
+                store.WriteDerived(guard, null);
         }
 
         foreach (ReferenceLink link in references.Incoming)
@@ -78,6 +80,9 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
     /// <exception cref="Language.SqlException">23503: a row would refer to none.</exception>
     public async ValueTask CompleteAsync(StatementRun run)
     {
+        // The checks see all that the statement has written.
+        if (_events.Count > 0 && run.View.IsFrozen)
+            run = run.With(run.View.Thaw());
         while (_events.Count > 0)
         {
             List<ReferenceEvent> events = _events;
@@ -89,8 +94,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         if (_keys is not { } keys)
             return;
         _keys = null;
-        foreach (KeyEvent each in keys)
-            await deferred.CheckOrDeferAsync(each, run).ConfigureAwait(false);
+        await deferred.CheckOrDeferAsync(keys, run).ConfigureAwait(false);
     }
 
     private ValueTask LookAtAsync(ReferenceLink link, IReadOnlyList<ReferenceEvent> events, StatementRun run)
@@ -98,7 +102,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         if (!events[0].IsOfTarget)
         {
             if (!deferred.IsDeferred(link.Key, link.Table.Id))
-                return RequireTargetsAsync(link, [.. events.Select(static each => each.Row)], run);
+                return ParentRows.RequireAsync(link, [.. events.Select(static each => each.Row)], run);
             deferred.Add(events);
             return default;
         }
@@ -108,95 +112,85 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
     // ---- rows that refer to others
 
-    public static async ValueTask RequireTargetsAsync(ReferenceLink link, IReadOnlyList<SqlValue[]> rows, StatementRun run)
-    {
-        Dictionary<byte[], SqlValue[]> wanted = new(ByteOrder.Instance);
-        List<ReadOnlyMemory<byte>> asked = [];
-        List<byte[]> guards = [];
-        foreach (SqlValue[] row in rows)
-        {
-            if (link.IsMixed(row))
-                throw link.Mixed();
-            if (link.ToTarget(row, run.Context) is not { } target)
-                continue;
-            byte[] key = link.EntryKeyOf(target);
-            if (!wanted.TryAdd(key, row))
-                continue;
-            asked.Add(key);
-            guards.Add(link.GuardKeyOf(target));
-
-            // Who does not know of the foreign key yet deletes the row without its guard.
-            if (run.Store is TransactionStore store && store.HasReplacedEpoch(link.Target))
-                store.KeepUnchanged(key);
-        }
-
-        if (asked.Count == 0)
-            return;
-        link.CheckTargetOwner();
-        await GuardLocks.TakeAsync(guards, isShared: true, run).ConfigureAwait(false);
-        guards.ForEach(run.Store.KeepUnchanged);
-        byte[]?[] found = await run.Store.GetManyAsync(asked, run.Cancellation).ConfigureAwait(false);
-        int missing = Array.IndexOf(found, null);
-        if (missing >= 0)
-            throw link.Missing(wanted[asked[missing].ToArray()], run.Context);
-    }
-
     /// <summary>Whether any row refers to what that of the event did.</summary>
     public static async ValueTask<bool> HasPeerAsync(ReferenceEvent each, StatementRun run) =>
         each.Link.PlanSearch(each.Row, run.Context) is var (plan, values) && await RunAsync(plan, values, run).ConfigureAwait(false) > 0;
 
     // ---- rows that are referred to
 
-    private async ValueTask FollowAsync(ReferenceLink link, IReadOnlyList<ReferenceEvent> events, StatementRun run)
+    private async ValueTask FollowAsync(ReferenceLink planned, IReadOnlyList<ReferenceEvent> events, StatementRun run)
     {
-        if (run.Store.LocksRows)
-            await GuardLocks.TakeAsync([.. events.Select(each => link.GuardKeyOf(each.Row))], isShared: false, run).ConfigureAwait(false);
-        List<ReferenceEvent> later = [];
-        StatementRun? asOwner = null;
+        ReferentialAction ActionOf(ReferenceEvent each) => each.Replacement is null ? planned.Key.OnDelete : planned.Key.OnUpdate;
+        ILookup<bool, ReferenceEvent> byTime = events.Where(each => planned.ValuesOf(each.Row) is not null)
+            .ToLookup(each => ActionOf(each) == ReferentialAction.NoAction && deferred.IsDeferred(planned.Key, planned.Table.Id));
+        deferred.Add(byTime[true]);
+        bool changesRows = byTime[false].Any(each => ActionOf(each) >= ReferentialAction.Cascade);
+        if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
+            return;
+        foreach (ReferenceEvent each in byTime[false])
+        {
+            ReferentialAction action = ActionOf(each);
+            KeepNewChildrenOut(link, each.Row, latest);
+            if (action >= ReferentialAction.Cascade)
+            {
+                SqlValue[] after = each.Replacement is null ? [] : link.AllValuesOf(each.Replacement);
+                await RunAsync(link.PlanAction(action, isDelete: each.Replacement is null, run.Context),
+                    [.. link.AllValuesOf(each.Row), .. after], latest).ConfigureAwait(false);
+            }
+
+            // The default may be the very value that is gone.
+            if (action is ReferentialAction.NoAction or ReferentialAction.Restrict or ReferentialAction.SetDefault)
+                await RequireNoneAsync(link, each.Row, action == ReferentialAction.Restrict, latest).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>The check of a deferred NO ACTION.</summary>
+    public static async ValueTask RequireNoneAsync(ReferenceLink planned, IEnumerable<ReferenceEvent> events, StatementRun run)
+    {
+        if (await BeginAsync(planned, changesRows: false, run).ConfigureAwait(false) is not var (link, latest))
+            return;
         foreach (ReferenceEvent each in events)
         {
-            bool isDelete = each.Replacement is null;
-            ReferentialAction action = isDelete ? link.Key.OnDelete : link.Key.OnUpdate;
-            if (action == ReferentialAction.NoAction && deferred.IsDeferred(link.Key, link.Table.Id))
-                later.Add(each);
-            else if (action is ReferentialAction.NoAction or ReferentialAction.Restrict)
-                await RequireNoneAsync(each, action, run).ConfigureAwait(false);
-            else if (link.ValuesOf(each.Row) is { } values)
-            {
-                run.Store.KeepUnchanged(link.RangeOf(values));
-                SqlValue[] after = isDelete ? [] : link.AllValuesOf(each.Replacement!);
-                asOwner ??= run.With(link.AsOwner(run.Context));
-                await RunAsync(link.PlanAction(action, isDelete, run.Context), [.. values, .. after], asOwner).ConfigureAwait(false);
-
-                // The default may be the very value that is gone.
-                if (action == ReferentialAction.SetDefault)
-                    await RequireNoneAsync(each, ReferentialAction.NoAction, run).ConfigureAwait(false);
-            }
+            KeepNewChildrenOut(link, each.Row, latest);
+            await RequireNoneAsync(link, each.Row, isRestrict: false, latest).ConfigureAwait(false);
         }
+    }
 
-        deferred.Add(later);
+    /// <summary>Locks the table of the children, and takes a snapshot that has all who held the parents before this transaction.</summary>
+    private static async ValueTask<(ReferenceLink Link, StatementRun Latest)?> BeginAsync(ReferenceLink planned, bool changesRows, StatementRun run)
+    {
+        TableLock wanted = new(planned.Table.Id, changesRows ? TableLockMode.RowExclusive : TableLockMode.RowShare);
+        return await ParentRows.LockOtherTableAsync(planned, wanted, run).ConfigureAwait(false) is not { } link ? null
+            : (link, run.With(await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false)).With(link.AsOwner(run.Context)));
+    }
+
+    private static void KeepNewChildrenOut(ReferenceLink link, SqlValue[] parent, StatementRun latest)
+    {
+        // Children that nodes of older builds write leave no marks.
+        TransactionStore store = latest.Transaction;
+        if (!store.Tables!.IsOwn(link.Target) && !store.Tables.IsOwn(link.Table))
+        {
+            store.UnchangedRanges.Add((store.Client.Context.Features.AreKnown(FeatureLevels.Locks)
+                ? ParentRows.MarksOf(link.GuardKeyOf(parent)) : link.RangeOf(link.AllValuesOf(parent)), latest.View.ReadAt));
+        }
     }
 
     /// <summary>Nothing may refer to the old row, unless another one has its values by now.</summary>
-    public static async ValueTask RequireNoneAsync(ReferenceEvent each, ReferentialAction action, StatementRun run)
+    private static async ValueTask RequireNoneAsync(ReferenceLink link, SqlValue[] parent, bool isRestrict, StatementRun latest)
     {
-        ReferenceLink link = each.Link;
-        if (link.ValuesOf(each.Row) is not { } values)
-            return;
-        run.Store.KeepUnchanged(link.RangeOf(values));
-        StatementPlan plan = link.PlanAction(action, isDelete: true, run.Context);
-        if (await RunAsync(plan, values, run).ConfigureAwait(false) == 0)
-            return;
-        byte[]?[] others = action == ReferentialAction.Restrict
-            ? [null] : await run.Store.GetManyAsync([link.EntryKeyOf(each.Row)], run.Cancellation).ConfigureAwait(false);
-        if (others[0] is null)
-            throw link.StillReferenced(each.Row, run.Context);
+        bool isReplaced = !isRestrict
+            && (await latest.Store.GetManyAsync([link.EntryKeyOf(parent)], latest.Cancellation).ConfigureAwait(false))[0] is not null;
+        if (!isReplaced && await RunAsync(link.PlanAction(ReferentialAction.NoAction, isDelete: true, latest.Context),
+            link.AllValuesOf(parent), latest).ConfigureAwait(false) > 0)
+        {
+            throw link.StillReferenced(parent, latest.Context);
+        }
     }
 
     private static async ValueTask<int> RunAsync(StatementPlan plan, SqlValue[] parameters, StatementRun run)
     {
-        if (plan.Targets.Count > 0 && run.Store is TransactionStore store)
-            await store.Writer(run.Context.Server!.Session).EnterAsync(plan.Targets, run.Cancellation).ConfigureAwait(false);
+        if (plan.Writes)
+            await run.Transaction.Tables!.TakeAsync(plan, run.Cancellation).ConfigureAwait(false);
         StatementRun inner = run.ForAnother(plan, parameters);
         await using ConfiguredAsyncDisposable ending = inner.ConfigureAwait(false);
         int count = 0;

@@ -1,0 +1,85 @@
+using System.Buffers;
+
+namespace ShardForge.Replication.RowLocks;
+
+/// <summary>What became of one key of a request. The numbers are on the wire.</summary>
+internal enum RowLockOutcome : byte
+{
+    /// <summary>Another transaction holds a conflicting lock.</summary>
+    Blocked = 0,
+
+    /// <summary>The key has a value. It is not sent if the sender knows it.</summary>
+    Present = 1,
+
+    Absent = 2,
+
+    /// <summary>The answer was full. The key has to be asked for again.</summary>
+    Postponed = 3,
+}
+
+/// <summary>The newest committed version of a key, read under its lock. <paramref name="Written"/> is its commit timestamp.</summary>
+internal readonly record struct RowLockResult(RowLockOutcome Outcome, byte[]? Value = null, Timestamp Written = default)
+{
+    /// <summary>When the row of the snapshot was deleted or given another key, or zero. The key may have another row by now.</summary>
+    public Timestamp EndedAt { get; init; }
+
+    /// <summary>The key that an UPDATE of the primary key gave the row at <see cref="EndedAt"/>, or null if it was deleted.</summary>
+    public byte[]? MovedTo { get; init; }
+
+    public bool IsBlocked => Outcome == RowLockOutcome.Blocked;
+
+    /// <summary>Whether the row that the snapshot had is still at this key.</summary>
+    public bool IsPresent => Outcome == RowLockOutcome.Present && EndedAt.IsZero;
+}
+
+/// <summary>The answer to a <see cref="RowLockRequest"/>.</summary>
+/// <remarks><code>
+/// | locks in the shard 4 | results | blockers, 16 each |
+/// result  | outcome 1 | value? | written 8 | ended at 8 | moved to? |
+/// </code></remarks>
+internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Blockers, int LockCount)
+{
+    public static RowLockAnswer Of(ShardResponse response) => response.RowLocks ?? Decode(response.Value);
+
+    public byte[] Encode()
+    {
+        ArrayBufferWriter<byte> bytes = new(16 + (32 * Results.Length));
+        ShardWriter writer = new(bytes);
+        writer.Int32(LockCount);
+        writer.Count(Results.Length);
+        foreach (RowLockResult result in Results)
+        {
+            writer.Byte((byte)result.Outcome);
+            writer.OptionalBytes(result.Value);
+            writer.UInt64(result.Written.Value);
+            writer.UInt64(result.EndedAt.Value);
+            writer.OptionalBytes(result.MovedTo);
+        }
+
+        writer.Count(Blockers.Length);
+        foreach (OperationId blocker in Blockers)
+            writer.Id(blocker);
+        return bytes.WrittenSpan.ToArray();
+    }
+
+    private static RowLockAnswer Decode(ReadOnlySpan<byte> bytes)
+    {
+        ShardReader reader = new(bytes);
+        int lockCount = reader.Int32();
+        RowLockResult[] results = new RowLockResult[reader.Count(elementBytesMin: 19)];
+        for (int i = 0; i < results.Length; i++)
+        {
+            results[i] = new RowLockResult((RowLockOutcome)reader.Byte(), reader.OptionalBytes(), reader.Timestamp())
+            {
+                EndedAt = reader.Timestamp(),
+                MovedTo = reader.OptionalBytes(),
+            };
+        }
+
+        OperationId[] blockers = new OperationId[reader.Count(elementBytesMin: 16)];
+        for (int i = 0; i < blockers.Length; i++)
+            blockers[i] = reader.Id();
+        reader.End();
+        return new RowLockAnswer(results, blockers, lockCount);
+    }
+}

@@ -1,0 +1,68 @@
+using System.Runtime.InteropServices;
+
+namespace ShardForge.Replication.RowLocks;
+
+/// <summary>PostgreSQL's four row lock modes, from the weakest to the strongest. The numbers are on the wire.</summary>
+internal enum RowLockMode : byte
+{
+    None = 0,
+    KeyShare = 1,
+    Share = 2,
+    NoKeyUpdate = 3,
+    Update = 4,
+}
+
+/// <summary>What a transaction holds, or asks for, on the key of a row or of a unique index entry.</summary>
+/// <remarks><paramref name="Writes"/> says that the transaction changes the key and does not only lock it. An INSERT waits for writers
+/// alone: a duplicate of a row that is locked FOR UPDATE fails at once, and a duplicate of a row that is being deleted waits.</remarks>
+[StructLayout(LayoutKind.Auto)]
+internal readonly record struct RowLockLevel(RowLockMode Mode, bool Writes = false)
+{
+    private const byte WritesFlag = 8;
+
+    /// <summary>The level for a new row, and for an entry of a unique index. It conflicts with other writers only.</summary>
+    public static RowLockLevel Writer => new(RowLockMode.None, Writes: true);
+
+    public bool IsNone => this == default;
+
+    public byte Encoded => (byte)((byte)Mode | (Writes ? WritesFlag : 0));
+
+    public static RowLockLevel Decode(byte encoded) => (encoded & ~WritesFlag) <= (byte)RowLockMode.Update
+        ? new((RowLockMode)(encoded & ~WritesFlag), (encoded & WritesFlag) != 0)
+        : throw new InvalidDataException($"A row lock has the unknown mode {encoded}.");
+
+    /// <summary>Two modes conflict exactly when their numbers add up to more than four, which gives PostgreSQL's conflict table.</summary>
+    public bool ConflictsWith(RowLockLevel other) => (int)Mode + (int)other.Mode > (int)RowLockMode.Update || (Writes && other.Writes);
+
+    public bool Covers(RowLockLevel other) => Mode >= other.Mode && (Writes || !other.Writes);
+
+    public RowLockLevel With(RowLockLevel other) => new(Mode > other.Mode ? Mode : other.Mode, Writes || other.Writes);
+}
+
+/// <summary>When a granted lock is kept, which depends on whether its key has a value. The numbers are on the wire.</summary>
+internal enum RowLockKeep : byte
+{
+    /// <summary>For UPDATE, DELETE and locking clauses. A key without a committed value is neither waited for nor locked.</summary>
+    IfPresent = 0,
+
+    /// <summary>For INSERT. A duplicate key stays unlocked.</summary>
+    IfAbsent = 1,
+
+    Always = 2,
+
+    /// <summary>The request only waits for the holders and reads the key.</summary>
+    Never = 3,
+}
+
+/// <summary>One key of a <see cref="RowLockRequest"/>.</summary>
+internal readonly record struct RowLockWish(byte[] Key, RowLockLevel Level, RowLockKeep Keep)
+{
+    /// <summary>What the transaction held before. A lock that is not kept goes back to this, so a request can be sent twice.</summary>
+    public RowLockLevel Held { get; init; }
+
+    public bool IsKeptFor(bool isPresent) => Keep == RowLockKeep.Always || Keep == (isPresent ? RowLockKeep.IfPresent : RowLockKeep.IfAbsent);
+}
+
+/// <summary>A lock that a transaction's own node reports to a new leader.</summary>
+/// <remarks><paramref name="WaitingSince"/> is zero for a lock that is held. Otherwise it orders the transactions that wait.</remarks>
+internal readonly record struct ReportedRowLock(OperationId Transaction, byte[] Key, RowLockLevel Level, Timestamp WaitingSince);

@@ -1,0 +1,113 @@
+namespace ShardForge.Replication.RowLocks;
+
+/// <summary>What a <see cref="RowLockRequest"/> does. The numbers are on the wire.</summary>
+internal enum RowLockStep : byte
+{
+    /// <summary>Locks and reads each key that is free, and reports the others as blocked.</summary>
+    Try = 0,
+
+    /// <summary>Joins the queue of one key and waits there for a while. The position is kept for the next request.</summary>
+    Wait = 1,
+
+    /// <summary>Tells which keys are blocked, without locking or reading any.</summary>
+    Peek = 2,
+
+    /// <summary>Sets each lock back to <see cref="RowLockWish.Held"/>, and leaves the queue.</summary>
+    Lower = 3,
+
+    /// <summary>Releases all locks of the transaction in the shard.</summary>
+    End = 4,
+
+    /// <summary>Tells the leader that the transaction is alive.</summary>
+    Heartbeat = 5,
+
+    /// <summary>Asks which transactions this one waits for.</summary>
+    Inspect = 6,
+}
+
+/// <summary>A request about the row locks of one SQL transaction in one shard (R59). It needs feature level 4.</summary>
+internal sealed record RowLockRequest : ReadRequest
+{
+    public required RowLockStep Step { get; init; }
+
+    public required OperationId Transaction { get; init; }
+
+    /// <summary>Rises with each request of the transaction, so that a lock which is overtaken by its own release is refused.</summary>
+    public int Number { get; init; }
+
+    /// <summary>On a release: an earlier request was never answered, and may still arrive.</summary>
+    public bool MayBeOvertaken { get; init; }
+
+    public IReadOnlyList<RowLockWish> Wishes { get; init; } = [];
+
+    /// <summary>Later writes of the keys get timestamps above this one, so the commit can validate them from it.</summary>
+    public Timestamp Start { get; init; }
+
+    /// <summary>When the statement read the rows. The answer tells whether a row was deleted or moved since.</summary>
+    public Timestamp Snapshot { get; init; }
+
+    /// <summary>The sender has the values as of <see cref="Snapshot"/>, so only newer ones are sent.</summary>
+    public bool KnowsValues { get; init; }
+
+    public int WaitMilliseconds { get; init; }
+
+    /// <remarks><code>
+    /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | wishes | decided |
+    /// wish    | key | level 1 | keep 1 | held 1 |
+    /// </code></remarks>
+    public void Write(ref ShardWriter writer)
+    {
+        writer.Byte((byte)Step);
+        writer.Id(Transaction);
+        writer.Int32(Number);
+        writer.Byte(MayBeOvertaken ? (byte)1 : (byte)0);
+        writer.UInt64(Start.Value);
+        writer.UInt64(Snapshot.Value);
+        writer.Byte(KnowsValues ? (byte)1 : (byte)0);
+        writer.Int32(WaitMilliseconds);
+        writer.Count(Wishes.Count);
+        foreach (RowLockWish wish in Wishes)
+        {
+            writer.Bytes(wish.Key);
+            writer.Byte(wish.Level.Encoded);
+            writer.Byte((byte)wish.Keep);
+            writer.Byte(wish.Held.Encoded);
+        }
+
+        writer.Decided(Decided);
+    }
+
+    public static RowLockRequest Read(ref ShardReader reader)
+    {
+        RowLockRequest request = new()
+        {
+            Step = (RowLockStep)reader.Byte(),
+            Transaction = reader.Id(),
+            Number = reader.Int32(),
+            MayBeOvertaken = reader.Boolean(),
+            Start = reader.Timestamp(),
+            Snapshot = reader.Timestamp(),
+            KnowsValues = reader.Boolean(),
+            WaitMilliseconds = reader.NotNegative(),
+            Wishes = ReadWishes(ref reader),
+            Decided = reader.Decided(),
+        };
+        return request.Step > RowLockStep.Inspect || (request.Step == RowLockStep.Wait && request.Wishes.Count != 1)
+            ? throw new InvalidDataException($"A row lock request has step {(byte)request.Step} and {request.Wishes.Count} keys.")
+            : request;
+    }
+
+    private static RowLockWish[] ReadWishes(ref ShardReader reader)
+    {
+        RowLockWish[] wishes = new RowLockWish[reader.Count(elementBytesMin: 4)];
+        for (int i = 0; i < wishes.Length; i++)
+        {
+            wishes[i] = new RowLockWish(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte())
+            {
+                Held = RowLockLevel.Decode(reader.Byte()),
+            };
+        }
+
+        return wishes;
+    }
+}

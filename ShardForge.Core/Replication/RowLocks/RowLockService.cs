@@ -1,0 +1,231 @@
+using ShardForge.Replication.Reads;
+
+namespace ShardForge.Replication.RowLocks;
+
+/// <summary>Answers <see cref="RowLockRequest"/>s at a shard's leader: it grants locks, and reads each key under its lock (R59).</summary>
+/// <remarks>The lock table is not replicated. A new leader, and each half of a split, asks all nodes for the locks of their transactions
+/// before it grants one or lets a commit write a row (R60).</remarks>
+internal sealed class RowLockService(ReplicaCore core, PointReads reads) : ReplicaPart(core)
+{
+    private const int AnswerBytesMax = 4 * 1024 * 1024, VersionsWalkedMax = 256;
+
+    /// <summary>Whether a write has to wait for <see cref="PrepareWriteAsync"/> before it can be checked against the locks.</summary>
+    public bool IsUnknownFor(WriteRequest write) =>
+        write is { Start: not null, Step: WriteStep.Commit or WriteStep.Prewrite }
+        && Array.Exists(write.Writes, static each => NamespaceKey.NamespaceOf(each.Key.Span) == KeyNamespace.Tables)
+        && Core.Leader is { } leader && !(leader.RowLocks is { Recovery.IsCompleted: true } table && table.IsOf(Core.Shape));
+
+    /// <returns>The answer for a write that cannot go on, or null.</returns>
+    public async ValueTask<ShardResponse?> PrepareWriteAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await RecoverAsync(cancellationToken).ConfigureAwait(false) is null ? NotLeader() : null;
+        }
+        catch (OperationCanceledException error)
+        {
+            return Responses.TimedOut("row locks", error);
+        }
+    }
+
+    /// <returns>The table of this leadership and range, or null if this replica does not lead.</returns>
+    private async ValueTask<RowLockTable?> RecoverAsync(CancellationToken cancellationToken)
+    {
+        (LeaderState? leader, _) = await EnterAsync(cancellationToken).ConfigureAwait(false);
+        if (leader is null)
+            return null;
+        if (leader.RowLocks is not { } table || !table.IsOf(Core.Shape))
+            table = Renew(leader);
+        await table.Recovery.WaitAsync(cancellationToken).ConfigureAwait(false);
+        return table;
+    }
+
+    private RowLockTable Renew(LeaderState leader)
+    {
+        RowLockTable? old;
+        RowLockTable table;
+        TaskCompletionSource recovered = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        lock (Core.Gate)
+        {
+            if ((old = leader.RowLocks)?.IsOf(Core.Shape) == true)
+                return old;
+            leader.RowLocks = table = new RowLockTable(Core.Shape, Options.TimeProvider, Options.RowLockLife, Core.Continuations)
+            {
+                Recovery = recovered.Task,
+            };
+        }
+
+        old?.Lose();
+        _ = RestoreAsync(table, recovered);
+        return table;
+    }
+
+    private async Task RestoreAsync(RowLockTable table, TaskCompletionSource recovered)
+    {
+        try
+        {
+            if (Options.FindRowLocks is { } find)
+                table.Restore(await find(table.Shape.Slots).ConfigureAwait(false));
+        }
+        finally
+        {
+            recovered.SetResult();
+        }
+    }
+
+    public async ValueTask<ShardResponse> AnswerAsync(RowLockRequest request, Epoch epoch, CancellationToken cancellationToken)
+    {
+        try
+        {
+            if (await RecoverAsync(cancellationToken).ConfigureAwait(false) is not { } table
+                || Core.Leader is not { } leader || leader.RowLocks != table)
+            {
+                return NotLeader();
+            }
+
+            if (CheckRanges(table.Shape, epoch) is { } other)
+                return other;
+            foreach (RowLockWish wish in request.Wishes)
+            {
+                if (CheckKey(table.Shape, epoch, wish.Key) is { } wrong)
+                    return wrong;
+            }
+
+            table.Sweep();
+            if (request.Step is RowLockStep.Try or RowLockStep.Wait or RowLockStep.Peek)
+                return await LockAsync(leader, table, request, cancellationToken).ConfigureAwait(false);
+            if (request.Step == RowLockStep.Lower)
+                table.Lower(request, request.Wishes);
+            else if (request.Step == RowLockStep.End)
+                table.End(request.Transaction, request.MayBeOvertaken ? request.Number : 0);
+            else if (request.Step == RowLockStep.Heartbeat)
+                table.Hear(request.Transaction);
+            OperationId[] blockers = request.Step == RowLockStep.Inspect ? table.FindBlockers(request.Transaction) : [];
+            return await ConfirmAsync(leader, table, new([], blockers, table.Count), cancellationToken).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException error)
+        {
+            return Responses.TimedOut("row locks", error);
+        }
+    }
+
+    // The lease is checked last: a lock counts only if no other leader had begun when it was granted.
+    private async ValueTask<ShardResponse> ConfirmAsync(
+        LeaderState leader, RowLockTable table, RowLockAnswer answer, CancellationToken cancellationToken) =>
+        !await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) || leader.IsLost ? NotLeader()
+        : !table.IsOf(Core.Shape) ? Responses.WrongShard(Core.Shape.Epoch)
+        : new ShardResponse { Status = ShardStatus.Ok, Epoch = table.Shape.Epoch, RowLocks = answer };
+
+    private async ValueTask<ShardResponse> LockAsync(
+        LeaderState leader, RowLockTable table, RowLockRequest request, CancellationToken cancellationToken)
+    {
+        RowLockResult[] results = new RowLockResult[request.Wishes.Count];
+        table.TryLock(request, results);
+        ShardResponse? refusal = request.Step == RowLockStep.Peek ? null
+            : await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);
+        if (refusal is null && request.Step == RowLockStep.Wait && results[0].IsBlocked)
+        {
+            RowLockWish wish = request.Wishes[0];
+            Task ended = table.EnqueueAsync(request.Transaction, request.Number, wish.Key, wish.Level);
+            long begun = Options.TimeProvider.GetTimestamp();
+            TimeSpan longest = TimeSpan.FromMilliseconds(request.WaitMilliseconds);
+            if (longest > TimeSpan.Zero && await TryWaitAsync(ended, longest, cancellationToken).ConfigureAwait(false))
+            {
+                request = request with { Snapshot = Timestamp.Earlier(request.Snapshot, results[0].Written) };
+                table.TryLock(request, results);
+                refusal = await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);
+            }
+
+            Options.Instruments.WaitedForLocks(Options.TimeProvider.GetElapsedTime(begun));
+        }
+
+        return refusal ?? await ConfirmAsync(leader, table, new(results, [], table.Count), cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Reads the keys that were granted, and takes back the locks that are not to be kept.</summary>
+    /// <remarks>A write registers before it looks for locks, and the lock is granted before this looks for registered writes, so one of
+    /// the two sees the other. Later writes land above <see cref="RowLockRequest.Start"/> (R06).</remarks>
+    private async ValueTask<ShardResponse?> ReadAllAsync(
+        LeaderState leader, RowLockTable table, RowLockRequest request, RowLockResult[] results, CancellationToken cancellationToken)
+    {
+        Timestamp at = Timestamp.Later(request.Start, Timestamps.LastKnown);
+        List<RowLockWish>? unwanted = null;
+        long bytes = 0;
+        for (int i = 0; i < results.Length && bytes < AnswerBytesMax; i++)
+        {
+            RowLockWish wish = request.Wishes[i];
+            bool isBlocked = results[i].IsBlocked;
+
+            // A statement that has not read the row must not wait for one that was never committed.
+            if (isBlocked && (wish.Keep != RowLockKeep.IfPresent || request.Snapshot != Timestamp.Max))
+            {
+                results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
+                continue;
+            }
+
+            ReadWaiter? waiter;
+            lock (Core.Gate)
+            {
+                if (leader.IsLost)
+                    return NotLeader();
+                leader.KeyReads.Raise(wish.Key, at);
+                waiter = leader.WaitForKeyLocked(wish.Key);
+            }
+
+            if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false))
+                return NotLeader();
+            if (Read(table.Shape, request, wish, out results[i]) is { } refusal)
+                return refusal;
+            bytes += results[i].Value?.Length ?? 0;
+            if (isBlocked && results[i].IsPresent)
+                results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: results[i].Written);
+            else if (!wish.IsKeptFor(results[i].IsPresent))
+                (unwanted ??= []).Add(wish);
+        }
+
+        if (unwanted is not null)
+            table.Lower(request, unwanted);
+        return null;
+    }
+
+    private ShardResponse? Read(ShardShape shape, RowLockRequest request, RowLockWish wish, out RowLockResult result)
+    {
+        result = default;
+        ShardResponse newest = reads.ReadChecked(shape, wish.Key, Timestamp.Max, request.Decided, out _);
+        if (newest.Status != ShardStatus.Ok)
+            return newest;
+        bool isNewer = newest.Timestamp > request.Snapshot;
+        result = new RowLockResult(newest.Value is null ? RowLockOutcome.Absent : RowLockOutcome.Present,
+            request.KnowsValues && !isNewer ? null : newest.Value, newest.Timestamp);
+        if (!isNewer || wish.Keep != RowLockKeep.IfPresent)
+            return null;
+
+        // R61: the row of the snapshot ended with the first tombstone or trace after the snapshot.
+        byte[] traceKey = RowTrace.KeyOf(wish.Key);
+        ShardResponse newestTrace = reads.ReadChecked(shape, traceKey, Timestamp.Max, request.Decided, out _);
+        if (FindFirst(shape, request, wish.Key, newest, isPresent: false, out ShardResponse? tombstone) is { } refusal)
+            return refusal;
+        if (FindFirst(shape, request, traceKey, newestTrace, isPresent: true, out ShardResponse? trace) is { } refused)
+            return refused;
+        if (trace is not null && !(tombstone?.Timestamp < trace.Timestamp))
+            result = result with { EndedAt = trace.Timestamp, MovedTo = trace.Value is [_, ..] moved ? moved : null };
+        else if (tombstone is not null)
+            result = result with { EndedAt = tombstone.Timestamp };
+        return null;
+    }
+
+    /// <summary>Walks back to the snapshot, and finds the oldest version after it that has a value, or that has none.</summary>
+    private ShardResponse? FindFirst(
+        ShardShape shape, RowLockRequest request, byte[] key, ShardResponse version, bool isPresent, out ShardResponse? first)
+    {
+        first = null;
+        for (int count = 0; version.Status == ShardStatus.Ok && version.Timestamp > request.Snapshot && count < VersionsWalkedMax; count++)
+        {
+            if (version.Value is not null == isPresent)
+                first = version;
+            version = reads.ReadChecked(shape, key, new Timestamp(version.Timestamp.Value - 1), request.Decided, out _);
+        }
+
+        return version.Status is ShardStatus.Ok or ShardStatus.HistoryGone ? null : version;
+    }
+}

@@ -1,0 +1,375 @@
+namespace ShardForge.Replication.RowLocks;
+
+/// <summary>The row locks of one shard, in the memory of its leader (R59). Safe for concurrent use.</summary>
+/// <remarks>The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait.
+/// The others are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
+/// <para>There is no timer. A holder whose node has been silent for <paramref name="ownerLife"/> loses all its locks here when somebody
+/// meets one of them.</para></remarks>
+internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, TimeSpan ownerLife, TaskCreationOptions continuations)
+{
+    private readonly Lock _gate = new();
+    private readonly Dictionary<byte[], LockedKey> _keys = new(KeyComparer.Instance);
+    private readonly Dictionary<OperationId, Owner> _owners = [];
+    private long _sweptAt = timeProvider.GetTimestamp();
+    private int _count;
+    private bool _isLost;
+
+    private sealed class LockedKey(byte[] key)
+    {
+        public byte[] Key { get; } = key;
+
+        public Grant? First { get; set; }
+
+        public List<Waiter>? Waiters { get; set; }
+    }
+
+    private sealed class Grant(LockedKey key, Owner owner)
+    {
+        public LockedKey Key { get; } = key;
+
+        public Owner Owner { get; } = owner;
+
+        /// <summary>It is none once the lock has been released.</summary>
+        public RowLockLevel Level { get; set; }
+
+        public Grant? Next { get; set; }
+    }
+
+    private sealed record Waiter(LockedKey Key, Owner Owner, RowLockLevel Level, TaskCompletionSource Ended);
+
+    private sealed class Owner(OperationId id)
+    {
+        public OperationId Id { get; } = id;
+
+        public long HeardAt { get; set; }
+
+        /// <summary>Requests with lower numbers were overtaken by a release.</summary>
+        public int NumberMin { get; set; }
+
+        public List<Grant> Grants { get; } = new(2);
+
+        public Waiter? Waiter { get; set; }
+    }
+
+    /// <summary>The range that the locks are of. A split makes a new table.</summary>
+    public ShardShape Shape => shape;
+
+    /// <summary>Whether it is still the table of this range.</summary>
+    public bool IsOf(ShardShape current) => current == shape && !Volatile.Read(ref _isLost);
+
+    /// <summary>Completes when the locks that an earlier leader had granted are back.</summary>
+    public required Task Recovery { get; init; }
+
+    /// <summary>The number of keys that are locked.</summary>
+    public int Count => Volatile.Read(ref _count);
+
+    /// <summary>Grants each wish that no holder conflicts with, and marks it in <paramref name="results"/> as postponed.</summary>
+    public void TryLock(RowLockRequest request, RowLockResult[] results)
+    {
+        List<Waiter>? woken = null;
+        lock (_gate)
+        {
+            Owner owner = HearLocked(request.Transaction);
+            for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
+            {
+                RowLockWish wish = request.Wishes[i];
+                if (IsBlockedLocked(wish.Key, owner.Id, wish.Level, ref woken)
+                    || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(wish.Key) == true))
+                    continue;
+                results[i] = new RowLockResult(request.Step == RowLockStep.Peek ? RowLockOutcome.Present : RowLockOutcome.Postponed);
+                if (request.Step != RowLockStep.Peek)
+                    GrantLocked(FindOrAddLocked(wish.Key), owner, wish.Level);
+            }
+
+            ForgetIfIdleLocked(owner);
+        }
+
+        Wake(woken);
+    }
+
+    /// <summary>Joins the queue of a key, or finds the position that the transaction has there.</summary>
+    /// <returns>A task that completes when the wait ends, by a grant or otherwise. The caller tries again then.</returns>
+    public Task EnqueueAsync(OperationId transaction, int number, byte[] key, RowLockLevel level)
+    {
+        List<Waiter>? woken = null;
+        Task ended;
+        lock (_gate)
+        {
+            Owner owner = HearLocked(transaction);
+            if (owner.Waiter is { } stale && (stale.Level != level || !stale.Key.Key.AsSpan().SequenceEqual(key)))
+                DequeueLocked(owner, ref woken);
+            if (owner.Waiter is null && number >= owner.NumberMin && !_isLost && IsBlockedLocked(key, transaction, level, ref woken))
+                (_keys[key].Waiters ??= []).Add(owner.Waiter = new Waiter(_keys[key], owner, level, new(continuations)));
+            ended = owner.Waiter?.Ended.Task ?? Task.CompletedTask;
+            ForgetIfIdleLocked(owner);
+        }
+
+        Wake(woken);
+        return ended;
+    }
+
+    /// <summary>Sets locks back to what their wishes say was held before.</summary>
+    public void Lower(RowLockRequest request, IReadOnlyList<RowLockWish> wishes)
+    {
+        List<Waiter>? woken = null;
+        lock (_gate)
+        {
+            Owner owner = HearLocked(request.Transaction);
+            if (request.MayBeOvertaken)
+                owner.NumberMin = request.Number;
+            DequeueLocked(owner, ref woken);
+            foreach (RowLockWish wish in wishes)
+            {
+                if (_keys.TryGetValue(wish.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant && grant.Level.Covers(wish.Held))
+                    LowerLocked(grant, wish.Held, ref woken);
+            }
+
+            while (owner.Grants is [.., { Level.IsNone: true }])
+                owner.Grants.RemoveAt(owner.Grants.Count - 1);
+            ForgetIfIdleLocked(owner);
+        }
+
+        Wake(woken);
+    }
+
+    /// <summary>Releases everything of a transaction, and refuses its requests below <paramref name="numberMin"/> for a while.</summary>
+    public void End(OperationId transaction, int numberMin = 0)
+    {
+        List<Waiter>? woken = null;
+        lock (_gate)
+        {
+            if ((numberMin > 0 ? HearLocked(transaction) : _owners.GetValueOrDefault(transaction)) is not { } owner)
+                return;
+            owner.NumberMin = numberMin;
+            ReleaseLocked(owner, ref woken);
+        }
+
+        Wake(woken);
+    }
+
+    public void Hear(OperationId transaction)
+    {
+        lock (_gate)
+            _owners.GetValueOrDefault(transaction)?.HeardAt = timeProvider.GetTimestamp();
+    }
+
+    /// <summary>Puts back what the nodes have reported: first the locks that are held, then the queues.</summary>
+    public void Restore(IReadOnlyList<ReportedRowLock> locks)
+    {
+        lock (_gate)
+        {
+            foreach (ReportedRowLock held in locks.Where(static each => each.WaitingSince.IsZero))
+                GrantLocked(FindOrAddLocked(held.Key), HearLocked(held.Transaction), held.Level);
+        }
+
+        foreach (ReportedRowLock waiting in locks.Where(static each => !each.WaitingSince.IsZero).OrderBy(static each => each.WaitingSince))
+            _ = EnqueueAsync(waiting.Transaction, number: 0, waiting.Key, waiting.Level);
+    }
+
+    /// <summary>The leadership or the range has changed, so those who wait ask again.</summary>
+    public void Lose()
+    {
+        List<Waiter> woken;
+        lock (_gate)
+        {
+            _isLost = true;
+            woken = [.. _owners.Values.Select(static owner => owner.Waiter).OfType<Waiter>()];
+            _owners.Clear();
+            _keys.Clear();
+        }
+
+        Wake(woken);
+    }
+
+    /// <summary>Whether the transaction has locks here, and so has waited for every commit that it could meet.</summary>
+    public bool HasLocks(OperationId transaction)
+    {
+        lock (_gate)
+            return _owners.ContainsKey(transaction);
+    }
+
+    /// <summary>The transaction whose lock keeps a commit from writing the key. A commit that has locked the key itself meets none.</summary>
+    public OperationId? FindHolder(ReadOnlySpan<byte> key, OperationId writer)
+    {
+        long now = timeProvider.GetTimestamp();
+        lock (_gate)
+        {
+            if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out LockedKey? locked)
+                || FindGrant(locked, writer) is { Level.Writes: true })
+            {
+                return null;
+            }
+
+            Grant? grant = locked.First;
+            while (grant is not null && (grant.Owner.Id == writer || IsSilent(grant.Owner, now)))
+                grant = grant.Next;
+            return grant?.Owner.Id;
+        }
+    }
+
+    /// <summary>Whom a transaction waits for. As in PostgreSQL, that is those ahead of it in the queue, or else the holders.</summary>
+    public OperationId[] FindBlockers(OperationId transaction)
+    {
+        lock (_gate)
+        {
+            if (_owners.GetValueOrDefault(transaction)?.Waiter is not { } waiter)
+                return [];
+            List<OperationId> blockers = [.. WaitersAhead(waiter).Select(static ahead => ahead.Owner.Id)];
+            for (Grant? grant = blockers.Count == 0 ? waiter.Key.First : null; grant is not null; grant = grant.Next)
+            {
+                if (grant.Owner != waiter.Owner && grant.Level.ConflictsWith(waiter.Level))
+                    blockers.Add(grant.Owner.Id);
+            }
+
+            return [.. blockers];
+        }
+    }
+
+    private static IEnumerable<Waiter> WaitersAhead(Waiter waiter) =>
+        waiter.Level.Mode == RowLockMode.None || FindGrant(waiter.Key, waiter.Owner.Id) is not null ? []
+        : waiter.Key.Waiters!.TakeWhile(ahead => !ReferenceEquals(ahead, waiter))
+            .Where(ahead => new RowLockLevel(ahead.Level.Mode).ConflictsWith(waiter.Level));
+
+    private static Grant? FindGrant(LockedKey key, OperationId owner)
+    {
+        Grant? grant = key.First;
+        while (grant is not null && grant.Owner.Id != owner)
+            grant = grant.Next;
+        return grant;
+    }
+
+    private static Grant? FindConflict(LockedKey key, OperationId owner, RowLockLevel level)
+    {
+        Grant? grant = key.First;
+        while (grant is not null && (grant.Owner.Id == owner || !grant.Level.ConflictsWith(level)))
+            grant = grant.Next;
+        return grant;
+    }
+
+    private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level, ref List<Waiter>? woken)
+    {
+        while (_keys.TryGetValue(key, out LockedKey? locked) && FindGrant(locked, owner)?.Level.Covers(level) != true
+            && FindConflict(locked, owner, level) is { } conflict)
+        {
+            if (!IsSilent(conflict.Owner, timeProvider.GetTimestamp()))
+                return true;
+            ReleaseLocked(conflict.Owner, ref woken);
+        }
+
+        return false;
+    }
+
+    private bool IsSilent(Owner owner, long now) => timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife;
+
+    private Owner HearLocked(OperationId id)
+    {
+        long now = timeProvider.GetTimestamp();
+        if (!_owners.TryGetValue(id, out Owner? owner))
+            _owners.Add(id, owner = new Owner(id));
+        owner.HeardAt = now;
+        return owner;
+    }
+
+    /// <summary>Frees the memory of dead transactions whose locks nobody has met. It looks seldom, and long after their death.</summary>
+    public void Sweep()
+    {
+        long now = timeProvider.GetTimestamp();
+        if (timeProvider.GetElapsedTime(Volatile.Read(ref _sweptAt), now) < ownerLife)
+            return;
+        List<Waiter>? woken = null;
+        lock (_gate)
+        {
+            _sweptAt = now;
+            foreach (Owner owner in _owners.Values.Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife).ToArray())
+            {
+                owner.NumberMin = 0;
+                ReleaseLocked(owner, ref woken);
+            }
+        }
+
+        Wake(woken);
+    }
+
+    private void ForgetIfIdleLocked(Owner owner)
+    {
+        if (owner is { Grants.Count: 0, Waiter: null, NumberMin: 0 })
+            _owners.Remove(owner.Id);
+    }
+
+    private LockedKey FindOrAddLocked(byte[] key)
+    {
+        if (!_keys.TryGetValue(key, out LockedKey? locked))
+            _keys.Add(key, locked = new LockedKey(key));
+        Volatile.Write(ref _count, _keys.Count);
+        return locked;
+    }
+
+    private static void GrantLocked(LockedKey key, Owner owner, RowLockLevel level)
+    {
+        if (FindGrant(key, owner.Id) is not { } grant)
+            owner.Grants.Add(key.First = grant = new Grant(key, owner) { Next = key.First });
+        grant.Level = grant.Level.With(level);
+        if (owner.Waiter is { } waiter && waiter.Key == key)
+        {
+            key.Waiters!.RemoveAll(each => each.Owner == owner);
+            owner.Waiter = null;
+        }
+    }
+
+    private void ReleaseLocked(Owner owner, ref List<Waiter>? woken)
+    {
+        DequeueLocked(owner, ref woken);
+        foreach (Grant grant in owner.Grants)
+        {
+            if (!grant.Level.IsNone)
+                LowerLocked(grant, default, ref woken);
+        }
+
+        owner.Grants.Clear();
+        ForgetIfIdleLocked(owner);
+    }
+
+    private void DequeueLocked(Owner owner, ref List<Waiter>? woken)
+    {
+        if (owner.Waiter is not { } waiter)
+            return;
+        waiter.Key.Waiters!.RemoveAll(each => each.Owner == owner);
+        owner.Waiter = null;
+        (woken ??= []).Add(waiter);
+        ServeQueueLocked(waiter.Key, ref woken);
+    }
+
+    private void LowerLocked(Grant grant, RowLockLevel level, ref List<Waiter>? woken)
+    {
+        LockedKey key = grant.Key;
+        grant.Level = level;
+        if (level.IsNone && key.First == grant)
+            key.First = grant.Next;
+        for (Grant? before = level.IsNone ? key.First : null; before is not null; before = before.Next)
+        {
+            if (before.Next == grant)
+                before.Next = grant.Next;
+        }
+
+        ServeQueueLocked(key, ref woken);
+    }
+
+    private void ServeQueueLocked(LockedKey key, ref List<Waiter>? woken)
+    {
+        for (int at = 0; at < key.Waiters?.Count; at++)
+        {
+            Waiter waiter = key.Waiters[at];
+            if (FindConflict(key, waiter.Owner.Id, waiter.Level) is not null || (at > 0 && WaitersAhead(waiter).Any()))
+                continue;
+            GrantLocked(key, waiter.Owner, waiter.Level);
+            (woken ??= []).Add(waiter);
+            at--;
+        }
+
+        if (key is { First: null, Waiters: null or [] })
+            _keys.Remove(key.Key);
+        Volatile.Write(ref _count, _keys.Count);
+    }
+
+    private static void Wake(List<Waiter>? woken) => woken?.ForEach(static waiter => waiter.Ended.TrySetResult());
+}

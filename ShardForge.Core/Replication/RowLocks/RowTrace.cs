@@ -1,0 +1,17 @@
+namespace ShardForge.Replication.RowLocks;
+
+/// <summary>A short-lived key beside a row that tells waiting statements where the row has gone (R61).</summary>
+/// <remarks>Rows are stored under their primary keys, so versions alone cannot tell <c>update t set id = 2 where id = 1</c> from a
+/// delete, or a delete and an insert in one transaction from an update. The transaction that does either writes a trace:
+/// <code>
+/// | table 50 | index 1 | the row's key, with its slot |  ─►  the new key of the row, or nothing if it was deleted
+/// </code></remarks>
+internal static class RowTrace
+{
+    /// <summary>A statement that has run for longer takes a moved row for a deleted one.</summary>
+    public const long LifeMilliseconds = 60 * 60 * 1000;
+
+    private static ReadOnlySpan<byte> Prefix => [0x81, 50, 0x81, 1];
+
+    public static byte[] KeyOf(ReadOnlySpan<byte> rowKey) => [.. rowKey[..NamespaceKey.HeadBytes], .. Prefix, .. rowKey[NamespaceKey.HeadBytes..]];
+}

@@ -1,0 +1,98 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Execution.Changes;
+
+/// <summary>A row that a statement has read. <paramref name="Value"/> is null if it knows only that the row is there.</summary>
+internal readonly record struct RowToLock(Table Table, byte[] Key, byte[]? Value, RowLockLevel Level, LockWait Wait = LockWait.Wait);
+
+internal enum RowState
+{
+    /// <summary>The row is locked, and the statement goes on with what it has read.</summary>
+    Unchanged,
+
+    /// <summary>The row is locked, and the statement has to check the newer version.</summary>
+    Changed,
+
+    /// <summary>The row was deleted, was skipped, or has been changed by this statement already.</summary>
+    Gone,
+}
+
+/// <summary>The newest version of a row, which may have another key than the one that was read.</summary>
+internal readonly record struct LockedRow(RowState State, byte[] Key, byte[]? Value = null, Timestamp Written = default);
+
+/// <summary>Locks rows that a statement has read, and finds out what has become of each since (R45).</summary>
+internal static class RowVersions
+{
+    /// <exception cref="TransactionConflictException">A row has changed since the snapshot of REPEATABLE READ.</exception>
+    /// <exception cref="SqlException">27000: a function that the statement has called has changed a row that it is about to change.
+    /// </exception>
+    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, StatementRun run)
+    {
+        KeyToLock[] keys = new KeyToLock[rows.Count];
+        for (int i = 0; i < keys.Length; i++)
+            keys[i] = KeyOf(rows[i]);
+        RowLockResult[] results = await run.Transaction.Rows
+            .LockAsync(keys, run.View.ReadAt, knowsValues: rows is [{ Value: not null }, ..], stopsAtDuplicate: false, run.Cancellation)
+            .ConfigureAwait(false);
+        LockedRow[] locked = new LockedRow[keys.Length];
+        for (int i = 0; i < locked.Length; i++)
+        {
+            byte[] key = rows[i].Key;
+            RowLockResult result = results[i];
+            while (result.MovedTo is { } moved && run.Transaction.Snapshot.IsZero)
+            {
+                result = (await run.Transaction.Rows.LockAsync([KeyOf(rows[i] with { Key = key = moved })], result.EndedAt,
+                    knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
+            }
+
+            locked[i] = Judge(rows[i], key, result, run);
+        }
+
+        return locked;
+    }
+
+    public static KeyToLock KeyOf(RowToLock row) => new(row.Table, new RowLockWish(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait);
+
+    public static TransactionConflictException Conflict() => new("A row has changed since the transaction's snapshot. Nothing was written.");
+
+    public static SqlException ChangedByFunction() =>
+        new("27000", "tuple to be modified was already modified by an operation triggered by the current command");
+
+    /// <summary>Whether an update leaves alone all columns that a foreign key could refer to, so that KEY SHARE does not hold it up.
+    /// </summary>
+    public static bool KeepsKeys(Table table, SqlValue[] old, SqlValue[] row) => table.Indexes.All(index => !index.IsKey
+        || table.Storage.LayoutOf(index) is var layout && layout.ColumnsOf(old).AsSpan().SequenceEqual(layout.ColumnsOf(row)));
+
+    private static LockedRow Judge(RowToLock row, byte[] key, RowLockResult result, StatementRun run)
+    {
+        TransactionStore store = run.Transaction;
+        LockedRow gone = new(RowState.Gone, key), unchanged = new(RowState.Unchanged, key, row.Value, result.Written);
+        if (result.IsBlocked)
+            return gone;
+        if (store.Transaction.Writes.Contains(key))
+        {
+            return result.IsPresent && row.Value is null ? new LockedRow(RowState.Changed, key, result.Value)
+                : result.IsPresent && !run.View.HasWritten(key) && result.Value.AsSpan().SequenceEqual(row.Value) ? unchanged
+                : row.Level.Writes && !run.View.HasWritten(key) && ReferenceEquals(key, row.Key) ? throw ChangedByFunction() : gone;
+        }
+
+        bool isNewer = result.Written > run.View.ReadAt;
+        if (result.IsPresent && row.Value is null)
+            return new LockedRow(RowState.Changed, key, result.Value, result.Written);
+        if (result.IsPresent && isNewer && row.Level.Mode == RowLockMode.KeyShare
+            && KeepsKeys(row.Table, row.Table.Storage.Read(row.Key, row.Value), row.Table.Storage.Read(key, result.Value)))
+        {
+            return unchanged;
+        }
+
+        // The action of a foreign key reads the rows of now, but must not change one that the transaction's snapshot does not have.
+        if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && result.Written > store.Snapshot)))
+            throw Conflict();
+        return !result.IsPresent ? gone : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
+    }
+}

@@ -1,0 +1,144 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Execution.Changes;
+
+/// <summary>Writes the rows of one INSERT … ON CONFLICT.</summary>
+/// <remarks>It works in rounds. A round tries to lock the keys of all remaining rows and the rows that are in their way, writes as many rows
+/// as it can, and releases what it has not used. Only then does it wait for the first key that was blocked. So an upsert never holds an
+/// index entry while it waits for a row, which a DELETE locks in the other order.</remarks>
+internal sealed class Upsert(Table table, ConflictAction action, RowRules rules, StatementRun run)
+{
+    private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
+
+    // The keys that the round has asked for, with what the transaction had of each before.
+    private readonly Dictionary<byte[], KeyClaim> _asked = new(ByteOrder.Instance);
+    private readonly TableWriter _writer = new(table, run);
+
+    private UniqueKeys Keys => _writer.Keys;
+
+    private TransactionRowLocks Locks => run.Transaction.Transaction.Rows;
+
+    /// <returns>The statement's rows of those that were inserted or updated.</returns>
+    public async ValueTask<List<SqlValue[]>> WriteAsync(List<NewRow> rows)
+    {
+        List<SqlValue[]> written = new(rows.Count);
+        for (int next = 0; next < rows.Count;)
+        {
+            await TryLockAsync(rows[next..]).ConfigureAwait(false);
+            KeyToLock? blocked = null;
+            while (next < rows.Count && (blocked = await TryWriteAsync(rows[next], written).ConfigureAwait(false)) is null)
+                next++;
+            Locks.Restore([.. _asked.Where(each => !run.Transaction.Transaction.Writes.Contains(each.Key))
+                .Select(static each => (each.Key, each.Value))]);
+            _asked.Clear();
+            if (blocked is { } key)
+                await LockAsync([key]).ConfigureAwait(false);
+        }
+
+        return written;
+    }
+
+    private async ValueTask TryLockAsync(List<NewRow> rows)
+    {
+        // A row that is updated if its primary key is taken needs one request either way.
+        bool isUpdatedByKey = action.Update is not null && action.IsMeant(table.PrimaryKey);
+        Keys.Forget();
+        await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values).Select(key => isUpdatedByKey && ReferenceEquals(key, row.Key)
+            ? RowWish(key, RowLockKeep.Always, LockWait.SkipLocked) : Keys.Wish(key, RowLockKeep.IfAbsent, LockWait.SkipLocked)))])
+            .ConfigureAwait(false);
+        await LockAsync([.. rows.Select(row => Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes))
+            .OfType<RowConflict>().Where(static conflict => !conflict.Index.IsPrimary)
+            .Select(conflict => RowWish(conflict.RowKey, RowLockKeep.Always, LockWait.SkipLocked))]).ConfigureAwait(false);
+    }
+
+    private ValueTask<RowLockResult[]> LockAsync(KeyToLock[] keys)
+    {
+        foreach (KeyToLock key in keys)
+            _asked.TryAdd(key.Wish.Key, Locks.Find(key.Wish.Key));
+        return Keys.LockAsync(keys, stopsAtDuplicate: false);
+    }
+
+    /// <summary>DO NOTHING leaves the row that is in the way unlocked. It only waits for a transaction that is changing it.</summary>
+    private KeyToLock RowWish(byte[] key, RowLockKeep keep, LockWait wait) => action.Update is not { } update
+        ? Keys.Wish(key, RowLockKeep.Never, wait)
+        : new KeyToLock(table, new RowLockWish(key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
+
+    /// <returns>The key to wait for before the row is tried again, or null if the row is done.</returns>
+    private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
+    {
+        run.InsertedRow = row.Shown;
+        if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict)
+            return await TryResolveAsync(row, conflict, written).ConfigureAwait(false);
+        if (Keys.KeysOfNew(row.Key, row.Values).FirstOrDefault(key => !Keys.IsKnown(key)) is { } blocked)
+        {
+            return ReferenceEquals(blocked, row.Key) && action.IsMeant(table.PrimaryKey)
+                ? RowWish(blocked, RowLockKeep.Always, LockWait.Wait) : Keys.Wish(blocked, RowLockKeep.Never);
+        }
+
+        if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other)
+        {
+            await Keys.RequireGivenUpAsync(other, row.Values).ConfigureAwait(false);
+            return Keys.Wish(other.Key, RowLockKeep.Never);
+        }
+
+        _writer.Insert(row);
+        _touched.Add(row.Key);
+        written.Add(row.Shown);
+        return null;
+    }
+
+    private async ValueTask<KeyToLock?> TryResolveAsync(NewRow row, RowConflict conflict, List<SqlValue[]> written)
+    {
+        byte[] key = conflict.RowKey;
+        KeyToLock wish = RowWish(key, RowLockKeep.Always, LockWait.Wait);
+        if (!Keys.IsKnown(key) || (action.Update is not null && run.Transaction.Rows.LocksRowsOf(table) && !Locks.Find(key).Level.Writes))
+            return wish;
+
+        // The entry was read without a lock, so the row may have given its value up since.
+        RowLockResult found = Keys[key];
+        SqlValue[]? old = found.Value is null ? null : table.Storage.Read(key, found.Value);
+        if (old is null || (!conflict.Index.IsPrimary && !UniqueKeys.IsSame(Keys.EntryOf(conflict.Index, old)?.Key, conflict.Key)))
+        {
+            await Keys.LockAsync([Keys.Wish(conflict.Key, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
+            return Keys[conflict.Key] is { Value: not null } entry && Timestamp.Later(entry.Written, found.Written) <= run.View.ReadAt
+                && UniqueKeys.IsSame(table.Storage.RowKeyOf(conflict.Index, conflict.Key, entry.Value), key)
+                ? throw new CorruptionException($"table {table.Schema}.{table.Name}", 0, "an entry of a unique index names a row that is not there.")
+                : Keys.Wish(conflict.Key, RowLockKeep.Never);
+        }
+
+        if (!run.Transaction.Snapshot.IsZero && found.Written > run.Transaction.Snapshot)
+            throw RowVersions.Conflict();
+        if (action.Update is not { } update)
+            return null;
+        if (_touched.Contains(key) || run.View.HasWritten(key))
+        {
+            throw new SqlException(SqlState.CardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time")
+            {
+                Hint = "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
+            };
+        }
+
+        // The row stays locked even if the condition leaves it as it is.
+        _asked.Remove(key);
+        action.ShowExcluded(row.Values, row.Shown);
+        rules.Show(old, row.Shown);
+        rules.ShowTransaction(new Encodings.RowReader(found.Value).Transaction, row.Shown);
+        if (await update.ComputeIfMeantAsync(old, row.Shown, run).ConfigureAwait(false) is not { } updated)
+        {
+            run.Transaction.Rows.KeepLockOnly(key);
+            return null;
+        }
+
+        if (run.Transaction.Transaction.Writes.TryGet(key, out byte[]? own) && !UniqueKeys.IsSame(own, found.Value))
+            throw RowVersions.ChangedByFunction();
+        await _writer.UpdateAsync([new ChangedRow(key, old, updated)], update.KeepsUniqueKeys).ConfigureAwait(false);
+        _touched.Add(table.Storage.KeyOf(updated));
+        written.Add(row.Shown);
+        return null;
+    }
+}

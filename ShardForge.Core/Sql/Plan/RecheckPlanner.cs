@@ -1,0 +1,57 @@
+using ShardForge.Sql.Execution.Changes;
+using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Plan.Joins;
+
+namespace ShardForge.Sql.Plan;
+
+/// <summary>Finds the conditions of a statement that have to be checked again when a row that it locks has changed.</summary>
+internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> locked)
+{
+    private readonly List<RecheckStep> _steps = [];
+    private readonly List<JoinItem> _changing = [.. locked];
+
+    public static LockedTable Describe(TableItem item) => new(item.Table, item.Names, item.KeySlot, item.ValueSlot);
+
+    /// <param name="items">What is joined.</param>
+    /// <param name="conditions">What all joined rows have to meet.</param>
+    /// <param name="later">See <see cref="RowRecheck"/>.</param>
+    public RowRecheck Plan(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> later)
+    {
+        foreach (JoinItem item in items)
+            Visit(item);
+        Add(conditions, nullable: null);
+
+        // They run after the statement has written other rows.
+        plan.ReadsWhileWriting |= later.Count > 0 || _steps.Exists(static step => step.Queries.Count > 0);
+        return new RowRecheck(_steps, later);
+    }
+
+    // A locked table is never on the nullable side of a join.
+    private void Visit(JoinItem item)
+    {
+        if (item is OuterJoinItem outer)
+        {
+            Visit(outer.Left);
+            Add(outer.On, outer.Right);
+            return;
+        }
+
+        foreach (JoinItem part in item is FullJoinItem ? [] : item.Parts)
+            Visit(part);
+        if (item is JoinedItem joined)
+            Add(joined.On, nullable: null);
+    }
+
+    private void Add(IReadOnlyList<BoundExpression> conditions, JoinItem? nullable)
+    {
+        SubquerySet queries = plan.Subqueries.OfConditions;
+        BoundExpression[] affected = [.. conditions.Where(condition =>
+            SlotFinder.All([condition, .. queries.NeededBy([condition]).SelectMany(static query => query.Inputs)])
+                .Any(slot => _changing.Exists(item => item.Owns(slot))))];
+        if (affected.Length == 0)
+            return;
+        _steps.Add(new RecheckStep(queries.NeededBy(affected), affected, nullable?.Tables));
+        if (nullable is not null)
+            _changing.Add(nullable);
+    }
+}

@@ -1,0 +1,69 @@
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>Runs one statement in a transaction of its own (autocommit), and retries it after a conflict or a failover. Used once.</summary>
+/// <remarks>The first attempt of a simple change locks no rows (R52). If its commit meets a lock or a newer version, the second attempt
+/// locks, and so waits as the statement would have in PostgreSQL.</remarks>
+internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, int index)
+{
+    // DDL takes as long as its table needs; statement_timeout bounds it.
+    private static readonly TransactionOptions s_definitions = SessionTransaction.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
+
+    private readonly long _lockClock = session.Engine.Locks.Local.Clock;
+    private TransactionStore? _store;
+
+    // All attempts of DDL share one job, so that an index which was filled by one of them only has to catch up in the next.
+    private SchemaJob? _job;
+
+    public async ValueTask<StatementResult> RunAsync()
+    {
+        Statement statement = script.Text.Statements[index].Statement;
+        _job = DefinitionRunner.CanRun(statement) && statement is not CreateTableAs ? new SchemaJob(session.Engine.SchemaChanges) : null;
+        try
+        {
+            StatementResult result = await session.Engine.Client
+                .RunInTransactionAsync(AttemptAsync, _job is null ? session.Settings.View.Transactions : s_definitions, script.Cancellation)
+                .ConfigureAwait(false);
+            if (session.HasChannelWork)
+                await session.Channels.CompleteCommitAsync(_store!).ConfigureAwait(false);
+            return result;
+        }
+        finally
+        {
+            if (_job is not null)
+                await _job.EndAsync().ConfigureAwait(false);
+        }
+    }
+
+    private async Task<StatementResult> AttemptAsync(ClientTransaction transaction, CancellationToken cancellationToken)
+    {
+        await session.Released.ConfigureAwait(false);
+        TransactionStore store = _store = new(transaction, session, _lockClock) { IsFresh = true, MaySkipLocks = _store is null };
+        if (_job is not null)
+        {
+            store.Schema = new SchemaWork(session, store, _job);
+            await _job.CheckOwnAsync(cancellationToken).ConfigureAwait(false);
+        }
+
+        session.TakeBackUnsent(mark: null);
+        script.RestoreSettings();
+        try
+        {
+            StatementResult result = await session.RunInAsync(script, index, store, cancellationToken).ConfigureAwait(false);
+            await session.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
+            return result;
+        }
+        catch (SqlException error) when (store.SkipsLocks && error.SqlState != RuntimeState.Cancelled
+            && (error.SqlState == RuntimeState.UniqueViolation || transaction.Writes.Count > 0))
+        {
+            // The duplicate may be about to go, or an earlier row may be locked. Only an attempt with locks can tell.
+            throw new TransactionConflictException("The statement has to be run with locks. Nothing was written.", error);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>Tells a transaction what its commit has to validate besides the keys that it writes. Used once.</summary>
+/// <remarks>Locks can be lost, so this is what keeps the data right: every key and range is validated from the moment at which it was read
+/// (R62). The shards validate from one start, which is the latest of those moments. What was read earlier is validated up to that start
+/// first.</remarks>
+internal readonly struct CommitChecks(TransactionStore store)
+{
+    private const int ParallelValidationsMax = 64;
+
+    private ClientTransaction Transaction => store.Transaction;
+
+    public async ValueTask PrepareAsync(CancellationToken cancellationToken)
+    {
+        if (store.Level == SqlIsolationLevel.Serializable && store.Session is not null)
+            await store.SnapshotCatalog.RequireReadTablesAsync(cancellationToken).ConfigureAwait(false);
+        if (store.Schema is not null || store.Tables is { KeepsWritersOut: true })
+            await PrepareDefinitionsAsync(cancellationToken).ConfigureAwait(false);
+        List<(byte[] Key, Timestamp Moment)> keys = [.. Transaction.Rows.Unwritten];
+        List<(PlacedRange Range, Timestamp Moment)> ranges = store.UnchangedRanges;
+        List<(TableStorage Storage, Timestamp Moment)> fences = store.Tables?.Fences ?? [];
+        Transaction.Rows.NoteRead(store.PrivateAt);
+
+        Timestamp start = Transaction.IsOld ? await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false) : Transaction.Start;
+        keys.ForEach(each => start = Timestamp.Later(start, each.Moment));
+        ranges.ForEach(each => start = Timestamp.Later(start, each.Moment));
+        fences.ForEach(each => start = Timestamp.Later(start, each.Moment));
+        if (Transaction.IsOld || (Transaction.HasRead && start > Transaction.Start))
+            await Transaction.AdvanceAsync(start, HasOwnMoment, cancellationToken).ConfigureAwait(false);
+        Transaction.MoveTo(start);
+
+        if (keys.Count + ranges.Count > 0 || fences.Exists(each => each.Moment < start))
+            await ValidateUpToAsync(start, [.. keys, .. fences.Select(EpochKeyOf)], ranges, cancellationToken).ConfigureAwait(false);
+        foreach ((byte[] key, _) in keys)
+            Transaction.KeepUnchanged(key);
+        foreach ((PlacedRange range, _) in ranges)
+            Transaction.KeepUnchanged(range);
+        if (fences.Count > 0)
+            Transaction.Fence = TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage));
+
+        static (byte[], Timestamp) EpochKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
+            (TableEpoch.KeyOf(fence.Storage.Table.StorageId, part: 0), fence.Moment);
+    }
+
+    private bool HasOwnMoment(ReadOnlyMemory<byte> key) => store.IsPrivate(key.Span)
+        || (NamespaceKey.NamespaceOf(key.Span) == KeyNamespace.Tables && Transaction.Writes.Contains(key.Span));
+
+    private async ValueTask ValidateUpToAsync(Timestamp start, List<(byte[] Key, Timestamp Moment)> keys,
+        List<(PlacedRange Range, Timestamp Moment)> ranges, CancellationToken cancellationToken)
+    {
+        ILookup<Timestamp, ReadOnlyMemory<byte>> keysAt = keys.ToLookup(static each => each.Moment, static each => (ReadOnlyMemory<byte>)each.Key);
+        ILookup<Timestamp, PlacedRange> rangesAt = ranges.ToLookup(static each => each.Moment, static each => each.Range);
+        ClientTransaction transaction = Transaction;
+        foreach (Timestamp[] moments in keysAt.Select(static group => group.Key).Union(rangesAt.Select(static group => group.Key))
+            .Where(moment => moment < start).Chunk(ParallelValidationsMax))
+        {
+            await Task.WhenAll(moments.Select(moment => transaction
+                .ValidateUpToStartAsync([.. keysAt[moment]], [.. rangesAt[moment]], moment, cancellationToken).AsTask())).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Publishes the changes of the catalog, and starts a new epoch of each table whose writers were kept out (R47).</summary>
+    private async ValueTask PrepareDefinitionsAsync(CancellationToken cancellationToken)
+    {
+        if (store.Schema is { } schema)
+            await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
+        List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();
+        if (store.HasChangedCatalog || exclusive.Count > 0)
+            await CatalogMerge.LockVersionAsync(store, cancellationToken).ConfigureAwait(false);
+        foreach (byte[] prefix in store.DroppedKeys)
+            store.Write(DroppedRows.NoteOf(prefix), prefix);
+
+        // Nodes of older builds compare the stored epoch with that of their plan. Newer ones only look whether the key was written.
+        CatalogImage? forOlderNodes = store.Client.Context.Features.AreKnown(FeatureLevels.Locks) ? null
+            : await store.Session!.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        foreach ((Table table, Timestamp since) in exclusive)
+        {
+            Guid? epoch = forOlderNodes is null ? null
+                : forOlderNodes.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch : store.TakeRowId();
+            Timestamp moment = store.Tables.TakeFence(table) ?? store.CatalogAt;
+            for (int part = 0; part < TableEpoch.PartCount; part++)
+            {
+                byte[] key = TableEpoch.KeyOf(table.StorageId, part);
+                Transaction.Rows.ValidateFrom(key, moment, evenUnwritten: false);
+                Transaction.PutOwned(key, epoch?.ToByteArray());
+            }
+
+            store.UnchangedRanges.Add((RowSnapshot.RowsOf(table), since));
+        }
+    }
+}

@@ -1,0 +1,220 @@
+using System.IO.Hashing;
+using System.Text;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Objects;
+using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Locks;
+using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.SystemCatalog;
+
+namespace ShardForge.Sql.Session.Definitions;
+
+/// <summary>Takes the locks of a DDL statement, in PostgreSQL's modes (R63).</summary>
+/// <remarks>The relations that a statement names are locked before it runs. What it turns out to change besides, as by CASCADE, is locked
+/// when the change is finished. Either may find that the catalog has changed, and then the statement begins again with its locks.</remarks>
+internal sealed class DefinitionLocks(DefinitionContext context)
+{
+    private TransactionTables Tables => context.Store.Tables!;
+
+    private CatalogImage Catalog => context.Catalog;
+
+    /// <exception cref="StatementOutdatedException">The catalog has to be read again.</exception>
+    public async ValueTask TakeBeforeAsync(Statement statement)
+    {
+        TableLockMode ofCatalog = ConcernsAnyObject(statement) ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
+        await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
+        foreach ((long? relation, TableLockMode mode) in FindNamed(statement))
+        {
+            if (relation is { } id)
+                await TakeAsync(id, mode).ConfigureAwait(false);
+        }
+
+        if (statement is CreateIndex { Name: { } name } create && context.CreatePlan().FindTable(create.Table) is { } table)
+            await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
+        await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
+    }
+
+    /// <summary>Whether the statement drops or changes something that any table, view or function may use without a lock of its own.
+    /// </summary>
+    private static bool ConcernsAnyObject(Statement statement) => statement switch
+    {
+        Drop { Kind: ObjectKind.Schema, Names: [var only] } => !TemporarySchemas.IsOne(only.Name),
+        Drop drop => !IsRelation(drop.Kind),
+        Alter alter => !IsRelation(alter.Kind),
+        _ => statement is DropOwned or ReassignOwned or RenameEnumLabel,
+    };
+
+    private static bool IsRelation(ObjectKind kind) =>
+        kind is ObjectKind.Table or ObjectKind.Index or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence;
+
+    private IEnumerable<(long? Relation, TableLockMode Mode)> FindNamed(Statement statement) => statement switch
+    {
+        CreateIndex create => [(Find(create.Table), create.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.Share)],
+        Reindex { Kind: ObjectKind.Table or ObjectKind.Index, Name: { } name } reindex =>
+            [(Find(name), reindex.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.Share)],
+        CreateTable create =>
+        [
+            .. create.Likes.Select(like => (Find(like.Name), TableLockMode.AccessShare)),
+            .. FindReferenced(create.Constraints.Concat(create.Columns.SelectMany(static column => column.Constraints))),
+        ],
+        CreateView { IsReplaced: true } create => [(Find(create.Name), TableLockMode.AccessExclusive)],
+        Alter { Kind: ObjectKind.Index } alter => [(Find(alter.Name), TableLockMode.ShareUpdateExclusive)],
+        Alter alter when IsRelation(alter.Kind) =>
+        [
+            (Find(alter.Name), alter.Actions.Select(ModeOf).DefaultIfEmpty(TableLockMode.AccessExclusive).Max()),
+            .. FindReferenced(alter.Actions.SelectMany(static action =>
+                action is AddConstraint added ? [added.Constraint] : (action as AddColumn)?.Column.Constraints ?? [])),
+        ],
+        AlterSequence alter => [(Find(alter.Name), TableLockMode.ShareRowExclusive)],
+        Drop drop when IsRelation(drop.Kind) =>
+            drop.Names.Select(name => (Find(name), drop.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.AccessExclusive)),
+        Truncate truncate => truncate.Tables.Select(table => (Find(table.Name), TableLockMode.AccessExclusive)),
+        RefreshView refresh => [(Find(refresh.Name), refresh.IsConcurrent ? TableLockMode.Exclusive : TableLockMode.AccessExclusive)],
+        Comment { Kind: ObjectKind.Table or ObjectKind.Column or ObjectKind.View or ObjectKind.MaterializedView } comment =>
+            [(Find(comment.Name), TableLockMode.ShareUpdateExclusive)],
+        _ => [],
+    };
+
+    private IEnumerable<(long?, TableLockMode)> FindReferenced(IEnumerable<Constraint> constraints) =>
+        constraints.OfType<ForeignKeyConstraint>().Select(key => (Find(key.ReferencedTable), TableLockMode.ShareRowExclusive));
+
+    private static TableLockMode ModeOf(AlterAction action) => action switch
+    {
+        ValidateConstraint or SetColumnOption or SetOptions => TableLockMode.ShareUpdateExclusive,
+        AddConstraint { Constraint: ForeignKeyConstraint } => TableLockMode.ShareRowExclusive,
+        _ => TableLockMode.AccessExclusive,
+    };
+
+    /// <summary>The relation of that name, or the table of the index of that name. The statement itself reports one that is missing.
+    /// </summary>
+    /// <remarks>A role that may not change the relation gets no lock on it, so it cannot hold up those who use it.</remarks>
+    private long? Find(ObjectName name)
+    {
+        PlanContext plan = context.CreatePlan();
+        foreach (string schema in plan.SchemasOf(name))
+        {
+            long? id = Catalog.TryGetTable(schema, name.Name, out Table? table) || Catalog.TryGetIndexOwner(schema, name.Name, out table)
+                ? table.Id
+                : Catalog.TryGetView(schema, name.Name, out View? view) ? view.Id
+                : Catalog.TryGetSequence(schema, name.Name, out Sequence? sequence) ? sequence.Id : null;
+            if (id is { } found)
+                return MayLock(found) ? found : null;
+        }
+
+        return null;
+    }
+
+    private bool MayLock(long relation) => context.Evaluation.Server!.User is var user
+        && (Catalog.Security.Owns(user, CatalogObjects.OidOf(relation)) || (Catalog.Objects.GetRelation(relation) is var entry
+            && Catalog.Security.May(user, NamedObject.Of(entry), Privileges.Truncate | Privileges.References)));
+
+    /// <summary>Locks what a finished change has touched, and the names that it has taken.</summary>
+    /// <exception cref="StatementOutdatedException">The catalog has to be read again.</exception>
+    public async ValueTask TakeForChangeAsync()
+    {
+        CatalogChange change = context.Change;
+        foreach ((long id, Table? table) in change.ChangedTables)
+        {
+            if (Catalog.FindTable(id) is not { } old)
+                continue;
+            await TakeForTableAsync(old, table).ConfigureAwait(false);
+            foreach (ForeignKey dropped in old.ForeignKeys.Where(key => table?.ForeignKeys.Any(kept => kept.Id == key.Id) != true))
+                await TakeAsync(dropped.ReferencedTable, TableLockMode.AccessExclusive).ConfigureAwait(false);
+        }
+
+        foreach (long id in change.ChangedRelations.Where(id => id < Catalog.NextId && !Tables.KeepsWritersOutOf(id)))
+            await TakeAsync(id, TableLockMode.AccessExclusive).ConfigureAwait(false);
+        foreach (long id in change.UsedRelations.Where(id => id < Catalog.NextId))
+            await TakeAsync(id, TableLockMode.AccessShare).ConfigureAwait(false);
+        foreach ((string schema, string name) in change.NewNames)
+            await TakeNameAsync(schema, name).ConfigureAwait(false);
+    }
+
+    private async ValueTask TakeForTableAsync(Table old, Table? table)
+    {
+        if (table is null)
+        {
+            await TakeAsync(old.Id, TableLockMode.AccessExclusive).ConfigureAwait(false);
+        }
+        else if (!HoldsAgainstDefinitions(old))
+        {
+            bool onlyAnnounces = CatalogRows.AreEqual(old with { Epoch = table.Epoch }, table);
+            await TakeAsync(old.Id, onlyAnnounces ? TableLockMode.ShareRowExclusive : TableLockMode.AccessExclusive).ConfigureAwait(false);
+        }
+        else if (old.Epoch != table.Epoch || old.StorageId != table.StorageId || old.Indexes.Count != table.Indexes.Count)
+        {
+            await KeepWritersOutAsync(old).ConfigureAwait(false);
+        }
+    }
+
+    private bool HoldsAgainstDefinitions(Table table) =>
+        (Tables.ModesOn(table.Id) & ~TableLockMode.Share.Bit()) >= TableLockMode.ShareUpdateExclusive.Bit()
+        || context.Schema.Session.TableLocks.Holds(DefinitionOf(table.Id));
+
+    private static TableLock DefinitionOf(long table) => new(table, TableLockMode.Exclusive, LockTargetKind.Definition);
+
+    /// <summary>Makes sure that nobody else writes the table from now on, and that the statement sees all that was written.</summary>
+    public async ValueTask KeepWritersOutAsync(Table table)
+    {
+        if (Tables.IsOwn(table))
+            return;
+        SessionTableLocks locks = context.Schema.Session.TableLocks;
+        if (context.Schema.Lowered.Remove(table.Id, out TableLockMode mode))
+            await locks.TakeAsync(new TableLock(table.Id, mode), waits: true, context.Cancellation).ConfigureAwait(false);
+        else if (!Tables.KeepsWritersOutOf(table.Id) && HoldsAgainstDefinitions(table))
+            await locks.TakeBetweenWritersAsync(new TableLock(table.Id, TableLockMode.Share), context.Cancellation).ConfigureAwait(false);
+        else if (!Tables.KeepsWritersOutOf(table.Id))
+            await TakeAsync(table.Id, TableLockMode.Share).ConfigureAwait(false);
+        await Tables.NoteLockedAsync(table, context.Cancellation).ConfigureAwait(false);
+        context.Schema.Checked.Add(table.Id);
+    }
+
+    /// <summary>Lets writers in during a long copy, if this statement is what keeps them out and has not relied on that yet.</summary>
+    /// <returns>Whether others may write the table now.</returns>
+    public async ValueTask<bool> LetWritersInAsync(Table table)
+    {
+        if (!HoldsAgainstDefinitions(table) && !Tables.KeepsWritersOutOf(table.Id))
+            await TakeAsync(table.Id, TableLockMode.ShareUpdateExclusive).ConfigureAwait(false);
+        SessionTableLocks locks = context.Schema.Session.TableLocks;
+        List<TableLock> held = [.. locks.Shared.Held.Select(static each => each.Lock)];
+        Predicate<TableLock> keepsOut = each => each is { Kind: LockTargetKind.Relation } && each.Id == table.Id && each.Mode.KeepsWritersOut();
+        if (held.FindIndex(keepsOut) is >= 0 and int first && (first < Tables.StatementMark || context.Schema.Checked.Contains(table.Id)))
+            return false;
+        foreach (TableLock each in held.FindAll(keepsOut).OrderBy(static each => each.Mode))
+        {
+            context.Schema.Lowered[table.Id] = each.Mode;
+            locks.LetWritersIn(each);
+        }
+
+        Tables.ForgetReleased();
+        return true;
+    }
+
+    private async ValueTask TakeAsync(long relation, TableLockMode mode)
+    {
+        Table? table = Catalog.FindTable(relation);
+        if (table is not null ? Tables.IsOwn(table) : TemporarySchemas.IsOne(
+            Catalog.Views.FirstOrDefault(view => view.Id == relation)?.Schema
+            ?? Catalog.Sequences.FirstOrDefault(sequence => sequence.Id == relation)?.Schema ?? ""))
+            return;
+        await TakeAsync(new TableLock(relation, mode)).ConfigureAwait(false);
+
+        // Two sessions may hold SHARE at once, but only one of them may change the table's rows in the catalog.
+        if (mode == TableLockMode.Share)
+            await TakeAsync(DefinitionOf(relation)).ConfigureAwait(false);
+        if (table is not null)
+            await Tables.NoteLockedAsync(table, context.Cancellation).ConfigureAwait(false);
+    }
+
+    private async ValueTask TakeNameAsync(string schema, string name)
+    {
+        long hash = (long)(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes($"{schema}\0{name}")) >> 1);
+        if (!TemporarySchemas.IsOne(schema) && !(schema.Length == 0 && TemporarySchemas.IsOne(name)))
+            await TakeAsync(new TableLock(hash, TableLockMode.Exclusive, LockTargetKind.Name)).ConfigureAwait(false);
+    }
+
+    private async ValueTask TakeAsync(TableLock wanted) => await Tables.TakeAsync(wanted, waits: true, context.Cancellation).ConfigureAwait(false);
+}

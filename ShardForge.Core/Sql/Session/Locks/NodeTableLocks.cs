@@ -1,0 +1,337 @@
+using System.Diagnostics;
+
+namespace ShardForge.Sql.Session.Locks;
+
+/// <summary>The table locks as one node sees them: the weak locks of its own sessions, and the strong locks of all sessions (R63).</summary>
+/// <remarks>A weak lock is an entry in its session's own list. It is taken in two steps:
+/// <list type="number">
+/// <item>Under the session's gate, look whether anybody holds or wants a strong lock in the table's stripe.</item>
+/// <item>If nobody does, add the entry. Otherwise go through the node's queue.</item>
+/// </list>
+/// A strong request raises the stripe's count before it reads the sessions' lists under their gates, so one of the two sees the other.
+/// PostgreSQL's fast-path locks work in the same way. Safe for concurrent use.</remarks>
+internal sealed class NodeTableLocks
+{
+    /// <summary>How long strong locks outlast the silence of their session's node.</summary>
+    public static readonly TimeSpan Life = TimeSpan.FromSeconds(5);
+
+    /// <summary>How long a waiter waits before it looks again, and so notices locks that have expired.</summary>
+    public static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(500);
+
+    private const int StripeCount = 1_024;
+
+    private readonly Lock _gate = new();
+    private readonly HashSet<LockingSession> _sessions = [];
+    private readonly Dictionary<OperationId, StrongHolder> _strong = [];
+    private readonly List<Request> _queue = [];
+    private readonly int[] _strongCounts = new int[StripeCount];
+    private readonly long[] _releasedAt = new long[StripeCount];
+    private TaskCompletionSource? _changed;
+    private long _clock = 1;
+
+    private sealed class StrongHolder(StrongLockMessage message)
+    {
+        public StrongLockMessage Message { get; set; } = message;
+
+        public long HeardAt { get; set; }
+
+        public Request? Request { get; set; }
+    }
+
+    /// <summary>A position in the queue: of a weak request of this node, which has <see cref="Local"/>, or of a strong one.</summary>
+    internal sealed class Request(OperationId session, int processId, TableLock wanted, int heldModes, long arrivedAt)
+    {
+        public OperationId Session => session;
+
+        public int ProcessId => processId;
+
+        public TableLock Wanted => wanted;
+
+        public int HeldModes => heldModes;
+
+        public long ArrivedAt => arrivedAt;
+
+        public LockingSession? Local { get; init; }
+
+        public ulong Ticket { get; init; }
+
+        public bool OnlyWatches { get; init; }
+
+        /// <summary>It waits for holders only, because its place in the queue had closed a cycle of waits.</summary>
+        public bool IsPromoted { get; set; }
+
+        /// <summary>A weak request is held now. A strong one is reserved at this node.</summary>
+        public bool IsGranted { get; set; }
+
+        public bool IsAheadOf(Request other) => Local is null && other.Local is null ? Ticket < other.Ticket : arrivedAt < other.ArrivedAt;
+    }
+
+    /// <summary>Rises with each request in the queue and with each release of a strong lock.</summary>
+    public long Clock => Volatile.Read(ref _clock);
+
+    /// <summary>Whether a strong lock on the target may have been released after that <see cref="Clock"/>. Targets share stripes.</summary>
+    public bool WasReleasedAfter(TableLock target, long clock) => Volatile.Read(ref _releasedAt[StripeOf(target)]) > clock;
+
+    private static int StripeOf(TableLock target) => (int)((target.Id + (337 * (int)target.Kind)) & (StripeCount - 1));
+
+    public void Add(LockingSession session)
+    {
+        lock (_gate)
+            _sessions.Add(session);
+    }
+
+    public void Remove(LockingSession session)
+    {
+        lock (_gate)
+            _sessions.Remove(session);
+    }
+
+    public LockingSession[] Sessions
+    {
+        get
+        {
+            lock (_gate)
+                return [.. _sessions];
+        }
+    }
+
+    // ---- weak locks
+
+    /// <summary>Takes a weak lock unless anybody holds or wants a strong one nearby. It allocates nothing.</summary>
+    public bool TryTakeAtOnce(LockingSession session, TableLock wanted)
+    {
+        lock (session.Gate)
+        {
+            if (Volatile.Read(ref _strongCounts[StripeOf(wanted)]) != 0)
+                return false;
+            session.Held.Add((wanted, Clock));
+            return true;
+        }
+    }
+
+    /// <summary>Joins the queue for a weak lock. Unless it is granted, the caller has to <see cref="Leave"/> in the end.</summary>
+    public Request Enqueue(LockingSession session, TableLock wanted)
+    {
+        lock (_gate)
+        {
+            Request request = new(session.Id, session.ProcessId, wanted, session.ModesOn(wanted), ++_clock) { Local = session };
+            _queue.Add(request);
+            ExpireLocked();
+            TryGrantLocked(request);
+            return request;
+        }
+    }
+
+    /// <returns>Whether the lock is held. If not, the caller asks again.</returns>
+    public async Task<bool> WaitAsync(Request request, CancellationToken cancellationToken)
+    {
+        Task changed;
+        lock (_gate)
+        {
+            ExpireLocked();
+            if (request.IsGranted)
+                return true;
+            changed = ChangedLocked;
+        }
+
+        await changed.WaitAsync(Poll, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        cancellationToken.ThrowIfCancellationRequested();
+        return false;
+    }
+
+    public void Leave(Request request)
+    {
+        lock (_gate)
+        {
+            if (_queue.Remove(request))
+                ServeLocked();
+        }
+    }
+
+    public void Promote(Request request)
+    {
+        lock (_gate)
+        {
+            request.IsPromoted = true;
+            ServeLocked();
+        }
+    }
+
+    /// <summary>Comes after a session has taken a weak lock out of its list.</summary>
+    public void NoteReleased(TableLock released)
+    {
+        if (Volatile.Read(ref _strongCounts[StripeOf(released)]) == 0)
+            return;
+        lock (_gate)
+            ServeLocked();
+    }
+
+    // ---- strong locks
+
+    /// <summary>Takes note of a session's strong locks.</summary>
+    /// <returns>Whether nothing at this node is in the way of its wish.</returns>
+    public async ValueTask<bool> AnswerAsync(StrongLockMessage message)
+    {
+        long begun = Stopwatch.GetTimestamp();
+        while (true)
+        {
+            Task changed;
+            lock (_gate)
+            {
+                ExpireLocked();
+                if (ApplyLocked(message) is not { } holder)
+                    return false;
+                if (holder.Request is not { IsGranted: false } request)
+                    return true;
+                bool isFree = !FindBlockersLocked(request).Any();
+                if (isFree || message.Wish!.Step == StrongLockStep.Claim)
+                {
+                    request.IsGranted = isFree && message.Wish!.Step == StrongLockStep.Claim;
+                    return isFree;
+                }
+
+                changed = ChangedLocked;
+            }
+
+            if (Poll - Stopwatch.GetElapsedTime(begun) is not { Ticks: > 0 } left)
+                return false;
+            await changed.WaitAsync(left).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <returns>Null if a newer message has overtaken this one.</returns>
+    private StrongHolder? ApplyLocked(StrongLockMessage message)
+    {
+        if (!_strong.TryGetValue(message.Session, out StrongHolder? holder))
+            _strong.Add(message.Session, holder = new StrongHolder(message with { Version = -1, Held = [], Wish = null }));
+        if (message.Version < holder.Message.Version)
+            return null;
+        holder.HeardAt = Stopwatch.GetTimestamp();
+        if (message.Version > holder.Message.Version)
+            ReplaceLocked(holder, message);
+        return holder;
+    }
+
+    private void ReplaceLocked(StrongHolder holder, StrongLockMessage message)
+    {
+        // The counts rise before they fall, so that no weak lock slips in between.
+        Count(message, 1);
+        IEnumerable<TableLock> before = holder.Request is { IsGranted: true } reserved
+            ? holder.Message.Held.Append(reserved.Wanted) : holder.Message.Held;
+        foreach (TableLock released in before.Except(message.Held))
+            Volatile.Write(ref _releasedAt[StripeOf(released)], ++_clock);
+        Count(holder.Message, -1);
+        holder.Message = message;
+        if (holder.Request is { } old && old.Ticket != message.Wish?.Ticket)
+        {
+            _queue.Remove(old);
+            holder.Request = null;
+        }
+
+        if (message.Wish is { } wish && holder.Request is null)
+        {
+            _queue.Add(holder.Request = new Request(message.Session, message.ProcessId, wish.Lock, wish.HeldModes, ++_clock)
+            {
+                Ticket = wish.Ticket,
+                OnlyWatches = wish.Step == StrongLockStep.Watch,
+            });
+        }
+
+        holder.Request?.IsGranted = false;
+        holder.Request?.IsPromoted = message.Wish!.IsPromoted;
+        ServeLocked();
+    }
+
+    private void Count(StrongLockMessage message, int change)
+    {
+        foreach (TableLock held in message.Held)
+            Interlocked.Add(ref _strongCounts[StripeOf(held)], change);
+        if (message.Wish is { } wish)
+            Interlocked.Add(ref _strongCounts[StripeOf(wish.Lock)], change);
+    }
+
+    private void ExpireLocked()
+    {
+        foreach ((OperationId id, StrongHolder holder) in _strong)
+        {
+            if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life)
+                continue;
+            _strong.Remove(id);
+            ReplaceLocked(holder, holder.Message with { Held = [], Wish = null });
+        }
+    }
+
+    // ---- the queue
+
+    private Task ChangedLocked => (_changed ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+
+    private void ServeLocked()
+    {
+        foreach (Request request in _queue.FindAll(static request => request.Local is not null))
+            TryGrantLocked(request);
+
+        // Its continuations run on the pool, not under this lock.
+        _changed?.SetResult();
+        _changed = null;
+    }
+
+    private void TryGrantLocked(Request request)
+    {
+        if (request.IsGranted || FindBlockersLocked(request).Any())
+            return;
+        _queue.Remove(request);
+        lock (request.Local!.Gate)
+            request.Local.Held.Add((request.Wanted, _clock));
+        request.IsGranted = true;
+    }
+
+    /// <summary>Who waits for whom, as far as this node knows.</summary>
+    public List<WaitEdge> FindEdges()
+    {
+        lock (_gate)
+        {
+            ExpireLocked();
+            return [.. _queue.Where(static request => !request.IsGranted).SelectMany(FindBlockersLocked)];
+        }
+    }
+
+    private IEnumerable<WaitEdge> FindBlockersLocked(Request request)
+    {
+        foreach (LockingSession session in request.Local is null ? _sessions : [])
+        {
+            if (session.Id != request.Session && HoldsAgainst(session, request))
+                yield return new WaitEdge(request.ProcessId, session.ProcessId);
+        }
+
+        if (request.OnlyWatches)
+            yield break;
+        foreach ((OperationId id, StrongHolder holder) in _strong)
+        {
+            if (id != request.Session && (Array.Exists(holder.Message.Held, request.Wanted.ConflictsWith)
+                || (holder.Request is { IsGranted: true } reserved && reserved.Wanted.ConflictsWith(request.Wanted))))
+            {
+                yield return new WaitEdge(request.ProcessId, holder.Message.ProcessId);
+            }
+        }
+
+        // A session that holds a lock goes ahead of the first waiter that waits for that lock, and so of all who came after that one.
+        foreach (Request ahead in request.IsPromoted ? [] : _queue
+            .Where(other => other is { IsGranted: false, OnlyWatches: false } && other.Wanted.HasTargetOf(request.Wanted)
+                && other.Session != request.Session && other.IsAheadOf(request))
+            .TakeWhile(other => !other.Wanted.Mode.ConflictsWithAny(request.HeldModes)))
+        {
+            if (ahead.Wanted.ConflictsWith(request.Wanted))
+                yield return new WaitEdge(request.ProcessId, ahead.ProcessId, IsOfQueueOrder: true);
+        }
+    }
+
+    private static bool HoldsAgainst(LockingSession session, Request request)
+    {
+        lock (session.Gate)
+        {
+            // A transaction whose time is over cannot commit any more, and its client may never come back.
+            return session.Held.Exists(held => held.Lock.Mode.IsWeak() && held.Lock.ConflictsWith(request.Wanted)
+                && (!request.OnlyWatches || held.TakenAt < request.ArrivedAt)) && session.Transaction?.IsOverdue != true;
+        }
+    }
+}

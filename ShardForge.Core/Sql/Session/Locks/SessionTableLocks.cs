@@ -1,0 +1,221 @@
+using ShardForge.Common;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Locks;
+
+/// <summary>Takes and releases the table locks of one session (R63). Not for concurrent use.</summary>
+/// <remarks>A strong lock is claimed from all nodes in one round. If one of them refuses, the session gives its reservations up, waits in
+/// all queues, and claims again. Two that claim at once may both be refused; then the earlier ticket wins the next round.</remarks>
+internal sealed class SessionTableLocks : IDisposable
+{
+    private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250);
+
+    private readonly SqlSession _session;
+    private readonly ClusterLocks _cluster;
+    private readonly TransactionContext _context;
+    private volatile StrongLockMessage? _told;
+    private long _version;
+    private int _isRenewing;
+
+    public SessionTableLocks(SqlSession session)
+    {
+        (_session, _cluster, _context) = (session, session.Engine.Locks, session.Engine.Client.Context);
+        Shared = new LockingSession(_context.NextId(), session.ProcessId);
+        _cluster.Local.Add(Shared);
+    }
+
+    public LockingSession Shared { get; }
+
+    /// <summary>Completes when the other nodes have heard of every release so far, or could not be reached.</summary>
+    public Task Released { get; private set; } = Task.CompletedTask;
+
+    /// <summary>What a savepoint has to remember for <see cref="ReleaseSince"/>.</summary>
+    public int Mark => Shared.Held.Count;
+
+    public bool Holds(TableLock wanted) => (Shared.ModesOn(wanted) & wanted.Mode.Bit()) != 0;
+
+    /// <summary>Takes a weak lock where that needs no queue.</summary>
+    public bool TryTake(TableLock wanted) => Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, wanted));
+
+    /// <returns>False if the lock is not to be had at once, and <paramref name="waits"/> is false.</returns>
+    /// <exception cref="Language.SqlException">55P03 after <c>lock_timeout</c>, or 40P01.</exception>
+    public ValueTask<bool> TakeAsync(TableLock wanted, bool waits, CancellationToken cancellationToken) =>
+        TryTake(wanted) ? new(result: true)
+        : wanted.Mode.IsWeak() ? TakeWeakAsync(wanted, waits, cancellationToken) : TakeStrongAsync(wanted, waits, cancellationToken);
+
+    /// <summary>Takes a strong lock without making writers queue behind a long transaction, as CREATE INDEX CONCURRENTLY has to.</summary>
+    /// <remarks>It waits for the present writers while new ones come and go, and then holds new ones back for a moment. If that is too
+    /// short, it lets them in again, and the next moment is twice as long.</remarks>
+    public async ValueTask TakeBetweenWritersAsync(TableLock wanted, CancellationToken cancellationToken)
+    {
+        for (TimeSpan hold = s_firstHold; !Holds(wanted); hold *= 2)
+        {
+            StrongLockWish watch = await WishAsync(wanted, StrongLockStep.Watch, cancellationToken).ConfigureAwait(false);
+            try
+            {
+                await _session.Waits.RunAsync(new SessionWait(WaitKind.Table) { Table = wanted }, async cancellation =>
+                {
+                    while (!await TellAsync(watch, cancellation).ConfigureAwait(false))
+                        Shared.Transaction?.CheckInTime();
+                }, cancellationToken).ConfigureAwait(false);
+            }
+            finally
+            {
+                Announce();
+            }
+
+            using Deadline moment = new(hold, TimeProvider.System, cancellationToken);
+            try
+            {
+                await TakeStrongAsync(wanted, waits: true, moment.Token).ConfigureAwait(false);
+            }
+            catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+            {
+                _context.ThrowIfDisposed();
+            }
+        }
+    }
+
+    private async ValueTask<bool> TakeWeakAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
+    {
+        NodeTableLocks node = _cluster.Local;
+        bool holdsOther = Shared.ModesOn(wanted) != 0;
+        NodeTableLocks.Request request = node.Enqueue(Shared, wanted);
+        try
+        {
+            if (request.IsGranted || !waits)
+                return request.IsGranted;
+            SessionWait wait = new(WaitKind.Table) { Table = wanted, IsUpgrade = holdsOther, Promote = () => Promote(node, request) };
+            await _session.Waits.RunAsync(wait, async cancellation =>
+            {
+                while (!await node.WaitAsync(request, cancellation).ConfigureAwait(false))
+                    Shared.Transaction?.CheckInTime();
+            }, cancellationToken).ConfigureAwait(false);
+            return true;
+        }
+        finally
+        {
+            node.Leave(request);
+        }
+
+        static Task Promote(NodeTableLocks node, NodeTableLocks.Request request)
+        {
+            node.Promote(request);
+            return Task.CompletedTask;
+        }
+    }
+
+    private async ValueTask<bool> TakeStrongAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
+    {
+        StrongLockWish wish = await WishAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
+        bool isHeld = false;
+        try
+        {
+            isHeld = await TellAsync(wish, cancellationToken).ConfigureAwait(false);
+            if (isHeld || !waits)
+                return isHeld;
+            SessionWait wait = new(WaitKind.Table)
+            {
+                Table = wanted,
+                IsUpgrade = wish.HeldModes != 0,
+                Promote = () => Task.FromResult(wish = wish with { IsPromoted = true }),
+            };
+            await _session.Waits.RunAsync(wait, async cancellation =>
+            {
+                while (!await TellAsync(wish with { Step = StrongLockStep.Wait }, cancellation).ConfigureAwait(false)
+                    || !await TellAsync(wish, cancellation).ConfigureAwait(false))
+                {
+                    Shared.Transaction?.CheckInTime();
+                }
+            }, cancellationToken).ConfigureAwait(false);
+            return isHeld = true;
+        }
+        finally
+        {
+            if (isHeld)
+            {
+                lock (Shared.Gate)
+                    Shared.Held.Add((wanted, 0));
+
+                // The nodes have the reservation, which is as good. They learn of the rest with the next message.
+                _told = NewMessage(wish: null);
+            }
+            else
+            {
+                Announce();
+            }
+        }
+    }
+
+    private async ValueTask<StrongLockWish> WishAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) => new(
+        wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value, Shared.ModesOn(wanted), step);
+
+    private StrongLockMessage NewMessage(StrongLockWish? wish) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
+        [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], wish);
+
+    private Task<bool> TellAsync(StrongLockWish wish, CancellationToken cancellationToken)
+    {
+        Task<bool> telling = _cluster.TellAsync(_told = NewMessage(wish));
+        if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
+            _context.Background.Track(RenewAsync());
+        return telling.WaitAsync(cancellationToken);
+    }
+
+    private void Announce()
+    {
+        Task telling = _cluster.TellAsync(_told = NewMessage(wish: null));
+        _context.Background.Track(Released = Released.IsCompleted ? telling : Task.WhenAll(Released, telling));
+    }
+
+    // A waiter renews its locks by its own requests, but not while a node that does not answer holds them up.
+    private async Task RenewAsync()
+    {
+        do
+        {
+            while (_told is { Held.Length: > 0 } or { Wish: not null } && !_context.Stopping.IsCancellationRequested)
+            {
+                await Task.Delay(NodeTableLocks.Poll, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (_told is ({ Held.Length: > 0 } or { Wish: not null }) and var told && Shared.Transaction?.IsOverdue != true)
+                    _context.Background.Track(_cluster.TellAsync(told));
+            }
+
+            Volatile.Write(ref _isRenewing, 0);
+        }
+        while (_told is { Held.Length: > 0 } or { Wish: not null } && !_context.Stopping.IsCancellationRequested
+            && Interlocked.Exchange(ref _isRenewing, 1) == 0);
+    }
+
+    /// <summary>Releases the locks that were taken after the mark, except those that <paramref name="isKept"/> names.</summary>
+    public void ReleaseSince(int mark, Predicate<TableLock>? isKept = null)
+    {
+        bool hadStrong = false;
+        for (int at = Shared.Held.Count - 1; at >= mark; at--)
+        {
+            TableLock held = Shared.Held[at].Lock;
+            if (isKept?.Invoke(held) == true)
+                continue;
+            lock (Shared.Gate)
+                Shared.Held.RemoveAt(at);
+            hadStrong |= !held.Mode.IsWeak();
+            _cluster.Local.NoteReleased(held);
+        }
+
+        if (hadStrong)
+            Announce();
+    }
+
+    /// <summary>Exchanges a strong lock for SHARE UPDATE EXCLUSIVE, which lets writers in and keeps DDL out.</summary>
+    public void LetWritersIn(TableLock held)
+    {
+        int at = Shared.Held.FindIndex(each => each.Lock == held);
+        lock (Shared.Gate)
+            Shared.Held[at] = (held with { Mode = TableLockMode.ShareUpdateExclusive }, 0);
+        Announce();
+    }
+
+    public void Dispose()
+    {
+        ReleaseSince(mark: 0);
+        _cluster.Local.Remove(Shared);
+    }
+}

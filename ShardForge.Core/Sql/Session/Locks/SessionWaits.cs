@@ -1,0 +1,147 @@
+using ShardForge.Common;
+using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
+
+namespace ShardForge.Sql.Session.Locks;
+
+/// <summary>What a session waits for. The numbers are on the wire.</summary>
+internal enum WaitKind
+{
+    Row = 0,
+    Table = 1,
+    Advisory = 2,
+}
+
+/// <summary>One wait of a session for a lock.</summary>
+internal sealed class SessionWait(WaitKind kind)
+{
+    /// <summary>The table lock that is wanted, or the table of the row.</summary>
+    public TableLock Table { get; init; }
+
+    public byte[]? RowKey { get; init; }
+
+    /// <summary>The session holds another mode on the same table.</summary>
+    public bool IsUpgrade { get; init; }
+
+    /// <summary>Moves the request to the head of its queue.</summary>
+    public Func<Task>? Promote { get; init; }
+
+    /// <summary>In microseconds since 2000-01-01 UTC, as is <see cref="CheckAt"/>.</summary>
+    public long Since { get; set; }
+
+    public long CheckAt { get; set; }
+
+    public bool HasPassedCheck
+    {
+        get => Volatile.Read(ref field);
+        set => Volatile.Write(ref field, value);
+    }
+
+    public WaitReport Report() => new(kind, Table, Since, CheckAt, HasPassedCheck);
+}
+
+/// <summary>Runs every wait of a session for a lock: it shows the wait, applies <c>lock_timeout</c>, and looks for deadlocks (R64).</summary>
+internal sealed class SessionWaits(SqlSession session)
+{
+    private static readonly TimeSpan s_recheckMin = TimeSpan.FromMilliseconds(20), s_recheckMax = TimeSpan.FromSeconds(1);
+
+    private long _lastSince;
+
+    /// <summary>Runs <paramref name="wait"/>, which ends when the lock is held or its token is cancelled.</summary>
+    /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01 for the one member of a cycle that has to fail.</exception>
+    public async ValueTask RunAsync(SessionWait what, Func<CancellationToken, Task> wait, CancellationToken cancellationToken)
+    {
+        SettingsView settings = session.Settings.View;
+        TimeProvider clock = session.Engine.Client.Context.TimeProvider;
+        what.Since = _lastSince = Math.Max(_lastSince + 1, SqlSession.ToMicroseconds(clock.GetUtcNow()));
+        what.CheckAt = what.Since + (long)settings.DeadlockTimeout.TotalMicroseconds;
+        LockingSession shared = session.TableLocks.Shared;
+        using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        using Deadline deadline = settings.LockTimeout > TimeSpan.Zero
+            ? new Deadline(settings.LockTimeout, clock, stop.Token) : Deadline.WithoutLimit(stop.Token, CancellationToken.None);
+        shared.Wait = what;
+        Task waiting = wait(deadline.Token);
+        string? deadlock = null;
+        try
+        {
+            deadlock = await WatchAsync(what, waiting, settings.DeadlockTimeout, deadline.Token).ConfigureAwait(false);
+        }
+        finally
+        {
+            if (!waiting.IsCompleted)
+                await stop.CancelAsync().ConfigureAwait(false);
+            await waiting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            shared.Wait = null;
+        }
+
+        try
+        {
+            await waiting.ConfigureAwait(false);
+        }
+        catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
+        {
+            throw deadlock is not null
+                ? new SqlException(RuntimeState.Deadlock, "deadlock detected", innerException: error) { Detail = deadlock }
+                : new SqlException(RuntimeState.LockNotAvailable, "canceling statement due to lock timeout", innerException: error);
+        }
+    }
+
+    /// <returns>The description of a cycle that this session has to end, or null when the wait is over.</returns>
+    private async Task<string?> WatchAsync(SessionWait what, Task waiting, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        // Two holders of a table that wait for each other can never go on, so PostgreSQL does not wait for the timeout there.
+        if (what.IsUpgrade && await CheckAsync(what, waiting, isEarly: true, cancellationToken).ConfigureAwait(false) is { } pair)
+            return pair;
+
+        // Later checks find cycles that closed without a new wait, as when a row goes to the next in its queue.
+        for (TimeSpan pause = timeout; ; pause = TimeSpan.FromTicks(Math.Clamp(2 * pause.Ticks, s_recheckMin.Ticks, s_recheckMax.Ticks)))
+        {
+            await waiting.WaitAsync(pause, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (waiting.IsCompleted)
+                return null;
+            if (await CheckAsync(what, waiting, isEarly: false, cancellationToken).ConfigureAwait(false) is { } cycle)
+                return cycle;
+        }
+    }
+
+    private async Task<string?> CheckAsync(SessionWait what, Task waiting, bool isEarly, CancellationToken cancellationToken)
+    {
+        int self = session.ProcessId;
+        if (await CollectAsync(waiting, cancellationToken).ConfigureAwait(false) is not { } graph)
+            return null;
+        if ((isEarly ? graph.FindUpgradeCycle(self) : graph.FindCycleToEnd(self)) is { } cycle)
+        {
+            // The nodes did not answer at one moment. The cycle is real if its members are still in the same waits afterwards.
+            WaitForGraph? again = await CollectAsync(waiting, cancellationToken).ConfigureAwait(false);
+            return again?.Confirms(cycle, graph) == true ? graph.Describe(cycle) : null;
+        }
+
+        if (isEarly)
+            return null;
+        if (what.Promote is { } promote && graph.IsCycleOfQueueOrder(self))
+            await promote().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        else if (!graph.IsInCycle(self))
+            what.HasPassedCheck = true;
+        return null;
+    }
+
+    /// <returns>Null if the wait has ended first, or the cluster did not answer.</returns>
+    private async Task<WaitForGraph?> CollectAsync(Task waiting, CancellationToken cancellationToken)
+    {
+        Task<WaitForGraph?> collecting = TryCollectAsync(session.Engine.Locks, cancellationToken);
+        await Task.WhenAny(waiting, collecting).ConfigureAwait(false);
+        return waiting.IsCompleted ? null : await collecting.ConfigureAwait(false);
+
+        static async Task<WaitForGraph?> TryCollectAsync(ClusterLocks locks, CancellationToken cancellationToken)
+        {
+            try
+            {
+                return await locks.CollectAsync(cancellationToken).ConfigureAwait(false);
+            }
+            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+            {
+                return null;
+            }
+        }
+    }
+}

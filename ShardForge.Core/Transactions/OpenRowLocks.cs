@@ -1,0 +1,63 @@
+using System.Buffers;
+using System.Collections.Concurrent;
+using ShardForge.Replication;
+using ShardForge.Replication.RowLocks;
+
+namespace ShardForge.Transactions;
+
+/// <summary>The transactions of this node that have asked for row locks. Safe for concurrent use.</summary>
+internal sealed class OpenRowLocks
+{
+    private readonly ConcurrentDictionary<OperationId, TransactionRowLocks> _open = new();
+    private long _recoveries, _requestCount;
+
+    /// <summary>Rises each time a leader asks for the locks. A grant that was under way then is not in the answer (R60).</summary>
+    public long Recoveries => Volatile.Read(ref _recoveries);
+
+    /// <summary>The requests that this node has sent to leaders, its own among them.</summary>
+    public long RequestCount => Volatile.Read(ref _requestCount);
+
+    public void CountRequest() => Interlocked.Increment(ref _requestCount);
+
+    public void Add(OperationId id, TransactionRowLocks locks) => _open[id] = locks;
+
+    public void Remove(OperationId id) => _open.TryRemove(id, out _);
+
+    public void SendHeartbeats(TimeSpan young)
+    {
+        foreach ((_, TransactionRowLocks locks) in _open)
+            locks.SendHeartbeats(young);
+    }
+
+    public List<ReportedRowLock> Report(SlotRange slots)
+    {
+        Interlocked.Increment(ref _recoveries);
+        List<ReportedRowLock> found = [];
+        foreach ((_, TransactionRowLocks locks) in _open)
+            locks.Report(slots, found);
+        return found;
+    }
+
+    /// <remarks>Each lock is <c>| transaction 16 | key | level 1 | waiting since 8 |</c>.</remarks>
+    public static byte[] Encode(List<ReportedRowLock> locks)
+    {
+        ArrayBufferWriter<byte> bytes = new();
+        ShardWriter writer = new(bytes);
+        foreach (ReportedRowLock each in locks)
+        {
+            writer.Id(each.Transaction);
+            writer.Bytes(each.Key);
+            writer.Byte(each.Level.Encoded);
+            writer.UInt64(each.WaitingSince.Value);
+        }
+
+        return bytes.WrittenSpan.ToArray();
+    }
+
+    public static void Decode(ReadOnlySpan<byte> bytes, List<ReportedRowLock> target)
+    {
+        ShardReader reader = new(bytes);
+        while (!reader.IsAtEnd)
+            target.Add(new ReportedRowLock(reader.Id(), reader.Bytes(), RowLockLevel.Decode(reader.Byte()), reader.Timestamp()));
+    }
+}

@@ -1,0 +1,248 @@
+using System.Runtime.InteropServices;
+using ShardForge.Replication;
+using ShardForge.Replication.RowLocks;
+
+namespace ShardForge.Transactions;
+
+/// <summary>What a transaction has on one key: its lock, and the moment from which the commit validates the key (R62).</summary>
+/// <remarks>A key that is written is always validated from <paramref name="Moment"/>. One that is only locked or read is validated if
+/// <paramref name="IsValidatedUnwritten"/> is set.</remarks>
+[StructLayout(LayoutKind.Auto)]
+internal readonly record struct KeyClaim(RowLockLevel Level, Timestamp Moment, bool IsValidatedUnwritten);
+
+/// <summary>The row locks of one SQL transaction as its own node knows them, with the moments at which its keys were read.</summary>
+/// <remarks>This is the record from which a new leader rebuilds its lock table (R60), and which a savepoint takes back.
+/// <see cref="RowLockCalls"/> sends the requests. The transaction's thread changes the record, and other threads read it under the
+/// gate.</remarks>
+internal sealed class TransactionRowLocks
+{
+    // What a lock counts against Limits.TransactionBytesMax, besides its key.
+    private const int OverheadBytes = 8;
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<byte[], KeyClaim> _claims = new(KeyComparer.Instance);
+    private readonly TransactionContext _context;
+    private readonly ClientTransaction _transaction;
+    private readonly RowLockCalls _calls;
+    private List<(byte[] Key, KeyClaim Before)>? _undo;
+    private (RowLockWish Wish, Timestamp Since)? _waiting;
+    private long _lockedBytes;
+
+    public TransactionRowLocks(TransactionContext context, ClientTransaction transaction, TransactionLocks pessimistic)
+    {
+        (_context, _transaction) = (context, transaction);
+        _calls = new RowLockCalls(context, transaction, this, pessimistic);
+    }
+
+    /// <summary>The latest moment of any key. Keys that are derived from a locked row are validated from it.</summary>
+    public Timestamp Newest { get; private set; }
+
+    /// <summary>The number of locks in the shard that answered last, which tells how many rows SKIP LOCKED may have to pass.</summary>
+    public int LocksSeen => _calls.LocksSeen;
+
+    public bool IsEmpty => _lockedBytes == 0;
+
+    /// <summary>The transaction has read at this moment, so what it derives is not validated from an earlier one.</summary>
+    public void NoteRead(Timestamp moment) => Newest = Timestamp.Later(Newest, moment);
+
+    public KeyClaim Find(byte[] key) => _claims.GetValueOrDefault(key);
+
+    /// <summary>Notes the moment at which a key was read without a lock. The first moment of a key counts.</summary>
+    public void ValidateFrom(byte[] key, Timestamp moment, bool evenUnwritten)
+    {
+        KeyClaim before = Find(key);
+        if (!before.Moment.IsZero && (before.IsValidatedUnwritten || !evenUnwritten))
+            return;
+        lock (_gate)
+            SetLocked(key, before, new KeyClaim(before.Level, before.Moment.IsZero ? moment : before.Moment, evenUnwritten));
+    }
+
+    /// <summary>The keys that the commit validates although it does not write them.</summary>
+    public IEnumerable<(byte[] Key, Timestamp Moment)> Unwritten => _claims
+        .Where(each => each.Value.IsValidatedUnwritten && !_transaction.Writes.Contains(each.Key))
+        .Select(static each => (each.Key, each.Value.Moment));
+
+    // ---- taking locks
+
+    /// <summary>Locks and reads the keys that are free, with one request for each shard. It never waits for another transaction.</summary>
+    /// <param name="wishes">The keys. Their <see cref="RowLockWish.Held"/> is filled in here.</param>
+    /// <param name="snapshot">See <see cref="RowLockRequest.Snapshot"/>.</param>
+    /// <param name="knowsValues">See <see cref="RowLockRequest.KnowsValues"/>.</param>
+    /// <param name="cancellationToken">Ends the call. The locks that it has taken are released then.</param>
+    public ValueTask<RowLockResult[]> TryLockAsync(
+        RowLockWish[] wishes, Timestamp snapshot, bool knowsValues, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Try, wishes, snapshot, knowsValues, TimeSpan.Zero, cancellationToken);
+
+    /// <summary>Tells which keys other transactions have locked, and locks none.</summary>
+    public ValueTask<RowLockResult[]> PeekAsync(RowLockWish[] wishes, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Peek, wishes, Timestamp.Max, knowsValues: true, TimeSpan.Zero, cancellationToken);
+
+    /// <summary>Waits in the queue of a key for at most <paramref name="patience"/>. The position is kept for the next call.</summary>
+    public async ValueTask<RowLockResult> WaitAsync(
+        RowLockWish wish, Timestamp snapshot, bool knowsValue, TimeSpan patience, CancellationToken cancellationToken)
+    {
+        RowLockResult result =
+            (await LockAsync(RowLockStep.Wait, [wish], snapshot, knowsValue, patience, cancellationToken).ConfigureAwait(false))[0];
+        if (result.IsBlocked || _waiting is not null)
+        {
+            lock (_gate)
+                _waiting = result.IsBlocked ? _waiting ?? (wish, _context.Timestamps.LastKnown) : null;
+        }
+
+        return result;
+    }
+
+    /// <summary>The transactions that this one waits for at a key, as the key's leader knows them now.</summary>
+    public ValueTask<OperationId[]> FindBlockersAsync(byte[] key) => _calls.InspectAsync(key);
+
+    private async ValueTask<RowLockResult[]> LockAsync(RowLockStep step, RowLockWish[] wishes, Timestamp snapshot, bool knowsValues,
+        TimeSpan patience, CancellationToken cancellationToken)
+    {
+        _transaction.CheckWritable();
+        long bytes = _lockedBytes;
+        for (int i = 0; i < wishes.Length; i++)
+        {
+            _context.CheckAnyKey(wishes[i].Key);
+            wishes[i] = wishes[i] with { Held = Find(wishes[i].Key).Level };
+            bytes += wishes[i].Held.IsNone ? wishes[i].Key.Length + OverheadBytes : 0;
+        }
+
+        if (bytes > _context.Limits.TransactionBytesMax && step != RowLockStep.Peek)
+            throw new LimitExceededException(nameof(Limits.TransactionBytesMax), _context.Limits.TransactionBytesMax, bytes);
+        RowLockRequest request = new()
+        {
+            Step = step,
+            Transaction = _transaction.Id,
+            Wishes = wishes,
+            Start = _transaction.Start,
+            Snapshot = snapshot,
+            KnowsValues = knowsValues,
+            WaitMilliseconds = (int)patience.TotalMilliseconds,
+        };
+        try
+        {
+            // R60: a new leader that has asked for the locks meanwhile has not heard of these, so they are asked for again.
+            while (true)
+            {
+                long recoveries = _context.RowLocks.Recoveries;
+                RowLockResult[] results = await _calls.LockAsync(request, cancellationToken).ConfigureAwait(false);
+                if (step == RowLockStep.Peek || TryRecord(wishes, results, recoveries))
+                    return results;
+            }
+        }
+        catch
+        {
+            lock (_gate)
+                _waiting = null;
+            _calls.Lower(wishes, mayBeOvertaken: true);
+            throw;
+        }
+    }
+
+    private bool TryRecord(RowLockWish[] wishes, RowLockResult[] results, long recoveries)
+    {
+        lock (_gate)
+        {
+            if (_context.RowLocks.Recoveries != recoveries)
+                return false;
+            for (int i = 0; i < wishes.Length; i++)
+            {
+                (byte[] key, RowLockLevel level, _) = wishes[i];
+                if (results[i].IsBlocked || !wishes[i].IsKeptFor(results[i].IsPresent))
+                    continue;
+
+                // KEY SHARE lets others update the row, so it says nothing about the row's versions.
+                KeyClaim before = Find(key);
+                bool fixesValue = level.Mode > RowLockMode.KeyShare;
+                Timestamp moment = before.Moment.IsZero && (fixesValue || level.Writes)
+                    ? Timestamp.Later(results[i].Written, _transaction.Start) : before.Moment;
+                SetLocked(key, before, new KeyClaim(before.Level.With(level), moment, before.IsValidatedUnwritten || fixesValue));
+            }
+
+            return true;
+        }
+    }
+
+    private void SetLocked(byte[] key, KeyClaim before, KeyClaim claim, bool isUndone = true)
+    {
+        if (isUndone)
+            _undo?.Add((key, before));
+        if (claim == default)
+            _claims.Remove(key);
+        else
+            _claims[key] = claim;
+        Newest = Timestamp.Later(Newest, claim.Moment);
+        if (before.Level.IsNone != claim.Level.IsNone)
+            _lockedBytes += (before.Level.IsNone ? 1 : -1) * (key.Length + OverheadBytes);
+    }
+
+    // ---- giving locks back
+
+    /// <summary>Completes when the leaders have heard of every release so far, or could not be reached.</summary>
+    public Task Released => _calls.Released;
+
+    /// <summary>Puts keys back to what <see cref="Find"/> gave for them earlier, or to something weaker than they are now.</summary>
+    public void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims) => Restore(claims, isUndone: true);
+
+    private void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims, bool isUndone)
+    {
+        Dictionary<byte[], RowLockWish>? lowered = null;
+        lock (_gate)
+        {
+            foreach ((byte[] key, KeyClaim claim) in claims)
+            {
+                KeyClaim before = Find(key);
+                SetLocked(key, before, claim, isUndone);
+                if (before.Level != claim.Level)
+                    (lowered ??= new(KeyComparer.Instance))[key] = new RowLockWish(key, default, RowLockKeep.Never) { Held = claim.Level };
+            }
+        }
+
+        if (lowered is not null)
+            _calls.Lower([.. lowered.Values], mayBeOvertaken: false);
+    }
+
+    /// <summary>Leaves the queue in which <see cref="WaitAsync"/> has left the transaction.</summary>
+    public void StopWaiting()
+    {
+        if (_waiting is not var (wish, _))
+            return;
+        lock (_gate)
+            _waiting = null;
+        _calls.Lower([wish with { Held = Find(wish.Key).Level }], mayBeOvertaken: true);
+    }
+
+    /// <summary>The position to which <see cref="RollbackTo"/> goes back.</summary>
+    public int Mark() => (_undo ??= []).Count;
+
+    public void RollbackTo(int mark)
+    {
+        if (_undo is null || _undo.Count <= mark)
+            return;
+        Restore(_undo.Skip(mark).Reverse(), isUndone: false);
+        _undo.RemoveRange(mark, _undo.Count - mark);
+    }
+
+    /// <summary>Releases everything. <paramref name="committedIn"/> is a shard that has done so with the commit.</summary>
+    public void End(ShardId? committedIn = null) => _calls.End(committedIn);
+
+    // ---- for other threads
+
+    /// <summary>The locks within some slots, for a leader that rebuilds its table.</summary>
+    public void Report(SlotRange slots, List<ReportedRowLock> target)
+    {
+        lock (_gate)
+        {
+            foreach ((byte[] key, KeyClaim claim) in _claims)
+            {
+                if (!claim.Level.IsNone && slots.Contains(NamespaceKey.SlotOf(key)))
+                    target.Add(new ReportedRowLock(_transaction.Id, key, claim.Level, WaitingSince: default));
+            }
+
+            if (_waiting is var (wish, since) && slots.Contains(NamespaceKey.SlotOf(wish.Key)))
+                target.Add(new ReportedRowLock(_transaction.Id, wish.Key, wish.Level, since));
+        }
+    }
+
+    public void SendHeartbeats(TimeSpan young) => _calls.SendHeartbeats(young);
+}
