@@ -26,7 +26,7 @@ internal enum PeerService : ushort
     /// <summary>What a node says of itself to one that is asked for an overview.</summary>
     Admin = 7,
 
-    /// <summary>A schema change asks about the writers of tables, and holds them back.</summary>
+    /// <summary>Table locks as nodes of feature level 3 know them: DDL asks about the writers of tables, and holds them back.</summary>
     TableGates = 8,
 
     /// <summary>The clients of a node's SQL listener: who they are, and signals for them.</summary>

@@ -7,7 +7,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Gives the catalog as of a statement's snapshot (R43), from memory where its version is known. One for a node; safe for
+/// <summary>Gives the catalog as of a statement's moment (R44), from memory where its version is known. One for a node; safe for
 /// concurrent use.</summary>
 internal sealed class CatalogReader
 {

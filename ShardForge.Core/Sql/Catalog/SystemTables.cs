@@ -21,9 +21,10 @@ namespace ShardForge.Sql.Catalog;
 /// 25 to 28        sessions          see AdvisoryRows, LeaseRows
 /// 30 to 34        roles and rights  see SecurityTables
 /// 40 to 44        types, routines   see ObjectTables
+/// 50 row traces   (key of a row)    see RowTrace
 /// </code>
-/// All of them are in one slot, so a change of the catalog alone is one entry of one shard, and a node reads everything by one scan of
-/// tables 1 to 9.</remarks>
+/// All but epochs and row traces are in one slot, so a change of the catalog alone is one entry of one shard, and a node reads everything
+/// by one scan of tables 1 to 9.</remarks>
 internal static class SystemTables
 {
     /// <summary>Tables and sequences of users begin here.</summary>

@@ -4,14 +4,14 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Keeps out writers that do not know of a new index or rule of a table yet.</summary>
+/// <summary>Refuses the commits of writers that have missed a table lock, and so may not know the table's definition (R47).</summary>
 /// <remarks><code>
-/// the commit of CREATE INDEX:       check that no row is new, write the definition and the epoch of all 256 parts
-/// every writer of the table:        read the epoch of its rows' parts; it must be that of its own definition, and be so until the commit
+/// a commit that kept writers out:   validate that no row is new, and write the epoch keys of all 256 parts
+/// every writer of the table:        validate that an epoch key in each of its shards was not written since it planned
 /// </code>
-/// So a row that was planned without the index is committed before the index, which has then read it, or not at all. A part is 256 slots:
-/// its epoch is in the shard of its rows, and a
-/// writer of one shard still needs one entry. Rows of epochs: <c>21 | 1 | table | part | first slot of the part</c>.</remarks>
+/// So a row that was planned without an index is committed before the index, which has then read it, or not at all. A part is 256 slots,
+/// so a writer of one shard still needs one entry. The keys are tombstones, unless nodes below feature level 4 compare their values with
+/// <see cref="Table.Epoch"/>. They are <c>21 | 1 | table | part | first slot of the part</c>.</remarks>
 internal static class TableEpoch
 {
     public const int PartCount = 256;

@@ -90,7 +90,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
             ResultRows.ReadAsync(query, session.CreateRun(query, script, store, plan.Evaluation, cancellationToken));
         if (query.Writes)
         {
-            // A statement that locks rows may have to begin again, so it ends before the client gets a row.
+            // A statement that locks or changes rows may be retried, so it ends before the client gets a row.
             session.Transaction.RequireWritable(query.Tag, plan.Catalog, query.Targets);
             batches = (await batches.ToListAsync(cancellationToken).ConfigureAwait(false)).ToAsyncEnumerable();
         }

@@ -251,7 +251,7 @@ internal sealed record SettingsView(
 {
     public SessionIdentity Identity { get; init; } = SessionIdentity.Administrator;
 
-    /// <summary>How long a statement waits for a locked row; zero: as long as it takes.</summary>
+    /// <summary>How long a statement waits for a row, table or advisory lock. Zero means no limit.</summary>
     public TimeSpan LockTimeout { get; private init; }
 
     private Tuple<Catalog.CatalogImage, string[]>? _path;

@@ -6,9 +6,8 @@ using ShardForge.Transactions;
 namespace ShardForge.Sql.Session.SchemaChanges;
 
 /// <summary>Numbers for key ranges that are written outside of a transaction. One for a node; safe for concurrent use.</summary>
-/// <remarks>The ids of the catalog will not do: two transactions draw the same one, and a rollback gives it back. These are drawn by a
-/// transaction of their own, and are never given twice (R43). They are apart from those of the catalog: negative for tables, and above
-/// every id that CREATE TABLE gives for indexes.</remarks>
+/// <remarks>They are drawn by a transaction of their own, so they are never given twice, even after a rollback (R43). They are apart from
+/// the ids of objects: negative for tables, and above every id that CREATE TABLE gives for indexes.</remarks>
 internal sealed class StorageIds(StoreClient client)
 {
     private const int BlockIds = 16;
