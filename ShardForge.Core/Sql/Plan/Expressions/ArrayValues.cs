@@ -102,6 +102,8 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     public SqlFunction Comparison => Resolved.Function;
 
+    public override bool IsConstant => Comparison.Volatility == Volatility.Immutable && base.IsConstant;
+
     private ResolvedFunction Resolved { get; } = comparison;
 
     public ArrayComparisonValue With(BoundExpression value, BoundExpression elements) => new(value, elements, Resolved, _isAll);

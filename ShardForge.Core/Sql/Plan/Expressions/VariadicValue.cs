@@ -11,6 +11,8 @@ internal sealed class VariadicValue(ResolvedFunction resolved, BoundExpression[]
 
     public SqlFunction Function => _function;
 
+    public override bool IsConstant => _function.Volatility == Volatility.Immutable && base.IsConstant;
+
     protected override IReadOnlyList<BoundExpression> Children => arguments;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
