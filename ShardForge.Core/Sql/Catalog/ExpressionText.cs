@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Text;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
@@ -86,7 +87,8 @@ internal static class ExpressionText
                 ? SqlTypes.Interval.Array : SqlTypes.Interval, TypeModifier.Encode(SqlTypes.Interval, type));
         string name = type.Name.Schema is { } schema
             ? $"{Identifiers.Quote(schema)}.{Identifiers.Quote(type.Name.Name)}" : Identifiers.Quote(type.Name.Name);
-        string modifiers = type.Modifiers.Count == 0 ? "" : $"({string.Join(',', type.Modifiers)})";
+        string modifiers = type.Modifiers.Count == 0 ? ""
+            : $"({string.Join(',', type.Modifiers.Select(static each => each.ToString(CultureInfo.InvariantCulture)))})";
         return name + modifiers + string.Concat(Enumerable.Repeat("[]", type.ArrayDimensions));
     }
 

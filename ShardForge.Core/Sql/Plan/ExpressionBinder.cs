@@ -1,3 +1,4 @@
+using System.Globalization;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
@@ -146,7 +147,7 @@ internal sealed class ExpressionBinder
 
     private static ConstantValue BindNumber(NumberLiteral literal)
     {
-        if (long.TryParse(literal.Text, System.Globalization.NumberStyles.AllowLeadingSign, null, out long value))
+        if (long.TryParse(literal.Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long value))
             return new ConstantValue(value is >= int.MinValue and <= int.MaxValue ? SqlTypes.Int4 : SqlTypes.Int8, SqlValue.From(value));
         return new ConstantValue(SqlTypes.Numeric, SqlTypes.Numeric.Format.Parse(literal.Text, EvaluationContext.Default));
     }

@@ -198,7 +198,7 @@ internal static class OutputNames
     {
         if (item is NumberLiteral number)
         {
-            if (!int.TryParse(number.Text, out int place))
+            if (!int.TryParse(number.Text, System.Globalization.CultureInfo.InvariantCulture, out int place))
                 throw new SqlException(SqlState.SyntaxError, $"non-integer constant in {clause}", item.Position);
             return place >= 1 && place <= columns.Count
                 ? columns[place - 1].Value

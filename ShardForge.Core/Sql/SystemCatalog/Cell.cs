@@ -1,3 +1,4 @@
+using System.Globalization;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
@@ -15,6 +16,8 @@ internal static class Cell
 
     /// <summary>yes_or_no of the standard.</summary>
     public static SqlValue Word(bool value) => SqlValue.From(value ? "YES" : "NO");
+
+    public static SqlValue Digits(long? value) => Text(value?.ToString(CultureInfo.InvariantCulture));
 
     public static SqlValue Letter(char value) => SqlValue.From(value.ToString());
 

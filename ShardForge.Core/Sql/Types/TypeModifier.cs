@@ -158,7 +158,11 @@ internal static class TypeModifier
         if (type.Category == TypeCategory.BitString)
             return $"{type.DisplayName.Trim('"')}({modifier})";
         if (type == SqlTypes.Numeric)
-            return $"numeric({((modifier - Header) >> 16) & 0xFFFF},{((((modifier - Header) & 0x7FF) ^ 0x400) - 0x400)})";
+        {
+            return string.Create(System.Globalization.CultureInfo.InvariantCulture,
+                $"numeric({((modifier - Header) >> 16) & 0xFFFF},{(((modifier - Header) & 0x7FF) ^ 0x400) - 0x400})");
+        }
+
         if (type == SqlTypes.Interval)
             return "interval" + IntervalMath.FormatModifier((IntervalFields)(modifier >> 16), modifier & FullPrecision);
         int space = type.DisplayName.IndexOf(' ', StringComparison.Ordinal);

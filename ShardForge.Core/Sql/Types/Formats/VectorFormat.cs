@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Globalization;
 
 namespace ShardForge.Sql.Types.Formats;
 
@@ -16,7 +17,7 @@ internal sealed class VectorFormat(string typeName, SqlType element) : TypeForma
     public override SqlValue Parse(string text, EvaluationContext context)
     {
         string[] words = text.Split((char[])[' ', '\t', '\n', '\r'], StringSplitOptions.RemoveEmptyEntries);
-        return Array.TrueForAll(words, static word => long.TryParse(word, out _))
+        return Array.TrueForAll(words, static word => long.TryParse(word, CultureInfo.InvariantCulture, out _))
             ? SqlValue.From(Create(_element, [.. words.Select(word => _element.Format.Parse(word, context))]))
             : throw InvalidText(_typeName, text);
     }

@@ -135,7 +135,7 @@ internal static class IntervalText
         void Append(long count, char unit)
         {
             if (count != 0)
-                text.Append(count).Append(unit);
+                text.Append(CultureInfo.InvariantCulture, $"{count}{unit}");
         }
     }
 }
