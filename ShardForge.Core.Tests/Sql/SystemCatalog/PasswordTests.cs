@@ -27,7 +27,8 @@ public sealed class PasswordTests
     public void A_password_is_prepared_as_libpq_prepares_it(string typed, string sent)
     {
         PasswordVerifier verifier = PasswordVerifier.Create(typed);
-        byte[] salted = Rfc2898DeriveBytes.Pbkdf2(sent, verifier.Salt, verifier.Iterations, HashAlgorithmName.SHA256, SHA256.HashSizeInBytes);
+        byte[] salted =
+            Rfc2898DeriveBytes.Pbkdf2(sent, verifier.Salt, verifier.Iterations, HashAlgorithmName.SHA256, SHA256.HashSizeInBytes);
         Assert.That(verifier.ServerKey, Is.EqualTo(HMACSHA256.HashData(salted, "Server Key"u8)));
     }
 

@@ -60,7 +60,8 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         if (needsAlias && (references.Any(static each => each.Qualifiers > 1)
             || Relations.Any(other => other.Id != used.Id && (other.Source.Alias?.Name ?? other.Name) == used.Name)))
         {
-            alias = Enumerable.Range(0, int.MaxValue).Select(number => number == 0 ? now.Name : $"t{number}").First(each => !edits.HasName(each));
+            alias = Enumerable.Range(0, int.MaxValue).Select(number => number == 0 ? now.Name : $"t{number}")
+                .First(each => !edits.HasName(each));
         }
 
         if (edits.Find(used.Source.Name.Position) is { } name)

@@ -169,7 +169,11 @@ internal sealed class ObjectRunner(DefinitionContext context)
         RequireFree(moved);
         new StoredTexts(context).Follow(new NewName(moved.Oid, moved.Schema, moved.Name));
         if (moved is Routine { BodyKind: not RoutineBodyKind.Text } routine)
-            moved = routine with { Body = new StoredTexts(context).Bind(context.Catalog.Defined.Routines[routine.Oid]).WithOwnName(routine.Name) };
+        {
+            BoundText body = new StoredTexts(context).Bind(context.Catalog.Defined.Routines[routine.Oid]);
+            moved = routine with { Body = body.WithOwnName(routine.Name) };
+        }
+
         context.Change.Put(moved);
         await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
     }

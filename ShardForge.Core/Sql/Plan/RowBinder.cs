@@ -78,7 +78,8 @@ internal sealed class RowBinder(PlanContext plan)
     private IEnumerable<OutputColumn>? FindViewFields(BoundExpression row)
     {
         uint oid = CatalogTypes.SourceOf(row.Type.Oid);
-        if (row.Type.Fields is null || plan.View?.Reads.Where(each => CatalogObjects.OidOf(each.Relation) == oid).ToArray() is not [_, ..] known
+        if (row.Type.Fields is null
+            || plan.View?.Reads.Where(each => CatalogObjects.OidOf(each.Relation) == oid).ToArray() is not [_, ..] known
             || !plan.Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation))
             return null;
         return known.Join(relation.Columns.Index(), static then => then.Column, static now => now.Item.Id,

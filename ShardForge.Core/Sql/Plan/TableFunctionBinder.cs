@@ -154,7 +154,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         if (plan.View?.Reads.Where(each => each.Relation == id).ToArray() is not [_, ..] known)
             return WithColumns(call, fields) with { Relation = (id, ids) };
         int[] places = Array.ConvertAll(known, each => Array.IndexOf(ids, each.Column));
-        SqlRecord shape = new([.. fields.Select(static field => field.Type.Base)], []) { Names = [.. fields.Select(static field => field.Name)] };
+        SqlType[] types = [.. fields.Select(static field => field.Type.Base)];
+        string[] names = [.. fields.Select(static field => field.Name)];
         SetCall asThen = call with { Body = (arguments, context) => call.Body(arguments, context).Select(ToOldColumns) };
         return WithColumns(asThen, [.. known.Select((each, i) => places[i] < 0
             ? new TypeField(each.Name, SqlTypes.Text, TypeModifier.None) : fields[places[i]] with { Name = each.Name })]) with
@@ -165,7 +166,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         SqlValue[] ToOldColumns(SqlValue[] row) =>
         [
             .. places.Select(place => place < 0 ? SqlValue.Null : row[place]),
-            SqlValue.From(new SqlRecord(shape.Types, row) { Names = shape.Names }),
+            SqlValue.From(new SqlRecord(types, row) { Names = names }),
         ];
     }
 

@@ -151,7 +151,8 @@ internal sealed class TypeBinder(PlanContext plan)
         }
         else if (type == SqlTypes.RegType && plan.Catalog.Types.Find((uint)value.Integer) is { IsUserDefined: true, IsArray: false } other)
         {
-            plan.Objects.Add(new UsedObject(CatalogTypes.SourceOf(other.Oid), other.Schema, other.Name, literal.Position) { LiteralType = type });
+            plan.Objects.Add(
+                new UsedObject(CatalogTypes.SourceOf(other.Oid), other.Schema, other.Name, literal.Position) { LiteralType = type });
         }
         else if (type == SqlTypes.RegProc && plan.Catalog.Defined.Routines.TryGetValue((uint)value.Integer, out Routine? routine))
         {

@@ -87,7 +87,8 @@ internal sealed class SqlType : IEquatable<SqlType>
     public bool Contains(Func<SqlType, bool> isWanted) => Contains(isWanted, []);
 
     private bool Contains(Func<SqlType, bool> isWanted, HashSet<uint> seen) => isWanted(this) || (seen.Add(Oid)
-        && ((Element ?? Parent ?? RangeElement)?.Contains(isWanted, seen) ?? Fields?.Any(each => each.Type.Contains(isWanted, seen)) ?? false));
+        && ((Element ?? Parent ?? RangeElement)?.Contains(isWanted, seen)
+            ?? Fields?.Any(each => each.Type.Contains(isWanted, seen)) ?? false));
 
     /// <summary>With its schema, unless that is in the search path.</summary>
     public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName.Replace("\"bit\"", "bit", StringComparison.Ordinal)

@@ -95,10 +95,8 @@ internal sealed class AlterRunner(DefinitionContext context)
                 table = context.Change.GetCurrent(table.Id);
 
                 // Where no column has the table's name, that name means the whole row.
-                return Replace(table, (table.FindColumn(table.Name) < 0 ? RenameInExpressions(table, table.Name, rename.NewName) : table) with
-                {
-                    Name = rename.NewName,
-                });
+                Table renamed = table.FindColumn(table.Name) < 0 ? RenameInExpressions(table, table.Name, rename.NewName) : table;
+                return Replace(table, renamed with { Name = rename.NewName });
             case SetSchema set:
                 return Move(table, set);
             case SetColumnType:

@@ -38,7 +38,8 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
                 ?? throw CannotCast(column, type, changed.Modifier, set);
             columns[ordinal] = ConvertDefault(column, changed);
             RequireNoUsers(table, column);
-            BoundExpression source = value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
+            BoundExpression source =
+                value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
             keepsRows &= source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot && IsWider(column, changed)
                 && !table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
         }
@@ -105,7 +106,7 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
         {
             Sequence sequence = context.Change.GetSequence(id);
             if (column.Identity != IdentityKind.None)
-                context.Change.Put(SequenceBuilder.WithType(sequence, changed.Type));
+                context.Change.Put(SequenceBuilder.Apply(SequenceBuilder.WithType(sequence, changed.Type), [], isNew: false));
             if (column.Identity != IdentityKind.None || WidthOf(changed.Type) > 0)
                 return changed;
             StringLiteral name = new(0, $"{Identifiers.Quote(sequence.Schema)}.{Identifiers.Quote(sequence.Name)}");
@@ -143,7 +144,8 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
         };
 
         string SpellOut(string text) => !ordinals.Any(ordinal => ExpressionColumns.Mentions(text, table.Columns[ordinal].Name)) ? text
-            : ExpressionText.Write(SqlParser.ParseExpression(StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral)));
+            : ExpressionText.Write(SqlParser.ParseExpression(
+                StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral)));
     }
 
     /// <summary>An expression means the same with either type.</summary>

@@ -72,8 +72,8 @@ internal sealed class ViewBuilder(DefinitionContext context)
             .ToLookup(static each => each.Id, static each => each.column);
         ILookup<long, string> fields = names.Fields.Where(static field => field.Row.IsUserDefined)
             .ToLookup(static field => CatalogObjects.IdOf(CatalogTypes.SourceOf(field.Row.Oid)), static field => field.Name);
-        return [.. columns.Select(static each => each.Key).Union(fields.Select(static each => each.Key)).SelectMany(ColumnsOf, (id, column) =>
-            new ViewSource(id, column.Id, column.Name,
+        return [.. columns.Select(static each => each.Key).Union(fields.Select(static each => each.Key))
+            .SelectMany(ColumnsOf, (id, column) => new ViewSource(id, column.Id, column.Name,
                 fields[id].Contains(column.Name) || columns[id].Any(each => each.Id == column.Id && each.Column.IsNeeded)))];
     }
 

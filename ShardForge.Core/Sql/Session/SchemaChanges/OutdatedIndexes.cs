@@ -71,8 +71,8 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         try
         {
             using SqlSession session = new(engine);
-            using ScriptRun script = session.Start(
-                $"REINDEX INDEX CONCURRENTLY {name}", [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, _context.Stopping);
+            using ScriptRun script = session.Start($"REINDEX INDEX CONCURRENTLY {name}",
+                [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, _context.Stopping);
             await script.NextAsync().ConfigureAwait(false);
             LogRebuilt(logger, name);
         }

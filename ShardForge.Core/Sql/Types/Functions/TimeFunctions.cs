@@ -258,8 +258,9 @@ internal static class TimeFunctions
             Move(arguments[1].TimeWithZone, ZoneOf(arguments[0].Interval), context));
     }
 
-    private static SqlValue InRange(long timestamp) => !Calendar.IsFinite(timestamp)
-        || timestamp is >= Calendar.TimestampMin and < Calendar.TimestampEnd ? SqlValue.From(timestamp) : throw Calendar.OutOfRange("timestamp");
+    private static SqlValue InRange(long timestamp) =>
+        !Calendar.IsFinite(timestamp) || timestamp is >= Calendar.TimestampMin and < Calendar.TimestampEnd
+            ? SqlValue.From(timestamp) : throw Calendar.OutOfRange("timestamp");
 
     private static SqlValue Move(TimeWithZone time, SqlTimeZone zone, EvaluationContext context)
     {

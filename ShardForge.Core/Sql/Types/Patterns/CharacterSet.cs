@@ -37,11 +37,12 @@ internal sealed class CharacterSet(bool ignoresCase)
 
     private static bool IsVisible(Rune character) => Characters.IsPrintable(character.Value) && !Characters.IsSpace(character.Value);
 
-    /// <summary>As in PostgreSQL, the pattern's characters are mapped and the text's are not: <c>s</c> takes S, but not the long ſ.</summary>
+    /// <summary>As in PostgreSQL, the pattern is mapped and the text is not: <c>s</c> takes S, but not the long ſ.</summary>
     public CharacterSet Add(int first, int last)
     {
         _ranges.Add((first, last));
-        IEnumerable<int> cased = !ignoresCase ? [] : first == last ? [first] : Characters.Cased.Where(code => code >= first && code <= last);
+        IEnumerable<int> cased = !ignoresCase ? []
+            : first == last ? [first] : Characters.Cased.Where(code => code >= first && code <= last);
         foreach (int code in cased)
             _otherCases.UnionWith([Characters.ToLower(code), Characters.ToUpper(code)]);
         return this;

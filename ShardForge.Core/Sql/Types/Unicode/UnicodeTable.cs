@@ -41,7 +41,7 @@ internal sealed class UnicodeTable
     private static int Parse(string number) => int.Parse(number, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture);
 }
 
-/// <summary>A set of code points as an inversion list: a code point is a member if an odd number of boundaries are at or below it.</summary>
+/// <summary>An inversion list: a code point is a member if an odd number of boundaries are at or below it.</summary>
 internal sealed class CodePointSet(int[] boundaries)
 {
     public bool Contains(int code) => (Array.BinarySearch(boundaries, code) is var index && index >= 0 ? index + 1 : ~index) % 2 == 1;
