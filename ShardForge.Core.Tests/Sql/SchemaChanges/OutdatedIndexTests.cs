@@ -59,7 +59,7 @@ public sealed class OutdatedIndexTests
     private static async Task<Table> ReplaceIndexesAsync(ShardForgeCluster node, Func<TableIndex, TableIndex> change)
     {
         ClientTransaction transaction = await node.Node.Client.BeginTransactionAsync(new() { Timeout = SqlCalls.Limit }, default);
-        CatalogImage catalog = await node.Node.Sql.Catalogs.ReadAsync(new SnapshotStore(transaction, default), default);
+        CatalogImage catalog = await node.Node.Sql.Catalogs.ReadAsync(new TransactionStore(transaction, node.Node.Sql.Client), default);
         Table table = catalog.Tables.Single(static each => each.Name == "t");
         foreach (StoredEntry row in CatalogRows.Of(table with { Indexes = [.. table.Indexes.Select(change)] })
             .Append(CatalogRows.OfVersion(Guid.NewGuid(), catalog.NextId)))
