@@ -39,6 +39,7 @@ public sealed partial class ShardForgeCluster
     /// <param name="cancellationToken">Ends the start.</param>
     /// <returns>Disposing it sends what is pending, and ends this node's part.</returns>
     /// <exception cref="ConfigurationException">The chain belongs to another cluster or key. Nothing was written.</exception>
+    /// <exception cref="CorruptionException">The chain has backups, and all have lost a file. Make a backup first.</exception>
     public async Task<BackupArchive> StartArchiveAsync(
         IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken = default)
     {

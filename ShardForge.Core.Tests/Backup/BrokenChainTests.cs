@@ -60,6 +60,7 @@ public sealed class BrokenChainTests
         Assert.That(await Backups.PruneAsync(store, "c", s_one), Is.EqualTo(1));
         string file = Break(store, kept.Name, Harm.LostTable);
         Assert.That((await Backups.ListAsync(store).SingleAsync()).Problem, Does.Contain(file));
+        await Assert.ThatAsync(() => ArchiveAsync(db, store, "2"), Throws.TypeOf<CorruptionException>().With.Message.Contains(file));
         await Assert.ThatAsync(
             () => Backups.PruneAsync(store, "c", s_one), Throws.TypeOf<CorruptionException>().With.Message.Contains(file));
         Assert.That(await RestoreAsync(store, at: old.Timestamp), Is.EqualTo("0"));

@@ -74,6 +74,7 @@ public sealed class ImportTests
     [TestCase("{\"key\":\"a\",\"value\":\"1\",\"value\":2}\n", "Line 1: the field 'value' comes twice")]
     [TestCase("{\"key\":\"a\",\"value\":\"\\ud800\"}\n", "Line 1: a string has half")]
     [TestCase("[{\"key\":\"a\",\"value\":\"1\"},", "LineNumber")]
+    [TestCase("key,value\na,\"1\nb,2\nc,\"3\n", "takes the lines up to 4")]
     [TestCase("key,value,value\na,1,2\n", "two columns")]
     [TestCase("PK\u0003\u0004", "Excel workbook")]
     [TestCase("", "The file is empty")]

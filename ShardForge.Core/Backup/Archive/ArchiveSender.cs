@@ -79,6 +79,10 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         // What cannot work at all is told to the caller and not to the log.
         ChainState state = await ChainState.ReadAsync(new BackupCatalog(store), options.Chain, cancellationToken).ConfigureAwait(false);
         await ChainOwnership.CheckAsync(state, cluster, options.Encryption, takesOver: false, cancellationToken).ConfigureAwait(false);
+        BackupManifest[] own = [.. state.Backups.Where(backup => backup.Cluster == cluster)];
+        if (own is [.., { } newest] && state.FaultOf(newest) is { } fault && own.All(backup => state.FaultOf(backup) is not null))
+            throw new CorruptionException(fault.Path, fault.Offset, $"{fault.Reason} No backup of the chain '{options.Chain}' restores, so "
+                + "its archive would not either. Nothing was written. Make a backup first.", fault);
         if (options.Encryption is { } encryption)
             await BackupKey.NewAsync(encryption, cancellationToken).ConfigureAwait(false);
         return new ArchiveSender(client, store, options, cluster, logger);

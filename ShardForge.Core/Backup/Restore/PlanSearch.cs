@@ -1,3 +1,4 @@
+using System.Runtime.ExceptionServices;
 using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Sealing;
 
@@ -91,7 +92,8 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
         }
         catch (ShardForgeException) when (FindCause(target) is { } cause)
         {
-            throw cause;
+            ExceptionDispatchInfo.Throw(cause);
+            throw;
         }
         catch (HistoryGoneException error) when (
             Array.FindLast(state.LostSpans, span => span.After < target!.Value.Last.Value) is { } lost)

@@ -38,6 +38,8 @@ internal sealed class CsvReader(TextReader text, char separator, bool skipsBlank
             {
                 if (end == '\r' && text.Peek() == '\n')
                     _ = text.Read();
+                if (Fault is not null && _nextLine > Line && end >= 0)
+                    Fault += $"; this row takes the lines up to {_nextLine}";
                 _nextLine++;
                 return cells;
             }
@@ -65,7 +67,7 @@ internal sealed class CsvReader(TextReader text, char separator, bool skipsBlank
             int next = text.Read();
             if (next < 0)
             {
-                Fault = "a quote is opened here and never closed";
+                Fault = "a quote is opened here and never closed, so the rest of the file is part of this row";
                 end = next;
                 return _cell.ToString();
             }

@@ -9,10 +9,10 @@ internal sealed class InputText : IDisposable
 {
     private const int BufferBytes = 64 * 1024;
 
-    private readonly FileStream _file;
+    private readonly Stream _file;
     private readonly int _markBytes;
 
-    private InputText(FileStream file, FoundEncoding found) =>
+    private InputText(Stream file, FoundEncoding found) =>
         (_file, Encoding, _markBytes, Note) = (file, found.Encoding, found.MarkBytes, found.Note);
 
     public Encoding Encoding { get; }
@@ -28,7 +28,7 @@ internal sealed class InputText : IDisposable
     public static async Task<InputText> OpenAsync(string path, Stream input, string? encoding, CancellationToken cancellationToken)
     {
         Encoding? given = encoding is null ? null : TextEncoding.Find(encoding);
-        FileStream file = path == "-" ? await SpoolAsync(input, cancellationToken) : await OpenFileAsync(path, cancellationToken);
+        Stream file = path == "-" ? await SpoolAsync(input, cancellationToken) : await OpenFileAsync(path, cancellationToken);
         try
         {
             InputText text = new(file, TextEncoding.Detect(file, given));
@@ -58,7 +58,7 @@ internal sealed class InputText : IDisposable
 
     public void Dispose() => _file.Dispose();
 
-    private static async Task<FileStream> OpenFileAsync(string path, CancellationToken cancellationToken)
+    private static async Task<Stream> OpenFileAsync(string path, CancellationToken cancellationToken)
     {
         if (path.Length == 0 || Directory.Exists(path))
             throw new IOException($"'{path}' is {(path.Length == 0 ? "no file name" : "a directory, not a file")}.");
@@ -69,13 +69,11 @@ internal sealed class InputText : IDisposable
             return await SpoolAsync(file, cancellationToken);
     }
 
-    private static async Task<FileStream> SpoolAsync(Stream pipe, CancellationToken cancellationToken)
+    private static async Task<Stream> SpoolAsync(Stream pipe, CancellationToken cancellationToken)
     {
-        // With FileShare.Delete it can be deleted while it is open, so that a command that is killed leaves no copy of the data.
-        FileStream file = new(Path.GetTempFileName(), FileMode.Open, FileAccess.ReadWrite, FileShare.Delete, BufferBytes);
+        Stream file = CreateSpool();
         try
         {
-            File.Delete(file.Name);
             await pipe.CopyToAsync(file, cancellationToken).WaitAsync(cancellationToken);
             return file;
         }
@@ -83,6 +81,23 @@ internal sealed class InputText : IDisposable
         {
             await file.DisposeAsync();
             throw;
+        }
+    }
+
+    private static Stream CreateSpool()
+    {
+        try
+        {
+            // It is deleted while it is open, so that a command that is killed leaves no copy of the data.
+            string path = Path.GetTempFileName();
+            FileStream file = new(path, FileMode.Open, FileAccess.ReadWrite, FileShare.Delete, BufferBytes);
+            File.Delete(path);
+            return file;
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // A container may have no temporary folder that can be written.
+            return new MemoryStream();
         }
     }
 

@@ -37,7 +37,7 @@ internal static partial class TextEncoding
     /// <param name="file">The file.</param>
     /// <param name="given">The encoding that the user has named, or null. A byte order mark overrides it.</param>
     /// <exception cref="InvalidDataException">It is no text, or its encoding is unclear.</exception>
-    public static FoundEncoding Detect(FileStream file, Encoding? given)
+    public static FoundEncoding Detect(Stream file, Encoding? given)
     {
         byte[] sample = Sample(file);
         if (DescribeBinary(sample) is { } binary)
@@ -116,14 +116,14 @@ internal static partial class TextEncoding
         _ => null,
     };
 
-    private static byte[] Sample(FileStream file)
+    private static byte[] Sample(Stream file)
     {
         file.Position = 0;
         byte[] sample = new byte[SampleBytes];
         return sample[..file.ReadAtLeast(sample, sample.Length, throwOnEndOfStream: false)];
     }
 
-    private static FoundEncoding DetectByLetters(FileStream file, Encoding? declared)
+    private static FoundEncoding DetectByLetters(Stream file, Encoding? declared)
     {
         int validCount = 0, invalidCount = 0, firstInvalidLine = 0, line = 0;
         bool isForeign = false, hasUtf8Line = false;
