@@ -77,12 +77,11 @@ internal readonly struct CommitChecks(TransactionStore store)
             store.Write(DroppedRows.NoteOf(prefix), prefix);
 
         // Nodes of older builds compare the stored epoch with that of their plan. Newer ones only look whether the key was written.
-        CatalogImage? forOlderNodes = store.Client.Context.Features.AreKnown(FeatureLevels.Locks) ? null
-            : await store.Session!.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        CatalogImage catalog = await store.Session!.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         foreach ((Table table, Timestamp since) in exclusive)
         {
-            Guid? epoch = forOlderNodes is null ? null
-                : forOlderNodes.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch : store.TakeRowId();
+            Guid? epoch = catalog.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch
+                : store.Client.Context.Features.AreKnown(FeatureLevels.Locks) ? null : store.TakeRowId();
             Timestamp moment = store.Tables.TakeFence(table) ?? store.CatalogAt;
             for (int part = 0; part < TableEpoch.PartCount; part++)
             {

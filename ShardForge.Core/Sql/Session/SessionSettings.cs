@@ -261,7 +261,7 @@ internal sealed record SettingsView(
     public bool IsReadOnlyByDefault { get; private init; }
 
     /// <summary>A statement alone needs a transaction as BEGIN would open it.</summary>
-    public bool HasModes => IsReadOnlyByDefault || DefaultLevel == SqlIsolationLevel.Serializable;
+    public bool HasModes => IsReadOnlyByDefault || DefaultLevel is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable;
 
     /// <summary><c>$user</c> is the schema of that name, where there is one.</summary>
     public IReadOnlyList<string> GetPath(Catalog.CatalogImage catalog) =>

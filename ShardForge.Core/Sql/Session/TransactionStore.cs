@@ -163,11 +163,12 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>Takes the table locks of a planned statement. A plain SELECT takes none.</summary>
     /// <exception cref="StatementOutdatedException">A table may have another definition than the statement was planned with.</exception>
-    public ValueTask LockTablesAsync(StatementPlan plan, CancellationToken cancellationToken)
+    public async ValueTask LockTablesAsync(StatementPlan plan, CancellationToken cancellationToken)
     {
+        if (plan.Writes)
+            await Tables!.TakeAsync(plan, cancellationToken).ConfigureAwait(false);
         if (HidesLaterStorages)
             SnapshotCatalog.NoteRead(plan);
-        return plan.Writes ? Tables!.TakeAsync(plan, cancellationToken) : default;
     }
 
     /// <summary>Decides for the plan of a client's statement whether its rows are locked.</summary>

@@ -23,7 +23,7 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
         {
             await foreach (List<SqlValue[]> rows in source.ReadAsync(run, seed).ConfigureAwait(false))
             {
-                foreach (SqlValue[] row in rows.Where(row => seen.Add(KeyOf(row))))
+                foreach (SqlValue[] row in rows.Where(row => seen.Add(KeyOf(row)) || WasPassed(row, run)))
                     yield return [row];
             }
 
@@ -31,11 +31,18 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
         }
 
         List<SqlValue[]> found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        if (found.Count > 1)
-            found.RemoveAll(row => !seen.Add(KeyOf(row)));
+        List<SqlValue[]> again = found.Count > 1 ? found.FindAll(row => !seen.Add(KeyOf(row))) : [];
+        if (again.Count > 0)
+            found = [.. found.DistinctBy(KeyOf, ByteOrder.Instance)];
         for (int first = 0; first < found.Count; first += PlanNode.BatchRowsMax)
             yield return found.Count <= PlanNode.BatchRowsMax ? found : found.GetRange(first, Math.Min(PlanNode.BatchRowsMax, found.Count - first));
+        foreach (SqlValue[] row in again.Where(row => WasPassed(row, run)))
+            yield return [row];
     }
+
+    /// <summary>A row whose newer version has failed the conditions may meet them with another row that it was joined with.</summary>
+    private bool WasPassed(SqlValue[] row, StatementRun run) => recheck is not null && run.Transaction.Rows.LocksRowsOf(target.Table)
+        && !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
 
     /// <summary>Finds the row of a lookup by the primary key, or null.</summary>
     public async ValueTask<SqlValue[]?> ReadOneAsync(StatementRun run, SqlValue[] seed)

@@ -95,7 +95,22 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
                 _known[keys[i].Wish.Key] = results[i];
         }
 
+        if (!run.Transaction.Snapshot.IsZero)
+            await RequireFreeInSnapshotAsync(keys, results).ConfigureAwait(false);
         return results;
+    }
+
+    /// <summary>A key that was given up after the snapshot still has its row there, and one key cannot show two rows.</summary>
+    private async ValueTask RequireFreeInSnapshotAsync(List<KeyToLock> keys, RowLockResult[] results)
+    {
+        Timestamp snapshot = run.Transaction.Snapshot;
+        ReadOnlyMemory<byte>[] freed = [.. keys.Where((key, i) => key.Wish.Keep != RowLockKeep.Never
+            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > snapshot).Select(static key => key.Wish.Key)];
+        if (freed.Length > 0 && Array.Exists(
+            await run.Transaction.At(snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false), static old => old is not null))
+        {
+            throw RowVersions.Conflict();
+        }
     }
 
     /// <summary>Looks among the keys that are known.</summary>

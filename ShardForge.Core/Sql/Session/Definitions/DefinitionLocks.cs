@@ -2,6 +2,7 @@ using System.IO.Hashing;
 using System.Text;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan;
@@ -32,9 +33,23 @@ internal sealed class DefinitionLocks(DefinitionContext context)
                 await TakeAsync(id, mode).ConfigureAwait(false);
         }
 
+        RefusePendingEvents(statement);
         if (statement is CreateIndex { Name: { } name } create && context.CreatePlan().FindTable(create.Table) is { } table)
             await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
         await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
+    }
+
+    private void RefusePendingEvents(Statement statement)
+    {
+        (ObjectName? name, string command) = statement switch
+        {
+            CreateIndex create => (create.Table, "CREATE INDEX"),
+            Alter { Kind: ObjectKind.Table } alter when alter.Actions.Any(static action => action is AddColumn or DropColumn or AddConstraint) =>
+                (alter.Name, "ALTER TABLE"),
+            _ => (null, ""),
+        };
+        if (name is not null && context.Store.Deferred.Count > 0 && Find(name) is { } table && context.Store.Deferred.HasEventsOf(table))
+            throw new SqlException(RuntimeState.ObjectInUse, $"cannot {command} \"{name.Name}\" because it has pending trigger events");
     }
 
     /// <summary>Whether the statement drops or changes something that any table, view or function may use without a lock of its own.

@@ -40,6 +40,9 @@ internal sealed class DeferredReferences
     public bool Concerns(long table) =>
         _events.Exists(each => each.Link.Table.Id == table || each.Link.Target.Id == table) || _keys.Exists(each => each.Table.Id == table);
 
+    /// <summary>Whether a change of one of the table's own rows waits for the check of a foreign key.</summary>
+    public bool HasEventsOf(long table) => _events.Exists(each => (each.IsOfTarget ? each.Link.Target : each.Link.Table).Id == table);
+
     public bool IsDeferred(ForeignKey key, long table) => IsDeferred(table, key.Id, key.Timing);
 
     private bool IsDeferred(KeyEvent each) => IsDeferred(each.Table.Id, each.Index.Id, each.Index.Timing);

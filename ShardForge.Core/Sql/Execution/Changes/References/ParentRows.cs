@@ -121,6 +121,8 @@ internal static class ParentRows
         HashSet<Parent> kept = [];
         foreach (((Parent parent, _), LockedRow row) in found.Zip(rows))
         {
+            if (isYounger && row.Written > run.Transaction.Snapshot)
+                throw RowVersions.Conflict();
             if (row.Value is { } value && link.Target.Storage.Read(row.Key, value) is var columns && link.ValuesOf(columns) is not null
                 && UniqueKeys.IsSame(link.EntryKeyOf(columns), parent.Key))
             {

@@ -127,6 +127,9 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         bool changesRows = byTime[false].Any(each => ActionOf(each) >= ReferentialAction.Cascade);
         if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
             return;
+
+        // The children may have got children of their own while their table was waited for.
+        catalog = run.Transaction.Catalog ?? catalog;
         foreach (ReferenceEvent each in byTime[false])
         {
             ReferentialAction action = ActionOf(each);
