@@ -15,11 +15,11 @@ public sealed class LoneInsertTests(bool keepsCommand)
 {
     private const string Table = "create table t (id int primary key, code int unique check (code >= 0))";
 
-    [TestCase("", 1, 9, "23505")]
-    [TestCase("", 9, 1, "23505")]
-    [TestCase("", 9, -1, "23514")]
-    [TestCase("", 9, null, "done")]
-    [TestCase("", null, 9, "23502")]
+    [TestCase("select", 1, 9, "23505")]
+    [TestCase("select", 9, 1, "23505")]
+    [TestCase("select", 9, -1, "23514")]
+    [TestCase("select", 9, null, "done")]
+    [TestCase("select", null, 9, "23502")]
     [TestCase("alter table t add check (id < 9)", 9, 9, "23514")]
     [TestCase("create table p (id int primary key); insert into p values (1), (2); alter table t add foreign key (id) references p", 9, 9, "23503")]
     [TestCase("drop table t", 9, 9, "42P01")]
