@@ -108,9 +108,12 @@ internal sealed class ScheduleGenerator
     private Queue<Step> MakeSession(int session)
     {
         (_session, _steps) = (session, []);
+
+        // Autocommit statements have paths of their own, which matter most where they have to wait for a guard.
+        bool prefersAutocommit = session > 0 && _workloads.Contains(WriteUnderGuard);
         while (_steps.Count < 5)
         {
-            if (OneIn(3))
+            if (OneIn(3) != prefersAutocommit)
                 AddStatements(1);
             else
                 InTransaction(() => AddStatements(_random.Next(1, 5)));
@@ -215,23 +218,24 @@ internal sealed class ScheduleGenerator
         }
     }
 
-    /// <summary>A row of one table guards changes of another. It is locked beforehand, or in the middle of the change itself.</summary>
+    /// <summary>A row of one table guards changes of another. The first session locks it beforehand, the others midway.</summary>
     private void WriteUnderGuard()
     {
-        string guard = $"from {(_hotTable == "stock" ? "account" : "stock")} where id = 1 for {Pick(s_rowModes)}";
+        string guard = $"from {(_hotTable == "stock" ? "account" : "stock")} where id = 1 for";
         string update = $"update {_hotTable} set n = n + {Amount()} where id = 1", insert = $"insert into {_hotTable} (id, code, grp, n)";
-        switch (_random.Next(6))
+        if (_session > 0)
         {
-            case < 2: Add($"{update} and exists (select {guard})"); break;
-            case 2: Add($"{insert} select 5, {NewId() * 10}, 1, {Amount()} {guard} on conflict do nothing"); break;
-            default:
-                InTransaction(() =>
-                {
-                    Add($"select n {guard}");
-                    Add(OneIn(3) ? $"{insert} values {NewRow()}" : update);
-                });
-                break;
+            guard = $"{guard} {Pick(["share", .. s_rowModes])}";
+            Add(OneIn(3) ? $"{insert} select 5, {NewId() * 10}, 1, {Amount()} {guard} on conflict do nothing"
+                : $"{update} and exists (select {guard})");
+            return;
         }
+
+        InTransaction(() =>
+        {
+            Add($"select n {guard} {Pick(["update", "update", .. s_rowModes])}");
+            Add(OneIn(3) ? $"{insert} values {NewRow()}" : update);
+        });
     }
 
     private void ChangeKey()
