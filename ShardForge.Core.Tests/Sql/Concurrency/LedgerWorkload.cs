@@ -7,7 +7,8 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <summary>Bookings in many forms of SQL, and migrations of their tables, with a record of what each client was told.</summary>
 /// <remarks>
 /// A booking has a name of its own. In one transaction it adds an amount to an account and inserts a row into <c>ledger</c>, from where a
-/// migration may move it to <c>archive</c>. So each balance equals the sum of its rows at every moment.
+/// migration may move it to <c>archive</c>. So each balance equals the sum of its rows at every moment. Invoices are numbered
+/// only at READ COMMITTED: at the other levels the holder of the advisory lock reads an older snapshot, in PostgreSQL too.
 /// </remarks>
 internal sealed class LedgerWorkload(string[] levels)
 {
@@ -27,7 +28,8 @@ internal sealed class LedgerWorkload(string[] levels)
             select pg_advisory_xact_lock(1);
             update account set n = n + added where id = target;
             insert into ledger (name, account, amount) values (label, target, added);
-            insert into invoice select coalesce(max(no), 0) + 1, label from invoice returning no';
+            insert into invoice select coalesce(max(no), 0) + 1, label from invoice
+                having current_setting(''transaction_isolation'') = ''read committed'' returning no';
         insert into account select i, null, 0 from generate_series(0, 5) i
         """;
 
