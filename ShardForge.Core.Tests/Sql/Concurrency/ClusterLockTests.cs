@@ -1,0 +1,172 @@
+using System.Collections.Concurrent;
+using System.Text.Json;
+using ShardForge.Network;
+using ShardForge.Sql;
+using ShardForge.Sql.Session.Locks;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Concurrency;
+
+/// <summary>Row, table and advisory locks between sessions on three healthy nodes. Each test has tables of its own.</summary>
+public sealed class ClusterLockTests
+{
+    private ShardForgeTestCluster _cluster = null!;
+
+    [OneTimeSetUp]
+    public async Task StartAsync() => _cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+
+    [OneTimeTearDown]
+    public async Task StopAsync() => await _cluster.DisposeAsync();
+
+    [SetUp]
+    public void PrintSeed() => TestContext.Out.WriteLine($"seed {_cluster.Seed}");
+
+    [Test]
+    public async Task Skip_locked_passes_a_thousand_locked_rows_with_one_request_for_each_shard()
+    {
+        await _cluster[0].RunAsync("create table job (id int primary key); insert into job select generate_series(1, 1100)");
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync("begin; select from job where id <= 1000 for update");
+
+        // Heartbeats are counted too, and a slow run has some, so the fastest of several counts.
+        List<long> counts = [];
+        for (int run = 0; run < 5; run++)
+        {
+            await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
+            long before = _cluster[1].Node.Client.Context.RowLocks.RequestCount;
+            Assert.That(await worker.RunAsync("select id from job order by id limit 1 for update skip locked"), Is.EqualTo("1001"));
+            counts.Add(_cluster[1].Node.Client.Context.RowLocks.RequestCount - before);
+            await worker.RunAsync("commit");
+        }
+
+        TestContext.Out.WriteLine($"requests: {string.Join(' ', counts)}");
+        Assert.That(counts.Min(), Is.InRange(1, _cluster[1].GetStatus().Shards.Count + 2),
+            "one tries the first row, one for each shard looks at the others, and one locks the free row");
+    }
+
+    [Test]
+    public async Task The_table_lock_of_a_data_change_sends_no_message()
+    {
+        await _cluster[0].RunAsync("create table quiet (id int primary key, n int)");
+        ConcurrentQueue<int?> senders = [];
+        for (int i = 1; i < _cluster.Count; i++)
+            _cluster[i].Node.Network.Register(PeerService.TableLocks, new Recorder(_cluster[i].Node.Sql.Locks, senders));
+        await using ShardForgeConnection session = await _cluster[0].OpenAsync("insert into quiet values (1, 0), (2, 0)");
+        int pid = await session.PidAsync();
+        await session.RunAsync("""
+            begin; insert into quiet values (3, 0); update quiet set n = 1; delete from quiet where id = 1; select from quiet for update;
+            insert into quiet values (2, 0) on conflict (id) do update set n = 2; lock table quiet in row exclusive mode; commit
+            """);
+        Assert.That(senders, Does.Not.Contain(pid));
+
+        await session.RunAsync("begin; lock table quiet in share mode; commit");
+        Assert.That(senders, Does.Contain(pid), "a strong lock is recorded");
+    }
+
+    [Test]
+    public async Task A_deadlock_of_a_row_lock_a_table_lock_and_an_advisory_lock_has_one_victim()
+    {
+        const string Begin = "set deadlock_timeout = '100ms'; begin";
+        await _cluster[0].RunAsync("create table a (id int primary key, n int); insert into a values (1, 0); create table b (id int)");
+        await using ShardForgeConnection row = await _cluster[0].OpenAsync($"{Begin}; update a set n = n + 1");
+        await using ShardForgeConnection table = await _cluster[1].OpenAsync($"{Begin}; lock table b; insert into b values (1)");
+        await using ShardForgeConnection advisory = await _cluster[2].OpenAsync($"{Begin}; select pg_advisory_xact_lock(7)");
+        string[] states = await Task.WhenAll(
+            row.RunAsync("insert into b values (0); commit").StateAsync(),
+            table.RunAsync("select pg_advisory_xact_lock(7); commit").StateAsync(),
+            advisory.RunAsync("update a set n = n + 10; commit").StateAsync());
+
+        Assert.That(string.Join(' ', states.Order(StringComparer.Ordinal)), Is.EqualTo("40P01 done done"));
+        string left = Array.IndexOf(states, "40P01") switch { 0 => "10 1", 1 => "11 0", _ => "1 0 1" };
+        Assert.That(await _cluster[0].RunAsync("select n from a; select id from b order by id"), Is.EqualTo(left));
+    }
+
+    [Test]
+    public async Task A_large_update_beside_single_row_writers_ends_and_loses_nothing()
+    {
+        const int Rows = 20_000;
+        await _cluster[0].RunAsync($"""
+            create table large (id int primary key, swept int, n int); insert into large select generate_series(1, {Rows}), 0, 0
+            """);
+        int written = 0;
+        using CancellationTokenSource swept = new();
+        Task[] writers = [.. Enumerable.Range(0, 3).Select(WriteAsync)];
+        try
+        {
+            await SqlCalls.UntilAsync(() => Task.FromResult(Volatile.Read(ref written) >= 10), "the writers");
+
+            // In a transaction block, a serialization failure would not be hidden by a retry.
+            await _cluster[0].RunAsync("begin; update large set swept = swept + 1, n = n + 1; commit");
+        }
+        finally
+        {
+            await swept.CancelAsync();
+            await Task.WhenAll(writers);
+        }
+
+        Assert.That(await _cluster[1].RunAsync("select min(swept), max(swept), sum(n) from large"), Is.EqualTo($"1|1|{Rows + written}"));
+
+        async Task WriteAsync(int node)
+        {
+            Random random = new(_cluster.Seed ^ node);
+            await using ShardForgeConnection session = await _cluster[node].Sql.OpenConnectionAsync();
+            while (!swept.IsCancellationRequested)
+            {
+                string update = $"update large set n = n + 1 where id = {random.Next(1, Rows + 1)}";
+                await session.RunAsync(random.Next(2) == 0 ? update : $"begin; {update}; commit");
+                Interlocked.Increment(ref written);
+            }
+        }
+    }
+
+    [TestCase("moved_found", "name = 'Ada'", "1000|11", "2|0 1000|11")]
+    [TestCase("moved_away", "id = 1", "", "2|0 1000|1")]
+    public async Task An_update_that_waited_follows_a_row_whose_key_was_changed(string table, string where, string returned, string left)
+    {
+        await _cluster[0].RunAsync($"""
+            create table {table} (id int primary key, name text, n int); insert into {table} values (1, 'Ada', 0), (2, 'Bob', 0)
+            """);
+        await using ShardForgeConnection mover = await _cluster[1].OpenAsync($"begin; update {table} set id = 1000, n = 1 where id = 1");
+        await using ShardForgeConnection waiter = await _cluster[2].OpenAsync("begin");
+        int pid = await waiter.PidAsync();
+        Task<string> waiting = waiter.RunAsync($"update {table} set n = n + 10 where {where} returning id, n; commit");
+        await _cluster[0].UntilBlockedAsync(pid, await mover.PidAsync());
+        await mover.RunAsync("commit");
+
+        Assert.That(await waiting, Is.EqualTo(returned));
+        Assert.That(await _cluster[0].RunAsync($"select id, n from {table} order by id"), Is.EqualTo(left));
+    }
+
+    [Test]
+    public async Task Two_open_transactions_change_different_tables_and_both_commit()
+    {
+        await _cluster[0].RunAsync("""
+            create table x (id int primary key); insert into x values (1); create table y (id int primary key); insert into y values (2)
+            """);
+        await using ShardForgeConnection one = await _cluster[1].OpenAsync("begin"), other = await _cluster[2].OpenAsync("begin");
+        foreach (string step in new[]
+        {
+            "alter table # add column n int default 5", "create index #_n on # (n)", "create table #_new (id serial primary key, v text)",
+            "insert into #_new (v) values ('#')", "commit",
+        })
+        {
+            await one.RunAsync(step.Replace('#', 'x'));
+            await other.RunAsync(step.Replace('#', 'y'));
+        }
+
+        Assert.That(await _cluster[0].RunAsync("table x; table y; table x_new; table y_new"), Is.EqualTo("1|5 2|5 1|x 1|y"));
+        Assert.That(await _cluster[0].RunAsync("select indexname from pg_indexes where indexname in ('x_n', 'y_n') order by 1"),
+            Is.EqualTo("x_n y_n"));
+        await _cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    /// <summary>Notes which sessions tell a node of their table locks.</summary>
+    private sealed class Recorder(IPeerRequestHandler inner, ConcurrentQueue<int?> senders) : IPeerRequestHandler
+    {
+        public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+        {
+            senders.Enqueue(JsonSerializer.Deserialize(request.Payload.Span, LockJson.Default.LockRequest)!.Message?.ProcessId);
+            return inner.HandleAsync(request, cancellationToken);
+        }
+    }
+}
