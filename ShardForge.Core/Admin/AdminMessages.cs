@@ -184,6 +184,7 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(AdminAction))]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(IReadOnlyList<LockOverview>))]
+[JsonSerializable(typeof(IReadOnlyList<SessionLockList>))]
 [JsonSerializable(typeof(IReadOnlyList<ShardPing>))]
 [JsonSerializable(typeof(DataVerification))]
 [JsonSerializable(typeof(NodeReport))]

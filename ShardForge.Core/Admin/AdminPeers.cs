@@ -7,7 +7,7 @@ namespace ShardForge.Admin;
 /// <summary>What a node asks the others for an overview, and how they answer.</summary>
 /// <remarks><code>
 /// question | version 1 | question 1 |
-/// answer   | JSON, UTF-8: <see cref="NodeReport"/>, or a list of <see cref="LockOverview"/>;
+/// answer   | JSON, UTF-8: <see cref="NodeReport"/>, or a list of <see cref="LockOverview"/> or of <see cref="SessionLockList"/>;
 ///            nothing: not known here, or not for the one who asks
 /// </code>
 /// A node of an older build has no handler for the service, and is asked again each time. Versions: 1 (this one).</remarks>
@@ -44,6 +44,9 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
             AdminQuestion.Report => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetReport(), AdminJson.Default.NodeReport)),
             AdminQuestion.Locks => PeerReply.Copy(
                 JsonSerializer.SerializeToUtf8Bytes(host.GetLocks(ClusterAdmin.LocksMax), AdminJson.Default.IReadOnlyListLockOverview)),
+            AdminQuestion.SessionLocks => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(
+                SessionLockList.Of(host.Sql, host.GetStatus().NodeId, ClusterAdmin.LocksMax),
+                AdminJson.Default.IReadOnlyListSessionLockList)),
             _ => PeerReply.Empty,
         };
     }
@@ -55,4 +58,7 @@ internal enum AdminQuestion : byte
     None = 0,
     Report = 1,
     Locks = 2,
+
+    /// <summary>Known from <see cref="Metadata.FeatureLevels.Locks"/> on.</summary>
+    SessionLocks = 3,
 }

@@ -36,10 +36,23 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     public async Task<IReadOnlyList<LockOverview>> GetLocksAsync(CancellationToken cancellationToken = default)
     {
+        Task<IEnumerable<LockOverview>> ofSql = GetSqlLocksAsync(cancellationToken);
         List<LockOverview> locks = [.. host.GetLocks(LocksMax)];
         foreach ((_, byte[] answer) in await AskAllAsync(AdminQuestion.Locks, host.GetStatus(), cancellationToken).ConfigureAwait(false))
             locks.AddRange(AdminPeers.TryRead(answer, AdminJson.Default.IReadOnlyListLockOverview) ?? []);
-        return [.. locks.OrderBy(static held => held.Since)];
+        return [.. locks.Concat(await ofSql.ConfigureAwait(false)).OrderBy(static held => held.Since)];
+    }
+
+    private async Task<IEnumerable<LockOverview>> GetSqlLocksAsync(CancellationToken cancellationToken)
+    {
+        if (host.State is not { } state || !host.Sql.Client.Context.Features.AreKnown(FeatureLevels.Namespaces))
+            return [];
+        SqlLocks described = await SqlLocks.ReadAsync(host.Sql, cancellationToken).ConfigureAwait(false);
+        ClusterStatus status = host.GetStatus();
+        List<SessionLockList> sessions = [.. SessionLockList.Of(host.Sql, status.NodeId, LocksMax)];
+        foreach ((_, byte[] answer) in await AskAllAsync(AdminQuestion.SessionLocks, status, cancellationToken).ConfigureAwait(false))
+            sessions.AddRange(AdminPeers.TryRead(answer, AdminJson.Default.IReadOnlyListSessionLockList) ?? []);
+        return described.Describe(sessions, key => state.ShardOf(NamespaceKey.SlotOf(key)).Shard.Value);
     }
 
     public async Task<IReadOnlyList<TransactionOverview>> GetTransactionsAsync(CancellationToken cancellationToken = default) =>
@@ -292,6 +305,9 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         host.State ?? throw new ShardUnavailableException(
             $"The node is no member of a formed cluster yet. {string.Join(' ', host.GetStatus().Problems)} Nothing was changed.");
 
+    private bool Knows(string nodeId, AdminQuestion question) => question != AdminQuestion.SessionLocks
+        || StateOrThrow().Nodes.Any(node => node.NodeId == nodeId && node.SupportedFeatureLevel >= FeatureLevels.Locks);
+
     private async Task<List<(string Node, byte[] Answer)>> AskAllAsync(
         AdminQuestion question, ClusterStatus status, CancellationToken cancellationToken)
     {
@@ -299,7 +315,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         List<(string Node, Task<byte[]?> Answer)> asked = [];
         foreach (NodeStatus node in status.Nodes)
         {
-            if (node is { IsLocal: false, IsConnected: true })
+            if (node is { IsLocal: false, IsConnected: true } && Knows(node.NodeId, question))
                 asked.Add((node.NodeId, host.AskAsync(node.NodeId, request, s_askLimit, cancellationToken)));
         }
 

@@ -143,26 +143,76 @@ public sealed record ReplicaOverview
     public string? Fault { get; init; }
 }
 
-/// <summary>A lock of a transaction that is not decided.</summary>
+/// <summary>What a lock is on.</summary>
+public enum LockKind
+{
+    /// <summary>A key that a commit is writing.</summary>
+    Key = 0,
+
+    /// <summary>A row of a table, or an entry of a unique index.</summary>
+    Row = 1,
+
+    /// <summary>A table, view or sequence.</summary>
+    Table = 2,
+
+    /// <summary>A number that an application has locked, as with <c>pg_advisory_lock</c>.</summary>
+    Advisory = 3,
+
+    /// <summary>A part of the catalog that DDL is changing.</summary>
+    Catalog = 4,
+}
+
+/// <summary>A lock that a transaction holds or waits for.</summary>
 public sealed record LockOverview
 {
-    /// <summary>The locked key.</summary>
+    /// <summary>The locked key, or the stored key of the row. It is empty for the other kinds.</summary>
     public required byte[] Key { get; init; }
 
-    /// <summary>The shard that holds it.</summary>
+    /// <summary>The shard of the key, or zero if the lock has no key.</summary>
     public int Shard { get; init; }
 
-    /// <summary>Id of the transaction, in hexadecimal digits.</summary>
+    /// <summary>Id of the transaction, in hexadecimal digits. A SQL session outside a transaction has an id of its own.</summary>
     public required string Transaction { get; init; }
 
-    /// <summary>When the transaction began, by the cluster's clock.</summary>
+    /// <summary>When the transaction began, by the cluster's clock. Outside a transaction, when the session first used locks.</summary>
     public DateTimeOffset Since { get; init; }
 
     /// <summary>Whether somebody waits for it.</summary>
     public bool IsAwaited { get; init; }
+
+    /// <summary>What the lock is on.</summary>
+    public LockKind Kind { get; init; }
+
+    /// <summary>The mode, such as <c>RowExclusiveLock</c> or <c>FOR UPDATE</c>. A new row and an index entry have <c>WRITE</c>.</summary>
+    public string? Mode { get; init; }
+
+    /// <summary>The table with its schema, or null if the lock has none or its creation is not committed.</summary>
+    public string? Table { get; init; }
+
+    /// <summary>The unique index, if the lock is on one of its entries.</summary>
+    public string? Index { get; init; }
+
+    /// <summary>The number of an advisory lock, or its two numbers with a comma between them.</summary>
+    public string? AdvisoryKey { get; init; }
+
+    /// <summary>Whether the session waits for the lock and does not hold it yet.</summary>
+    public bool IsWaiting { get; init; }
+
+    /// <summary>The process id of the SQL session, as <c>pg_backend_pid()</c> gives it, or null if the lock is on a key.</summary>
+    public int? ProcessId { get; init; }
+
+    /// <summary>The node on which the SQL session runs.</summary>
+    public string? Node { get; init; }
+
+    /// <summary>The process ids of the sessions that it waits for, as <c>pg_blocking_pids</c> gives them.</summary>
+    public IReadOnlyList<int> WaitsFor
+    {
+        get => field ?? [];
+        init;
+    }
 }
 
-/// <summary>A transaction that holds locks.</summary>
+/// <summary>A transaction that holds locks or waits for one, or a SQL session that does so outside a transaction.</summary>
 public sealed record TransactionOverview
 {
     /// <summary>Its id, in hexadecimal digits.</summary>
@@ -177,15 +227,41 @@ public sealed record TransactionOverview
     /// <summary>Those that somebody waits for.</summary>
     public int Awaited { get; init; }
 
+    /// <summary>The process id of the SQL session, as <c>pg_backend_pid()</c> gives it, or null if it uses keys only.</summary>
+    public int? ProcessId { get; init; }
+
+    /// <summary>The node on which the SQL session runs.</summary>
+    public string? Node { get; init; }
+
+    /// <summary>The process ids of the sessions that it waits for, as <c>pg_blocking_pids</c> gives them.</summary>
+    public IReadOnlyList<int> WaitsFor
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>The transactions behind some locks, oldest first.</summary>
-    internal static IReadOnlyList<TransactionOverview> Of(IReadOnlyList<LockOverview> locks) =>
-        [.. locks.GroupBy(static held => held.Transaction, StringComparer.Ordinal).Select(static own => new TransactionOverview
+    internal static IReadOnlyList<TransactionOverview> Of(IReadOnlyList<LockOverview> locks)
+    {
+        HashSet<int> blockers = [.. locks.SelectMany(static each => each.WaitsFor)];
+        return [.. locks.GroupBy(static held => held.Transaction, StringComparer.Ordinal).Select(own =>
         {
-            Id = own.Key,
-            Since = own.Min(static held => held.Since),
-            Locks = own.Count(),
-            Awaited = own.Count(static held => held.IsAwaited),
+            LockOverview? ofSession = own.FirstOrDefault(static each => each.ProcessId is not null);
+
+            // The row that somebody waits for may be beyond the bound of the list.
+            bool blocks = ofSession is { ProcessId: { } id } && blockers.Contains(id);
+            return new TransactionOverview
+            {
+                Id = own.Key,
+                Since = own.Min(static held => held.Since),
+                Locks = own.Count(static each => !each.IsWaiting),
+                Awaited = Math.Max(own.Count(static held => held.IsAwaited), blocks ? 1 : 0),
+                ProcessId = ofSession?.ProcessId,
+                Node = ofSession?.Node,
+                WaitsFor = [.. own.SelectMany(static each => each.WaitsFor).Distinct()],
+            };
         }).OrderBy(static transaction => transaction.Since)];
+    }
 }
 
 /// <summary>How long the leader of a shard took to answer.</summary>

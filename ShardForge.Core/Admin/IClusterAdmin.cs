@@ -18,14 +18,16 @@ public interface IClusterAdmin
     Task<ClusterOverview> GetStatusAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
-    /// Locks of transactions that are not decided, of all shards whose leaders answer within a second; at most 10,000 of a node.
+    /// The row, table and advisory locks that SQL sessions hold or wait for, and the keys of commits that are not decided, oldest first.
+    /// Each node that answers within a second lists at most 10,000 rows and 10,000 keys.
     /// </summary>
+    /// <remarks>Advisory locks, the names of tables and <see cref="LockOverview.WaitsFor"/> are left out if the cluster cannot tell them
+    /// within three seconds, as when a shard has no leader.</remarks>
     /// <param name="cancellationToken">Ends the wait.</param>
     Task<IReadOnlyList<LockOverview>> GetLocksAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
-    /// The transactions behind those locks, oldest first. One that has written nothing yet is known to its own node alone, and is not among
-    /// them.
+    /// The transactions behind those locks, oldest first. One that neither holds a lock nor waits for one is not among them.
     /// </summary>
     /// <param name="cancellationToken">Ends the wait.</param>
     Task<IReadOnlyList<TransactionOverview>> GetTransactionsAsync(CancellationToken cancellationToken = default);

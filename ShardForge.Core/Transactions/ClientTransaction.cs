@@ -73,6 +73,9 @@ internal sealed class ClientTransaction
     /// <summary>Its locks on rows of tables, and the moments from which those rows are validated.</summary>
     public TransactionRowLocks Rows => _rows ??= new TransactionRowLocks(_context, this, _locks);
 
+    /// <summary>Whether it has used <see cref="Rows"/>. Only then may another thread do so.</summary>
+    public bool HasRowLocks => Volatile.Read(ref _rows) is not null;
+
     /// <summary>Completes when the leaders have heard of the row locks that it has released so far.</summary>
     public Task RowLocksReleased => _rows?.Released ?? Task.CompletedTask;
 

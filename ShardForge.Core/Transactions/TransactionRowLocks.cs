@@ -229,12 +229,14 @@ internal sealed class TransactionRowLocks
     // ---- for other threads
 
     /// <summary>The locks within some slots, for a leader that rebuilds its table.</summary>
-    public void Report(SlotRange slots, List<ReportedRowLock> target)
+    public void Report(SlotRange slots, List<ReportedRowLock> target, int heldMax = int.MaxValue)
     {
         lock (_gate)
         {
             foreach ((byte[] key, KeyClaim claim) in _claims)
             {
+                if (target.Count >= heldMax)
+                    break;
                 if (!claim.Level.IsNone && slots.Contains(NamespaceKey.SlotOf(key)))
                     target.Add(new ReportedRowLock(_transaction.Id, key, claim.Level, WaitingSince: default));
             }

@@ -29,9 +29,13 @@ internal sealed record Version(DateTimeOffset At, string Timestamp, string? Valu
 }
 
 /// <summary>A lock, with its key as text.</summary>
-internal sealed record Lock(string Key, int Shard, string Transaction, DateTimeOffset Since, bool IsAwaited)
+internal sealed record Lock(string Key, int Shard, string Transaction, DateTimeOffset Since, bool IsAwaited, string Kind,
+    string? Mode, string? Table, string? Index, int? ProcessId, string? Node, bool IsWaiting, IReadOnlyList<int> WaitsFor)
 {
-    public static Lock Of(LockOverview held) => new(KeyText.Show(held.Key), held.Shard, held.Transaction, held.Since, held.IsAwaited);
+    public static Lock Of(LockOverview held) => new(
+        held.Kind is LockKind.Key or LockKind.Row ? KeyText.Show(held.Key) : held.AdvisoryKey ?? "", held.Shard, held.Transaction,
+        held.Since, held.IsAwaited, JsonNamingPolicy.CamelCase.ConvertName(held.Kind.ToString()), held.Mode, held.Table, held.Index,
+        held.ProcessId, held.Node, held.IsWaiting, held.WaitsFor);
 }
 
 /// <summary>A backup, or what was restored.</summary>

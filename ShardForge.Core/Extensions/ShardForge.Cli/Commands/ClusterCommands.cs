@@ -100,24 +100,34 @@ internal static class ClusterCommands
     }
 
     public static Command Transactions(ToolHost host) => host.RunOnNode(
-        new("transactions", "Lists the transactions that hold locks, the oldest first.", "shardforge transactions --data /var/lib/orders"),
+        new("transactions", "Lists the transactions that hold locks or wait for one, the oldest first.",
+            "shardforge transactions --data /var/lib/orders"),
         static async (session, admin, token) =>
         {
-            string[] columns = ["transaction", "since", "locks", "waited for"];
+            string[] columns = ["transaction", "since", "locks", "waited for", "pid", "node", "age", "waits for"];
             IReadOnlyList<TransactionOverview> found = await admin.GetTransactionsAsync(token);
-            await session.Output.WriteListAsync(found, CliJson.Default.IReadOnlyListTransactionOverview, columns,
-                static one => [one.Id, Cell.Of(one.Since), Cell.Of(one.Locks), Cell.Of(one.Awaited)]);
+            await session.Output.WriteListAsync(found, CliJson.Default.IReadOnlyListTransactionOverview, columns, one =>
+            [
+                one.Id, Cell.Of(one.Since), Cell.Of(one.Locks), Cell.Of(one.Awaited), Cell.Of(one.ProcessId), one.Node,
+                Cell.Of(session.Console.Time.GetUtcNow() - one.Since), string.Join(' ', one.WaitsFor),
+            ]);
             return ExitCode.Done;
         });
 
     public static Command Locks(ToolHost host) => host.RunOnNode(
-        new("locks", "Lists the keys that are locked by transactions.", "shardforge locks --data /var/lib/orders"),
+        new("locks", "Lists the locks on keys, rows and tables and the advisory locks, and who waits for them.",
+            "shardforge locks --data /var/lib/orders"),
         static async (session, admin, token) =>
         {
-            string[] columns = ["key", "shard", "transaction", "since", "waited for"];
+            string[] columns =
+                ["key", "shard", "transaction", "since", "waited for", "kind", "mode", "table", "pid", "node", "granted", "waits for"];
             Lock[] locks = [.. (await admin.GetLocksAsync(token)).Select(Lock.Of)];
-            await session.Output.WriteListAsync(locks, CliJson.Default.IReadOnlyListLock, columns,
-                static held => [held.Key, Cell.Of(held.Shard), held.Transaction, Cell.Of(held.Since), Cell.Of(held.IsAwaited)]);
+            await session.Output.WriteListAsync(locks, CliJson.Default.IReadOnlyListLock, columns, static held =>
+            [
+                held.Key, held.Shard == 0 ? null : Cell.Of(held.Shard), held.Transaction, Cell.Of(held.Since), Cell.Of(held.IsAwaited),
+                held.Kind, held.Mode, held.Index is null ? held.Table : $"{held.Table} ({held.Index})", Cell.Of(held.ProcessId), held.Node,
+                Cell.Of(!held.IsWaiting), string.Join(' ', held.WaitsFor),
+            ]);
             return ExitCode.Done;
         });
 

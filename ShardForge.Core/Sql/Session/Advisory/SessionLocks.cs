@@ -42,6 +42,8 @@ internal sealed class SessionLocks(SqlSession session)
     {
         if (!_held.TryGetValue((key, isShared), out HeldLock? held))
         {
+            // This enters the session in its node's list, by which an administrator finds the holder.
+            _ = session.TableLocks;
             await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
             NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
             held = new HeldLock(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);

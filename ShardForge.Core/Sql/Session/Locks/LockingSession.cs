@@ -9,6 +9,8 @@ internal sealed class LockingSession(OperationId id, int processId)
 
     public int ProcessId => processId;
 
+    public DateTimeOffset CreatedAt { get; init; }
+
     /// <summary>Guards <see cref="Held"/>. Only the session's own thread takes it while nobody wants a strong lock.</summary>
     public Lock Gate { get; } = new();
 

@@ -20,7 +20,7 @@ internal sealed class SessionTableLocks : IDisposable
     public SessionTableLocks(SqlSession session)
     {
         (_session, _cluster, _context) = (session, session.Engine.Locks, session.Engine.Client.Context);
-        Shared = new LockingSession(_context.NextId(), session.ProcessId);
+        Shared = new LockingSession(_context.NextId(), session.ProcessId) { CreatedAt = _context.TimeProvider.GetUtcNow() };
         _cluster.Local.Add(Shared);
     }
 

@@ -1,0 +1,137 @@
+using System.Globalization;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Language;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Advisory;
+using ShardForge.Sql.Session.Locks;
+
+namespace ShardForge.Admin;
+
+/// <summary>Turns the locks that the nodes report of their SQL sessions into the rows of <c>shardforge locks</c>.</summary>
+internal sealed class SqlLocks
+{
+    // Longer than the nodes wait for each other, so that one silent node does not cost the whole wait-for graph.
+    private static readonly TimeSpan s_readLimit = TimeSpan.FromSeconds(3);
+
+    private readonly WaitForGraph? _graph;
+    private readonly Dictionary<long, Table> _byStorage = [];
+    private readonly Dictionary<long, string> _names = [];
+
+    private SqlLocks(WaitForGraph? graph, CatalogImage catalog)
+    {
+        _graph = graph;
+        foreach (Table table in catalog.Tables)
+            (_byStorage[table.StorageId], _names[table.Id]) = (table, $"{table.Schema}.{table.Name}");
+        foreach (View view in catalog.Views)
+            _names[view.Id] = $"{view.Schema}.{view.Name}";
+        foreach (Sequence sequence in catalog.Sequences)
+            _names[sequence.Id] = $"{sequence.Schema}.{sequence.Name}";
+    }
+
+    /// <summary>Reads the wait-for graph and the catalog. Both need leaders, and the list has to work without them, too.</summary>
+    public static async Task<SqlLocks> ReadAsync(SqlEngine engine, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        limit.CancelAfter(s_readLimit);
+        Task<WaitForGraph?> graph = TryAsync(engine.Locks.CollectAsync(limit.Token));
+        CatalogImage? catalog = await TryAsync(engine.Catalogs.ReadLatestAsync(engine.Client, limit.Token).AsTask()).ConfigureAwait(false);
+        SqlLocks found = new(await graph.ConfigureAwait(false), catalog ?? CatalogImage.Empty);
+        cancellationToken.ThrowIfCancellationRequested();
+        return found;
+
+        static async Task<T?> TryAsync<T>(Task<T> reading) where T : class
+        {
+            try
+            {
+                return await reading.ConfigureAwait(false);
+            }
+            catch (Exception error) when (error is ShardForgeException or SqlException or OperationCanceledException)
+            {
+                return null;
+            }
+        }
+    }
+
+    public IEnumerable<LockOverview> Describe(IReadOnlyList<SessionLockList> sessions, Func<byte[], int> shardOf)
+    {
+        ILookup<int, AdvisoryLockEntry> advisory = (_graph?.Advisory ?? []).ToLookup(static entry => entry.ProcessId);
+        AdvisoryLockEntry[] wantedAdvisory = [.. (_graph?.Advisory ?? []).Where(static entry => !entry.IsGranted)];
+        SessionLockList[] waiters = [.. sessions.Where(static session => session.WantedRow is not null || session.WantedTable is not null)];
+        foreach (SessionLockList session in sessions)
+        {
+            SessionLockList[] others = Array.FindAll(waiters, other => other.ProcessId != session.ProcessId);
+            LockOverview held = new()
+            {
+                Key = [],
+                Transaction = session.Transaction,
+                Since = session.Since,
+                ProcessId = session.ProcessId,
+                Node = session.Node,
+            };
+            LockOverview wanted = held with { IsWaiting = true, WaitsFor = _graph?.BlockersOf(session.ProcessId) ?? [] };
+            if (session.WantedTable is { } wantedTable)
+                yield return Describe(wanted, wantedTable);
+            if (session.WantedRow is { } wantedRow)
+                yield return Describe(wanted, wantedRow, shardOf);
+            foreach (AdvisoryLockEntry entry in advisory[session.ProcessId])
+            {
+                bool isAwaited = entry.IsGranted && Array.Exists(wantedAdvisory,
+                    other => other.Key == entry.Key && other.ProcessId != entry.ProcessId && !(other.IsShared && entry.IsShared));
+                yield return Describe(entry.IsGranted ? held : wanted, entry) with { IsAwaited = isAwaited };
+            }
+
+            foreach (TableLock table in session.Tables)
+            {
+                bool isAwaited = Array.Exists(others, other => other.WantedTable?.ConflictsWith(table) == true);
+                yield return Describe(held, table) with { IsAwaited = isAwaited };
+            }
+
+            foreach (ListedRowLock row in session.Rows)
+            {
+                bool isAwaited = Array.Exists(others, other => other.WantedRow?.ConflictsWith(row) == true);
+                yield return Describe(held, row, shardOf) with { IsAwaited = isAwaited };
+            }
+        }
+    }
+
+    private LockOverview Describe(LockOverview owner, TableLock table) => owner with
+    {
+        Kind = table.Kind == LockTargetKind.Relation ? LockKind.Table : LockKind.Catalog,
+        Mode = $"{table.Mode}Lock",
+        Table = table.Kind is LockTargetKind.Relation or LockTargetKind.Definition ? _names.GetValueOrDefault(table.Id) : null,
+    };
+
+    private static LockOverview Describe(LockOverview owner, AdvisoryLockEntry entry) => owner with
+    {
+        Kind = LockKind.Advisory,
+        Mode = entry.IsShared ? "ShareLock" : "ExclusiveLock",
+        AdvisoryKey = entry.Key.IsPair
+            ? string.Create(CultureInfo.InvariantCulture, $"{entry.Key.Value >> 32},{unchecked((int)entry.Key.Value)}")
+            : entry.Key.Value.ToString(CultureInfo.InvariantCulture),
+    };
+
+    private LockOverview Describe(LockOverview owner, ListedRowLock row, Func<byte[], int> shardOf)
+    {
+        ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(row.Key);
+        Table? table = _byStorage.GetValueOrDefault(KeyEncoding.ReadInteger(ref bytes));
+        long indexId = KeyEncoding.ReadInteger(ref bytes);
+        return owner with
+        {
+            Kind = LockKind.Row,
+            Key = row.Key,
+            Shard = shardOf(row.Key),
+            Table = table is null ? null : _names[table.Id],
+            Index = table?.Indexes.FirstOrDefault(index => !index.IsPrimary && index.StorageId == indexId)?.Name,
+            Mode = RowLockLevel.Decode(row.Level).Mode switch
+            {
+                RowLockMode.KeyShare => "FOR KEY SHARE",
+                RowLockMode.Share => "FOR SHARE",
+                RowLockMode.NoKeyUpdate => "FOR NO KEY UPDATE",
+                RowLockMode.Update => "FOR UPDATE",
+                _ => "WRITE",
+            },
+        };
+    }
+}
