@@ -128,6 +128,12 @@ internal sealed class ClientTransaction
     /// <summary>Completes when nothing of a failed commit is left; a re-run waits for it.</summary>
     public Task Afterwards { get; private set; } = Task.CompletedTask;
 
+    /// <summary>Runs before a read of a user's key while the snapshot may still move.</summary>
+    public Func<CancellationToken, ValueTask>? BeforeFirstRead { get; set; }
+
+    public ValueTask PrepareReadAsync(CancellationToken cancellationToken) =>
+        BeforeFirstRead is null || _reads.HasRead ? default : BeforeFirstRead(cancellationToken);
+
     /// <summary>Reads a key: the own write, or the value in the snapshot; null: it is absent.</summary>
     public async ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken)
     {
@@ -140,6 +146,7 @@ internal sealed class ClientTransaction
         if (TryGetLocked(ownKey, out byte[]? locked))
             return locked;
 
+        await PrepareReadAsync(cancellationToken).ConfigureAwait(false);
         _reads.NoteOne(ownKey);
         if (_reads.TryTakeAhead(ownKey, out byte[]? ahead))
             return ahead;
@@ -200,6 +207,7 @@ internal sealed class ClientTransaction
 
         if (asked.Count == 0)
             return values;
+        await PrepareReadAsync(cancellationToken).ConfigureAwait(false);
         _reads.HasRead = true;
         using Deadline deadline = StartDeadline(cancellationToken);
         byte[]?[] read;

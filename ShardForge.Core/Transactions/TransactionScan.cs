@@ -17,6 +17,7 @@ internal sealed class TransactionScan(
         PlacedRange range, ScanOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         PlacedRange whole = range with { Keys = Copy(range.Keys) };
+        await transaction.PrepareReadAsync(cancellationToken).ConfigureAwait(false);
         await foreach (KeyValuePair<byte[], byte[]> entry in NoteAsync(whole, options, RunAsync(whole, options, cancellationToken))
             .ConfigureAwait(false))
             yield return entry;
@@ -67,6 +68,7 @@ internal sealed class TransactionScan(
         cancellationToken.ThrowIfCancellationRequested();
         if (options.Limit == 0 || range.Keys.IsEmpty)
             yield break;
+        await transaction.PrepareReadAsync(cancellationToken).ConfigureAwait(false);
         reads.HasRead = true;
         long left = options.Limit ?? long.MaxValue;
         await foreach (KeyValuePair<byte[], byte[]> entry in AskAsync(range, options, cancellationToken).ConfigureAwait(false))

@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Sql;
 using ShardForge.Sql.Session;
@@ -7,7 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>An INSERT of one row that has run before commits without a transaction, and must do all that the ordinary way does.</summary>
+/// <summary>An INSERT of one row that has run before takes a short way, and must do all that the ordinary way does.</summary>
 /// <param name="keepsCommand">A command that is run again takes a still shorter way than a new one with the same text.</param>
 [Parallelizable(ParallelScope.All)]
 [TestFixture(false), TestFixture(true)]
@@ -94,7 +93,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task An_index_that_is_committed_while_it_builds_its_row_gets_that_row()
+    public async Task An_index_that_is_begun_while_it_builds_its_row_gets_that_row()
     {
         InterruptingTime time = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
@@ -105,11 +104,16 @@ public sealed class LoneInsertTests(bool keepsCommand)
         Task? change = null;
         await Task.Factory.StartNew(() =>
         {
-            InterruptingTime.Next = () => (change = Task.Run(() => other.RunAsync("create unique index on t ((id / 10)) where id > 9"))).Wait();
+            InterruptingTime.Next = () =>
+            {
+                change = Task.Run(() => other.RunAsync("create unique index on t ((id / 10)) where id > 9"));
+                Task.Run(() => SqlCalls.UntilAsync(async () => change.IsCompleted
+                    || await node.RunAsync("select count(*) from pg_locks where not granted") == "1", "the index or its wait")).Wait();
+            };
             return insert(10, 10);
         }, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default).Unwrap();
 
-        Assert.That(change, Is.Not.Null);
+        await change!;
         Assert.That(await insert(11, 11).StateAsync(), Is.EqualTo("23505"));
     }
 
@@ -160,24 +164,6 @@ public sealed class LoneInsertTests(bool keepsCommand)
         mayFail.Set();
 
         Assert.That(await state, Is.EqualTo("40003"));
-    }
-
-    [Test]
-    public async Task It_begins_no_transaction()
-    {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.OpenAsync(Table);
-        Func<object?, object?, Task> insert = await WarmAsync(connection);
-
-        // No transaction begins while this is in.
-        const long MoreThanIsLetIn = 1L << 60;
-        using Deadline deadline = node.Node.StartDeadline(CancellationToken.None);
-        CallGate calls = node.Node.Transactions.Gates.Of(0);
-        await calls.EnterAsync(MoreThanIsLetIn, deadline);
-        await insert(3, 3).WaitAsync(SqlCalls.Limit);
-        calls.Leave(MoreThanIsLetIn);
-
-        Assert.That(await node.RunAsync("select id from t order by 1"), Is.EqualTo("1 2 3"));
     }
 
     private async Task<Func<object?, object?, Task>> WarmAsync(ShardForgeConnection connection)

@@ -174,11 +174,12 @@ public sealed class RowChangeTests
             await using ShardForgeConnection holder = await cluster[node].OpenAsync("begin; select n from t where id = 1 for update");
             await using ShardForgeDbTransaction transaction = await own.BeginTransactionAsync();
             Task<int> waiting = RunAsync(own, Update);
-            await cluster[node].RunAsync("set schema_change_wait = 0; create index on t (n)");
+            Task index = cluster[node].RunAsync("create index on t (n)");
             await RunAsync(holder, "rollback");
             await waiting;
 
-            Assert.That(await transaction.CommitAsync().StateAsync(), Is.AnyOf("40001", "done"));
+            await transaction.CommitAsync();
+            await index;
             await cluster[node].AssertIndexesAgreeAsync();
         }
     }

@@ -2,6 +2,7 @@ using Microsoft.Extensions.Time.Testing;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
@@ -167,20 +168,18 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task Rows_beyond_the_bound_of_locks_are_changed_and_no_update_is_lost([Values] bool isOvertaken)
+    public async Task Rows_are_locked_beyond_the_bound_of_key_locks([Values] bool isOvertaken)
     {
         await using ShardForgeCluster node =
             await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { TransactionLocksMax = 8 } });
         await using ShardForgeConnection large = await node.Sql.OpenConnectionAsync(), small = await node.Sql.OpenConnectionAsync();
         await RunAsync(large, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(0, 100) i");
         await RunAsync(large, "begin; update t set n = n + 1 where id > 0");
-        if (isOvertaken)
-            await RunAsync(small, "update t set n = n + 1000 where id = 50");
-
-        // Its snapshot moves past the other's commit.
+        Task<string> other = SqlAnswers.AnswerAsync(small, $"update t set n = n + 1000 where id = 50 and {isOvertaken}");
         await RunAsync(large, "update t set n = n + 1 where id = 0");
-        Assert.That(await SqlAnswers.AnswerAsync(large, "commit"), Is.EqualTo(isOvertaken ? "ERROR 40001" : "done"));
-        Assert.That(await SqlAnswers.AnswerAsync(small, "select sum(n) from t"), Is.EqualTo($"sum bigint\n{(isOvertaken ? 1000 : 101)}"));
+        Assert.That(await SqlAnswers.AnswerAsync(large, "commit"), Is.EqualTo("done"));
+        Assert.That(await other, Is.EqualTo(isOvertaken ? "1 rows" : "0 rows"));
+        Assert.That(await SqlAnswers.AnswerAsync(small, "select sum(n) from t"), Is.EqualTo($"sum bigint\n{(isOvertaken ? 1101 : 101)}"));
     }
 
     [Test]
@@ -235,7 +234,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task Of_two_loads_with_one_key_in_common_one_fails_also_after_many_others()
+    public async Task A_load_that_has_lost_its_locks_fails_if_another_has_taken_one_of_its_keys()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
@@ -243,6 +242,7 @@ public sealed class ShortWayTests
         for (int start = 0; start < 20_000; start += 5_000)
         {
             await RunAsync(first, $"begin; insert into t select generate_series({start}, {start + 2_500})");
+            await first.LoseLocksAsync();
             await RunAsync(second, $"insert into t values ({start + (start % 10_000 == 0 ? 4_000 : 300)})");
 
             // Its snapshot moves past the other's commit.

@@ -109,7 +109,7 @@ public sealed class ObjectTests
         object?[] seen = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ => Task.Run(() => RunAsync("select bump()"))));
 
         Assert.That(seen, Is.EquivalentTo(Enumerable.Range(1, 20)));
-        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => RunAsync("update t set n = bump()"))!.SqlState, Is.EqualTo("0A000"));
+        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => RunAsync("update t set n = bump()"))!.SqlState, Is.EqualTo("27000"));
 
         async Task<object?> RunAsync(string text)
         {

@@ -29,14 +29,13 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R43_Of_two_definitions_the_second_waits_for_the_first(
+    public async Task R43_Two_definitions_wait_for_each_other_only_if_they_take_one_name(
         [Values("create table y (b int)", "begin; create table y (b int); commit")] string text)
     {
         await using ShardForgeConnection first = await _node.OpenAsync("begin; create table x (a int)");
-        Assert.That(await _node.RunAsync("set lock_timeout = 1; create table z ()").StateAsync(), Is.EqualTo("55P03"));
-        Task second = _node.RunAsync(text);
+        Assert.That(await _node.RunAsync("set lock_timeout = 1; create table x ()").StateAsync(), Is.EqualTo("55P03"));
+        await _node.RunAsync(text);
         await first.RunAsync("commit");
-        await second;
         Assert.That(await _node.RunAsync("select count(a + b) from x, y"), Is.EqualTo("0"));
     }
 
@@ -82,6 +81,7 @@ public sealed class RuleTests
     {
         await _node.RunAsync("create index on t (a)");
         await using ShardForgeConnection first = await _node.OpenAsync("begin isolation level serializable; insert into t values (6, 1)");
+        await first.LoseLocksAsync();
         await _node.RunAsync("insert into t values (6, 2)");
         Assert.That(await first.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
@@ -92,9 +92,9 @@ public sealed class RuleTests
     [TestCase("alter table r add b int", null)]
     [TestCase("create table other (n int); insert into r values (1, 1)", "40001")]
     [TestCase("truncate r", "40001")]
-    [TestCase("alter table r rename to q", "40001")]
+    [TestCase("alter table r rename to q", null)]
     [TestCase("drop index of_r", "40001")]
-    [TestCase("create or replace function limit_of() returns int language sql as 'select 2'", "40001")]
+    [TestCase("create or replace function limit_of() returns int language sql as 'select 2'", null)]
     public async Task R43_A_serializable_writer_fails_only_by_a_change_of_what_it_has_read(string change, string? state)
     {
         await _node.RunAsync("""
@@ -140,14 +140,78 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R47_A_writer_that_outlasts_the_wait_is_refused(
+    public async Task R47_A_writer_that_has_lost_its_table_lock_is_refused(
         [Values("create index on t (a)", "alter table t add check (a < 6) not valid", "alter table t alter a type text", "truncate t")]
-        string change)
+        string change, [Values("commit", "create index on t (id, a); commit")] string end)
     {
         await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
-        await _node.RunAsync($"set schema_change_wait = 0; {change}");
-        await slow.RunAsync("create index on t (id, a)");
-        Assert.That(await slow.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        await slow.LoseLocksAsync();
+        await _node.RunAsync(change);
+        Assert.That(await slow.RunAsync(end).StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R47_A_migration_that_has_lost_its_table_lock_is_refused_after_a_write(
+        [Values("lock table t; insert into p select id + 10, a from t; truncate t", "alter table t add b int; update t set b = a")] string change)
+    {
+        await using ShardForgeConnection migration = await _node.OpenAsync($"begin; {change}");
+        await migration.LoseLocksAsync();
+        await _node.RunAsync("insert into t values (6, 6)");
+        Assert.That(await migration.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await _node.RunAsync(Count), Is.EqualTo("6"));
+    }
+
+    [Test]
+    public async Task R62_A_row_whose_lock_was_lost_is_validated(
+        [Values("update t set a = a + 1 where id = 1", "select from t where id = 1 for share; insert into p values (10, 0)")] string first)
+    {
+        await using ShardForgeConnection loser = await _node.OpenAsync($"begin; {first}");
+        await loser.LoseLocksAsync();
+        await _node.RunAsync("update t set a = a + 10 where id = 1");
+        Assert.That(await loser.RunAsync("select from t; commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await _node.RunAsync("select a from t where id = 1"), Is.EqualTo("11"));
+    }
+
+    [Test]
+    public async Task R45_A_row_that_fails_its_recheck_is_tried_with_its_other_join_partners([Values("(1), (5)", "(5), (1)")] string others)
+    {
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; update t set a = 3 where id = 1");
+        Task<string> second = _node.RunAsync($"update t set a = 10 * x from (values {others}) s (x) where id = 1 and a <= x returning a");
+        await UntilOneWaitsAsync();
+        await first.RunAsync("commit");
+        Assert.That(await second, Is.EqualTo("50"));
+    }
+
+    [Test]
+    public async Task R44_A_cascade_obeys_a_foreign_key_that_was_added_while_it_waited()
+    {
+        await _node.RunAsync("alter table t add foreign key (a) references p on delete cascade");
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; create table g (t int references t); insert into g values (1)");
+        Task<string> second = _node.RunAsync("delete from p").StateAsync();
+        await UntilOneWaitsAsync();
+        await first.RunAsync("commit");
+        Assert.That(await second, Is.EqualTo("23503"));
+    }
+
+    [Test]
+    public async Task R44_A_first_statement_at_repeatable_read_goes_on_after_a_truncate()
+    {
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; truncate t");
+        Task second = _node.RunAsync("begin isolation level repeatable read; insert into t values (6, 6); commit");
+        await UntilOneWaitsAsync();
+        await first.RunAsync("commit");
+        await second;
+        Assert.That(await _node.RunAsync(Count), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task R46_A_key_that_the_snapshot_still_shows_cannot_be_taken(
+        [Values("insert into t values (1, 9)", "insert into t values (9, 1)", "update t set a = 1 where id = 2")] string taking)
+    {
+        await _node.RunAsync("create unique index on t (a)");
+        await using ShardForgeConnection old = await _node.OpenAsync($"begin isolation level repeatable read; {Count}");
+        await _node.RunAsync("delete from t where id = 1");
+        Assert.That(await old.RunAsync(taking).StateAsync(), Is.EqualTo("40001"));
     }
 
     [Test]
@@ -163,9 +227,9 @@ public sealed class RuleTests
     public async Task R48_A_row_that_comes_after_the_last_snapshot_makes_the_change_catch_up_again()
     {
         await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
-        await using ShardForgeConnection change = await _node.OpenAsync("set schema_change_wait = 0");
+        await slow.LoseLocksAsync();
         List<RebuildPhase> phases = Once(RebuildPhase.Committing, () => slow.RunAsync("commit"));
-        await change.RunAsync("create index on t (a)");
+        await _node.RunAsync("create index on t (a)");
         Assert.That(await _node.RunAsync("select id from t where a = 6"), Is.EqualTo("6"));
         Assert.That(phases, Has.One.EqualTo(RebuildPhase.Scanning).And.Exactly(2).EqualTo(RebuildPhase.Committing));
     }
@@ -198,13 +262,13 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R49_The_second_sweep_takes_late_rows_and_the_epochs()
+    public async Task R49_A_dropped_table_takes_no_late_rows_and_leaves_no_epochs()
     {
         await _node.RunAsync("create index on t (a)");
         await using ShardForgeConnection late = await _node.OpenAsync($"begin isolation level repeatable read; {Count}");
         await _node.RunAsync("drop table t");
         await _node.UntilSweptAsync();
-        await late.RunAsync("insert into t values (6, 6); commit");
+        Assert.That(await late.RunAsync("insert into t values (6, 6)").StateAsync(), Is.EqualTo("42P01"));
         long nextWeek = DateTimeOffset.UtcNow.AddDays(7).ToUnixTimeMilliseconds();
         await _node.Changes().Dropped.SweepAsync(nextWeek, default);
         await _node.Changes().Dropped.SweepAsync(2 * nextWeek, default);
@@ -218,9 +282,8 @@ public sealed class RuleTests
     {
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await _node.RunAsync("insert into p select generate_series(10, 40)");
-
-        // Too many parents to lock.
         await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into t select i, i from generate_series(6, 40) i");
+        await child.LoseLocksAsync();
         await _node.RunAsync(meanwhile);
         Assert.That(await child.RunAsync("commit").StateAsync(), Is.EqualTo(state));
     }
@@ -231,7 +294,8 @@ public sealed class RuleTests
     {
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await using ShardForgeConnection parent = await _node.OpenAsync("begin; delete from p where id = 9");
-        await _node.RunAsync($"set schema_change_wait = 0; {change}");
+        await parent.LoseLocksAsync();
+        await _node.RunAsync(change);
         await _node.RunAsync("begin isolation level serializable; insert into t values (6, 9); commit");
         Assert.That(await parent.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
@@ -286,6 +350,9 @@ public sealed class RuleTests
         Assert.That(await _node.RunAsync("select id from t where a > 5 order by id"), Is.EqualTo("6 8"));
         await _node.UntilSweptAsync();
     }
+
+    private Task UntilOneWaitsAsync() =>
+        SqlCalls.UntilAsync(async () => await _node.RunAsync("select count(*) from pg_locks where not granted") == "1", "the wait");
 
     /// <returns>All phases that changes enter from now on.</returns>
     private List<RebuildPhase> Once(RebuildPhase at, Func<Task> action)

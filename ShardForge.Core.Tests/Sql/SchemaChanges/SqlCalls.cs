@@ -37,6 +37,15 @@ internal static class SqlCalls
         return connection;
     }
 
+    /// <summary>Takes a transaction's table and row locks away as a crash elsewhere would, so that only validation protects it.</summary>
+    public static async Task LoseLocksAsync(this ShardForgeConnection connection)
+    {
+        ShardForge.Transactions.TransactionRowLocks rows = connection.Session.Transaction.Store!.Transaction.Rows;
+        rows.End();
+        connection.Session.TableLocks.ReleaseSince(mark: 0);
+        await Task.WhenAll(rows.Released, connection.Session.TableLocks.Released);
+    }
+
     /// <returns>The SQLSTATE, or "done".</returns>
     public static async Task<string> StateAsync(this Task statement)
     {

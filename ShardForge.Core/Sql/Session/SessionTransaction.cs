@@ -216,7 +216,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public ClientTransaction ShareWithKeys()
     {
         IsUsed = true;
-        return Store!.Transaction;
+        Store!.Transaction.BeforeFirstRead ??= Store.FollowLocksAsync;
+        return Store.Transaction;
     }
 
     /// <summary>Ends it. What was committed stays.</summary>

@@ -18,6 +18,9 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden)? _last;
     private KeyRange[] _hidden = [];
 
+    /// <summary>The catalog of the snapshot, if the statement has a later one and the transaction has changed no definition.</summary>
+    public CatalogImage? Outdated => store.Schema is null && _first?.Version != store.Catalog?.Version ? _first : null;
+
     /// <summary>Whether a key is of a storage that was published after the snapshot. Its bulk writes may be older than that.</summary>
     public bool IsHidden(ReadOnlySpan<byte> key)
     {

@@ -178,6 +178,13 @@ internal sealed class TransactionStore : StoreView
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
         At(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
 
+    /// <summary>Lets a user's keys be read as of a moment after the locks so far, so that a row can guard keys.</summary>
+    public async ValueTask FollowLocksAsync(CancellationToken cancellationToken)
+    {
+        if (Snapshot.IsZero && !ReadsPast && !Transaction.Rows.IsEmpty)
+            Transaction.MoveTo(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
+    }
+
     /// <summary>The current statement is DDL, which works on the rows of now at any isolation level.</summary>
     public void LeaveSnapshot() => (ReadAt, ValidatesReads, HidesLaterStorages) = (CatalogAt, false, false);
 

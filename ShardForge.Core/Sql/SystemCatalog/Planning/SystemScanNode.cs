@@ -49,6 +49,7 @@ internal sealed class SystemScanNode(
 
     /// <summary>Privileges are checked as of now, but <c>pg_roles</c> and its kin are read at the snapshot, like any table.</summary>
     private StatementRun AtSnapshot(StatementRun run) =>
-        run.Context.Server is { Catalog.Snapshot: { } snapshot } server && relation.Rows.IsKept
+        run.Context.Server is { } server && relation.Rows.IsKept
+        && (server.Catalog.Snapshot ?? (run.Store as Session.StoreView)?.Owner.SnapshotCatalog.Outdated) is { } snapshot
             ? run.With(run.Context with { Server = new ServerView(snapshot, server.Session) { User = server.User } }) : run;
 }

@@ -4,8 +4,8 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>A change of one row that is computed on the caller's thread does what the ordinary one does.</summary>
-public sealed class PureChangeTests
+/// <summary>A change of one row whose text comes again does what a new text does.</summary>
+public sealed class RepeatedChangeTests
 {
     private const string Tables = """
         create table t (id int primary key, code int unique, n int not null check (n < 40), m int);
