@@ -136,6 +136,9 @@ public sealed record TransactionOptions
     /// </summary>
     internal bool IsPatient { get; init; }
 
+    /// <summary>A full disk ends the call at once. It does not pass by itself, and SQL would go on trying for minutes.</summary>
+    internal bool FailsOnFullDisk { get => field || IsPatient; init; }
+
     internal bool IsReadOnly => At is not null || AtTimestamp is not null;
 
     /// <summary>Longest <see cref="Timeout"/>: well below the horizon for which a commit's result is kept (R18).</summary>

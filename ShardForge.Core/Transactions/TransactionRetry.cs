@@ -79,9 +79,8 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         }
     }
 
-    // A SQL statement has minutes and any number of attempts. A full disk does not pass by itself, so the client is told at once.
     private bool IsFinal(ShardForgeException error) =>
-        options.IsPatient && error is OverloadedException { Reason: OverloadReason.DiskFull };
+        options.FailsOnFullDisk && error is OverloadedException { Reason: OverloadReason.DiskFull };
 
     private async ValueTask PauseAsync(ShardForgeException error, ClientTransaction? failed, int attempt,
         CancellationToken cancellationToken)

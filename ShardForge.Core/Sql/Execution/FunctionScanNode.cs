@@ -1,3 +1,4 @@
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
@@ -14,6 +15,7 @@ internal sealed record SetCall(string Name, SetFunctionBody Body, IReadOnlyList<
     public IEnumerator<SqlValue[]>? Start(SqlValue[] row, StatementRun run)
     {
         SqlValue[] values = RowComparer.KeyOf(Arguments, row, run);
+        using Interrupts.Scope interrupts = Interrupts.WatchCall(run.CallContext.GetCancellation());
         return IsStrict && Array.Exists(values, static value => value.IsNull) ? null : Body(values, run.CallContext).GetEnumerator();
     }
 }
@@ -33,7 +35,7 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable 
         for (int i = 0; i < sources.Length; i++)
             sources[i] = calls[i].Start(seed, run);
         List<SqlValue[]> rows = [];
-        for (long number = 1; ReadRow(sources, seed, number) is { } row; number++)
+        for (long number = 1; ReadRow(sources, seed, number, run) is { } row; number++)
         {
             rows.Add(row);
             if (rows.Count < BatchRowsMax)
@@ -48,8 +50,9 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable 
     }
 
     /// <returns>Null: all functions have ended.</returns>
-    private SqlValue[]? ReadRow(IEnumerator<SqlValue[]>?[] sources, SqlValue[] seed, long number)
+    private SqlValue[]? ReadRow(IEnumerator<SqlValue[]>?[] sources, SqlValue[] seed, long number, StatementRun run)
     {
+        using Interrupts.Scope interrupts = Interrupts.WatchCall(run.CallContext.GetCancellation());
         SqlValue[]? row = null;
         int column = 0;
         for (int i = 0; i < sources.Length; column += calls[i++].ColumnCount)

@@ -95,7 +95,8 @@ internal abstract class PlanNode
     protected virtual IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         stage.ApplyAsync(RunAsync(run, seed), run);
 
-    private int Height => field > 0 ? field
+    /// <summary>The number of steps on the longest path down to a leaf.</summary>
+    public int Height => field > 0 ? field
         : field = 1 + StackGuard.Descend(Inputs).Select(static input => input.Height).DefaultIfEmpty().Max();
 
     /// <summary>Every path from the root to a leaf meets such a step at least once in <see cref="LevelsPerStack"/> levels.</summary>

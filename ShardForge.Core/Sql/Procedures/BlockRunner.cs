@@ -308,6 +308,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
     /// <summary>Without <paramref name="memory"/> only the first row is kept.</summary>
     private async ValueTask<Outcome> QueryAsync(SqlStep step, StatementMemory.Share? memory)
     {
+        StackGuard.Check();
         List<StatementParameter> parameters = step.IsDynamic ? [] : [.. _variables.Values];
         foreach (string argument in step.Using)
             parameters.Add(await ComputeAsync(argument).ConfigureAwait(false));

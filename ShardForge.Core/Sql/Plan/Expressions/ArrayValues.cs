@@ -132,9 +132,11 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
     private SqlValue Compare(SqlValue left, SqlValue[] elements, StatementRun run)
     {
+        using Interrupts.Scope interrupts = Interrupts.WatchCall(run.CallContext.GetCancellation());
         bool hasNull = false;
         foreach (SqlValue element in elements)
         {
+            Interrupts.Spend(16);
             SqlValue holds = left.IsNull || element.IsNull ? SqlValue.Null : _compare([left, element], run.CallContext);
             if (holds.IsNull)
                 hasNull = true;

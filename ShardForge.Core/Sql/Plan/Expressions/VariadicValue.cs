@@ -33,7 +33,7 @@ internal sealed class VariadicValue(ResolvedFunction resolved, BoundExpression[]
                 return SqlValue.Null;
         }
 
-        return _function.Bind(types)(values, run.Context);
+        return FunctionValue.CallWatched(_function.Bind(types), values, run.CallContext);
     }
 
     protected override bool HasSameData(BoundExpression other) =>

@@ -9,6 +9,9 @@ namespace ShardForge.Sql.Plan.Sources;
 /// <summary>A query of WITH without side effects. A reader gets a plan of its own if that saves work; one of several, most of it.</summary>
 internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : QuerySource
 {
+    // Where each CTE reads the one before twice, plans of their own double the work with each level.
+    private const int CopiedHeightMax = 24;
+
     public override Access Whole { get; } = query.Whole.Then(shared);
 
     private QuerySource Query => StackGuard.Descend(query);
@@ -22,7 +25,8 @@ internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : Q
     public override bool Accepts(BoundExpression expression) => Query.Accepts(expression);
 
     public override Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
-        Query.Narrow(conditions, goal) is { } own && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2) ? own : null;
+        Query.Narrow(conditions, goal) is { } own && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2)
+            && (shared.ReaderCount == 1 || own.Node.Height <= CopiedHeightMax) ? own : null;
 
     public override ColumnEstimate? Describe(BoundExpression column) => Query.Describe(column);
 }

@@ -17,7 +17,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     // Older builds tell nobody of a release.
     private static readonly TimeSpan s_poll = TimeSpan.FromMilliseconds(500), s_pollBesideOlderBuilds = TimeSpan.FromMilliseconds(50);
 
-    private static readonly TransactionOptions s_options = new() { MaxAttempts = 1_000 };
+    private static readonly TransactionOptions s_options = new() { MaxAttempts = 1_000, FailsOnFullDisk = true };
 
     private readonly ConcurrentDictionary<AdvisoryRequest, TaskCompletionSource> _waiting = new();
     private readonly StoreClient _client;

@@ -21,7 +21,7 @@ internal static class LeaseRows
 
     private static readonly TableStorage s_guards = SystemTables.Define(28, "lease_guards", 1, ("lease", SqlTypes.Uuid)).Storage;
 
-    private static readonly TransactionOptions s_options = new() { MaxAttempts = 100 };
+    private static readonly TransactionOptions s_options = new() { MaxAttempts = 100, FailsOnFullDisk = true };
 
     public static byte[] GuardOf(Guid lease) => s_guards.KeyOf([SqlValue.From(lease)]);
 

@@ -28,7 +28,8 @@ internal static class ListFunctions
         catalog.AddRows("pg_options_to_table(text[]) record", static _ => static (arguments, _) =>
             arguments[0].Array.Elements.Select(static option =>
         {
-            string[] parts = option.Text.Split('=', 2);
+            string[] parts = !option.IsNull ? option.Text.Split('=', 2)
+                : throw new SqlException(SqlState.NullNotAllowed, "null array element not allowed in this context");
             return new[] { Text(parts[0]), parts.Length > 1 ? Text(parts[1]) : SqlValue.Null };
         }), ("option_name", SqlTypes.Text), ("option_value", SqlTypes.Text));
     }

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Types.Times;
 
@@ -20,7 +21,10 @@ internal sealed class DateFormat : TypeFormat
     public override SqlValue Read(ReadOnlySpan<byte> bytes)
     {
         CheckLength(bytes, 4);
-        return SqlValue.From((long)BinaryPrimitives.ReadInt32BigEndian(bytes));
+        long days = BinaryPrimitives.ReadInt32BigEndian(bytes);
+        return !Calendar.IsFiniteDate(days)
+            || (days >= Calendar.TimestampMin / Calendar.MicrosecondsPerDay && days <= Calendar.ToDays(Calendar.DateYearMax, 12, 31))
+            ? SqlValue.From(days) : throw Calendar.OutOfRange("date");
     }
 }
 
@@ -90,7 +94,12 @@ internal sealed class TimeTzFormat : TypeFormat
     public override SqlValue Read(ReadOnlySpan<byte> bytes)
     {
         CheckLength(bytes, 12);
-        return SqlValue.From(new TimeWithZone(BinaryPrimitives.ReadInt64BigEndian(bytes), BinaryPrimitives.ReadInt32BigEndian(bytes[8..])));
+        const int OffsetLimit = 16 * 60 * 60;
+        TimeWithZone time = new(BinaryPrimitives.ReadInt64BigEndian(bytes), BinaryPrimitives.ReadInt32BigEndian(bytes[8..]));
+        if (time.Microseconds is < 0 or > Calendar.MicrosecondsPerDay)
+            throw Calendar.OutOfRange("time");
+        return time.SecondsWest is > -OffsetLimit and < OffsetLimit
+            ? SqlValue.From(time) : throw new SqlException(SqlState.InvalidTimeZoneOffset, "time zone displacement out of range");
     }
 
     /// <summary>By the instant; of two at the same one, the more western is greater.</summary>

@@ -23,6 +23,8 @@ internal static class JsonWriter
 
     public static void Write(StringBuilder text, SqlType type, SqlValue value, EvaluationContext context)
     {
+        StackGuard.Check();
+        Texts.CheckGrowth(text);
         if (value.IsNull)
             text.Append("null");
         else if (type.Element is { } element)
