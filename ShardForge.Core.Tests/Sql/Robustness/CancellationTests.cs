@@ -1,0 +1,107 @@
+using System.Data.Common;
+using Npgsql;
+using ShardForge.Tests.Sql.Wire;
+using static ShardForge.Tests.Sql.Robustness.GeneratedSql;
+
+namespace ShardForge.Tests.Sql.Robustness;
+
+/// <summary>Statements that would take minutes or years to plan or run end with their time limit or a cancel request.</summary>
+public sealed class CancellationTests
+{
+    private const string Table = "create table t (a int primary key); insert into t values (1), (2)";
+
+    // Planning visits both copies of the operand at each level.
+    private static readonly string s_endlessPlanning = Expand("select ‖(a > 0) is distinct from (‖a > 0‖)‖ from t", 60);
+
+    private static readonly string s_functions = Expand(
+        "create function f0(x int) returns int immutable strict language sql as 'select x';"
+        + "‖create function f#(x int) returns int immutable strict language sql as 'select f§(x) - f§(x)';‖", 40);
+
+    [TestCase("select f40(a) from t", 0)]
+    [TestCase("select f40(1)", 0)]
+    [TestCase("create index on t (f40(a))", 0)]
+    [TestCase("create unique index on t (a) where f40(a) = 0", 0)]
+    [TestCase("alter table t add check (f40(a) = 0)", 0)]
+    [TestCase("alter table t add b int default f40(1)", 0)]
+    [TestCase("insert into indexed values (1)", 0)]
+    [TestCase("insert into generated values (1)", 0)]
+    [TestCase("insert into checked values (1)", 0)]
+    [TestCase("select 1::slow", 0)]
+    [TestCase("select * from json_to_record('{\"a\": 1}') r (a slow)", 0)]
+    [TestCase("do $$ declare n int := f40(1); begin end $$", 0)]
+    [TestCase("prepare p (int) as select $1; execute p (f40(1))", 0)]
+    [TestCase("declare c cursor for select f40(a) from t; fetch c", 0)]
+    [TestCase("select ‖(a > 0) is distinct from (‖a > 0‖)‖ from t", 60)]
+    [TestCase("create view v as select ‖((‖a > 0‖, 1) < (true, 2))‖ from t", 60)]
+    [TestCase("explain select 1 from t‖, t t#‖", 30_000)]
+    [TestCase("create table w (a int‖, check (a <> #)‖)", 30_000)]
+    [TestCase("select repeat('a', 4000000) like '%' || repeat('a', 2000000) || 'b'", 0)]
+    [TestCase("select repeat('a', 4000000) like any (array['%' || repeat('a', 2000000) || 'b'])", 0)]
+    [TestCase("select string_to_table(repeat('ab', 8000000), repeat('ab', 2000000) || 'aa' || repeat('ab', 2000000))", 0)]
+    [TestCase("select strpos(repeat('ab', 8000000), repeat('ab', 2000000) || 'aa' || repeat('ab', 2000000))", 0)]
+    [TestCase("select to_char(now(), repeat('x', 50000000))", 0)]
+    [TestCase("select to_char(1, repeat('9', 50000000))", 0)]
+    [TestCase("select jsonb_path_exists('‖[‖‖]‖', '$.**.**.**.**.**.** ? (@ == 1)')", 200)]
+    public async Task A_statement_ends_with_statement_timeout(string pattern, int rounds)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using DbConnection connection = await node.Sql.OpenConnectionAsync();
+        await connection.AskAsync(Table);
+        if (rounds == 0)
+        {
+            await connection.AskAsync(s_functions + """
+                create table indexed (a int); create index on indexed (f40(a));
+                create table generated (a int, b int generated always as (f40(a)) stored);
+                create table checked (a int check (f40(a) = 0)); create domain slow as int check (f40(value) = 0)
+                """);
+        }
+
+        await connection.AskAsync("set statement_timeout = '150ms'");
+        Assert.That(await StateAsync(() => connection.AskAsync(Expand(pattern, rounds))), Is.EqualTo("57014"));
+        await connection.AskAsync("reset statement_timeout");
+        Assert.That(await connection.AskAsync("select count(*) from t"), Is.EqualTo(2));
+    }
+
+    [Test]
+    public async Task Planning_for_a_Parse_message_ends_with_statement_timeout()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync(Table);
+        await using NpgsqlConnection connection = await node.Cluster.ConnectAsync("Options=-c statement_timeout=150");
+        await using NpgsqlCommand command = new(s_endlessPlanning, connection);
+        Assert.That(await StateAsync(() => command.PrepareAsync()), Is.EqualTo("57014"));
+    }
+
+    [Test]
+    public async Task Planning_ends_with_a_cancel_request()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync(Table);
+        await using NpgsqlConnection connection = await node.Cluster.ConnectAsync(), other = await node.Cluster.ConnectAsync();
+        int process = connection.ProcessID;
+        Task<string?> planning = StateAsync(() => connection.AskAsync(s_endlessPlanning));
+        while (!planning.IsCompleted)
+        {
+            await other.AskAsync($"select pg_cancel_backend({process})");
+            await Task.WhenAny(planning, Task.Delay(50));
+        }
+
+        Assert.That(await planning, Is.EqualTo("57014"));
+    }
+
+    /// <summary>Each of these took a time that doubled with each level.</summary>
+    [TestCase("‖select a + a - a as a from (‖select a from t‖) s where a > 1‖", 40, 2)]
+    [TestCase("with c0 as (table t)‖, c# as (table c§ union table c§)‖ select a from c# where a = 2", 40, 2)]
+    [TestCase("with c0 as (table t)‖, c# as (select a from c§ x join c§ y using (a))‖ select max(a) from c#", 40, 2)]
+    [TestCase("with c0 (a) as (select 0)‖, c# as (select a + 1 as a from c§)‖ table c#", 1_000, 1_000)]
+    public async Task Layers_of_queries_are_planned_and_run(string pattern, int layers, int expected)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using DbConnection connection = await node.Sql.OpenConnectionAsync();
+        await connection.AskAsync(Table);
+        Assert.That(await connection.AskAsync(Expand(pattern, layers)), Is.EqualTo(expected));
+    }
+
+    // In-process statements run on their caller's thread, which would otherwise never get to wait.
+    private static Task<string?> StateAsync(Func<Task> work) => Task.Run(work).WaitAsync(Connections.Patience).StateAsync();
+}
