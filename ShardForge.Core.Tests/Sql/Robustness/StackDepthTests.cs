@@ -53,7 +53,7 @@ public sealed class StackDepthTests
         Assert.That(await command.ExecuteScalarAsync().StateAsync(), Is.EqualTo("54001"));
     }
 
-    /// <summary>The second run finds the plan that the first one has cached, so only the executor stands between it and the stack.</summary>
+    /// <summary>The last run finds a cached plan, so it reaches the executor without the checks of the planner.</summary>
     [TestCase("select a‖ + a‖ from t", 900)]
     [TestCase("select ‖coalesce(‖a‖, 1)‖ from t where ‖not ‖a > 0", 400)]
     [TestCase("select a from t‖ union all table t‖", 400)]

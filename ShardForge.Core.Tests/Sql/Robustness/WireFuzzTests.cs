@@ -58,8 +58,9 @@ public sealed partial class WireFuzzTests
             using RawClient client = await ConnectAsync(node.Cluster);
             await client.SendAsync(bytes);
             client.EndSending();
+            string sent = Convert.ToHexString(System.Text.Encoding.Latin1.GetBytes(bytes));
             foreach (Match error in InternalError().Matches(await client.ReadAsync(last: '\0')))
-                run.Note(error.Value, $"{error.Value.Replace('\0', ' ')} after {Convert.ToHexString([.. bytes.Select(static c => (byte)c)])}");
+                run.Note(error.Value, $"{error.Value.Replace('\0', ' ')} after {sent}");
         }
 
         run.AssertNoFaults();

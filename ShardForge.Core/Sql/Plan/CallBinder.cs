@@ -183,7 +183,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
                 && right is ConstantValue { Type.IsString: true, Value: var other }
                 && (one.IsNull || other.IsNull ? one.IsNull == other.IsNull : one.Text == other.Text));
 
-        static BoundExpression Strip(BoundExpression value) => value is CastValue { IsRelabelling: true } cast ? Strip(StackGuard.Descend(cast).Operand)
+        static BoundExpression Strip(BoundExpression value) => value is CastValue { IsRelabelling: true } cast ? Strip(cast.Operands[0])
             : value;
     }
 

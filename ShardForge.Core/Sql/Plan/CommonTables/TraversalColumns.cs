@@ -21,8 +21,8 @@ internal sealed class TraversalColumns(PlanContext plan, CommonTable syntax, Que
         if (Count > 0 && !(next is SelectBody { IsDistinct: false } select && select.From.Any(IsOwn)))
             throw SqlException.NotSupported("SEARCH or CYCLE with DISTINCT, or with a nested recursive reference,", next.Position);
 
-        bool IsOwn(TableSource source) =>
-            StackGuard.Descend(source) is Join join ? IsOwn(join.Left) || IsOwn(join.Right) : source is NamedTable table && table.Name.Name == syntax.Name;
+        bool IsOwn(TableSource source) => StackGuard.Descend(source) is Join join
+            ? IsOwn(join.Left) || IsOwn(join.Right) : source is NamedTable table && table.Name.Name == syntax.Name;
     }
 
     /// <summary><paramref name="before"/>: these columns of the row that a step goes on from; null: it is the first query.</summary>

@@ -85,7 +85,12 @@ internal sealed class FunctionValue : BoundExpression
     public static SqlValue CallWatched(FunctionBody body, ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
         using Interrupts.Scope scope = Interrupts.WatchCall(context.GetCancellation());
-        return body(arguments, context);
+        SqlValue result = body(arguments, context);
+
+        // Many functions can double a text, as quote_literal does. Nested, they would go on until the memory is gone.
+        if (result.Reference is string text)
+            Texts.CheckSize(text.Length);
+        return result;
     }
 
     /// <summary>Whether values of the type are small, so that no work on them can take long.</summary>

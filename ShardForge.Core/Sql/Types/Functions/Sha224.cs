@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Numerics;
+using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -65,6 +66,7 @@ internal static class Sha224
 
     private static void AddBlock(uint[] state, ReadOnlySpan<byte> block)
     {
+        Interrupts.Check();
         Span<uint> words = stackalloc uint[RoundCount];
         for (int i = 0; i < 16; i++)
             words[i] = BinaryPrimitives.ReadUInt32BigEndian(block[(i * 4)..]);

@@ -32,7 +32,8 @@ internal static class TextFunctions
 
     private static void AddConcatenation(FunctionCatalog catalog)
     {
-        catalog.AddOperator("||(text, text) text", static (arguments, _) => SqlValue.From(Texts.Concat(arguments[0].Text, arguments[1].Text)));
+        catalog.AddOperator("||(text, text) text",
+            static (arguments, _) => SqlValue.From(Texts.Concat(arguments[0].Text, arguments[1].Text)));
         catalog.AddBoundOperator("||(text, anynonarray) text", static types =>
             (arguments, context) => SqlValue.From(arguments[0].Text + CastToText(types[1], arguments[1], context)), Volatility.Stable);
         catalog.AddBoundOperator("||(anynonarray, text) text", static types =>

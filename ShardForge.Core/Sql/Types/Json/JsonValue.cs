@@ -32,7 +32,7 @@ internal abstract class JsonValue : IComparable<JsonValue>
     protected virtual Extent Measured => new(Depth: 0, Bytes: 4);
 
     /// <summary>Of an array or object. No function may build a value that could be stored, and then not be parsed again.</summary>
-    /// <remarks>Parts are shared, so putting a value twice into an array, 40 times over, costs no memory but describes a terabyte.</remarks>
+    /// <remarks>Parts are shared, so doubling a value 40 times costs no memory but describes a terabyte.</remarks>
     protected static Extent MeasureAround(IEnumerable<JsonValue> parts)
     {
         (int deepest, long bytes) = (0, 4);
