@@ -35,8 +35,8 @@ public sealed class SizeLimitTests
     [TestCase("select format('%2000000000s', 'a')")]
     [TestCase("select array_fill(repeat('x', 1000000), array[1000000])")]
     [TestCase("select array_fill(1, array[2], array[2147483647])")]
-    [TestCase("with recursive r (n, j) as (select 0, to_jsonb(repeat('x', 1000000)) union all "
-        + "select n + 1, jsonb_set(jsonb_set('[0, 0]', '{0}', j), '{1}', j) from r where n < 40) select count(*) from r")]
+    [TestCase("do $$ declare j jsonb := to_jsonb(repeat('x', 1000000)); begin for i in 1..40 loop "
+        + "j := jsonb_set(jsonb_set('[0, 0]', '{0}', j), '{1}', j); end loop; end $$")]
     public async Task A_value_that_would_take_gigabytes_is_refused(string statement)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });

@@ -407,7 +407,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
         async ValueTask<StatementResult> RunWithAsync(Statement placed, CatalogImage catalog)
         {
-            DefinitionContext current = new(context.Store, catalog, CreateContext(catalog).EndedBy(context.Cancellation), context.Cancellation);
+            DefinitionContext current =
+                new(context.Store, catalog, CreateContext(catalog).EndedBy(context.Cancellation), context.Cancellation);
             return placed is CreateTableAs { IsMaterializedView: false } create
                 ? await CreateFromQueryAsync(create, script, current.Store, catalog, current.Evaluation, current.Cancellation)
                     .ConfigureAwait(false)
