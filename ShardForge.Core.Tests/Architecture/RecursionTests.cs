@@ -15,6 +15,7 @@ public sealed class RecursionTests
         ["get_IsConstant"] = "it calls the method that it overrides",
         ["ChangeTarget."] = "views are nested 100 deep at most",
         ["JsonWriter.WriteLevel"] = "an array has six dimensions at most",
+        ["CharacterSet.FindClass"] = "one level",
         ["JsonObject.get_Parsed"] = "one level",
         ["DefinitionParser.ParseSchema"] = "a schema holds no schemas",
     };

@@ -163,7 +163,7 @@ internal sealed class TypeBinder(PlanContext plan)
     /// <summary>Whether the type is of the category, or is an array, range, domain or composite type with such a part.</summary>
     private static bool Holds(SqlType type, TypeCategory category) => type.Category == category
         || (type.IsUserDefined || type.Fields is not null ? type.Contains(part => part.Category == category)
-            : (type.Element ?? type.RangeElement) is { } part && Holds(part, category));
+            : (type.Element ?? type.RangeElement) is { } part && Holds(StackGuard.Descend(part), category));
 
     /// <summary>Computes now what no row can change. An error waits for a row that needs the value.</summary>
     public static BoundExpression Fold(BoundExpression expression)

@@ -28,7 +28,7 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
 
     private bool Reads(BoundExpression value, Subquery query) => SlotFinder.Any(value, slot => slot == query.Slot)
         || scope.Subqueries.Exists(around => around.Outer.Count > 0 && SlotFinder.Any(value, slot => slot == around.Slot)
-            && around.Outer.Any(each => Reads(each.Value, query)));
+            && around.Outer.Any(each => Reads(StackGuard.Descend(each.Value), query)));
 
     private void Check(BoundExpression value)
     {
