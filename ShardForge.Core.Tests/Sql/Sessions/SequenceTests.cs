@@ -46,7 +46,8 @@ public sealed class SequenceTests
     [Test]
     public async Task A_statement_with_many_rows_sends_one_request_and_a_call_writes_nothing()
     {
-        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s; create table t (id int default nextval('s'), a int)");
+        await using ShardForgeTestCluster cluster =
+            await StartAsync("create sequence s; create table t (id int default nextval('s'), a int)");
         ShardForgeCluster node = cluster[(LeaderOf(cluster) + 1) % 3];
         string[] inserts =
         [
@@ -144,7 +145,7 @@ public sealed class SequenceTests
         }
 
         Assert.That(calls.Select(static call => call.Number), Is.Unique);
-        Assert.That(calls.Where(static call => call.Number <= call.Floor), Is.Empty, "a number is above all that were given before its call");
+        Assert.That(calls.Where(static call => call.Number <= call.Floor), Is.Empty, "each is above all given before its call");
 
         Task ProgressAsync()
         {
@@ -194,7 +195,8 @@ public sealed class SequenceTests
     private static async Task<SequenceState> ReadRowAsync(ShardForgeCluster node)
     {
         long id = await StateIdAsync(node);
-        return SequenceState.Read(id, start: 0, (await node.Node.Client.Context.Reads.AskAsync(SequenceState.KeyOf(id), null, default)).Value);
+        (byte[]? value, _) = await node.Node.Client.Context.Reads.AskAsync(SequenceState.KeyOf(id), readAt: null, default);
+        return SequenceState.Read(id, start: 0, value);
     }
 
     private static async Task<string> InTurnsAsync(ShardForgeTestCluster cluster, string text, int count)

@@ -18,7 +18,8 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
     public int IsCalledSlot { get; init; }
 
     /// <summary>The oid of the sequence if this is <c>nextval</c> of a constant, and otherwise null.</summary>
-    public uint? NextOf => function == "nextval" && arguments is [ConstantValue { Value.IsNull: false } oid] ? (uint)oid.Value.Integer : null;
+    public uint? NextOf =>
+        function == "nextval" && arguments is [ConstantValue { Value.IsNull: false } oid] ? (uint)oid.Value.Integer : null;
 
     public override string Describe() => function;
 

@@ -37,7 +37,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     {
         List<AdvisoryLockEntry> entries = [];
         Dictionary<Guid, bool> isAlive = [];
-        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await AdvisoryRows.ReadAllAsync(_client, cancellationToken).ConfigureAwait(false))
+        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await ReadAllAsync(cancellationToken).ConfigureAwait(false))
         {
             await RemoveEndedAsync(queue, isAlive, cancellationToken).ConfigureAwait(false);
             entries.AddRange(queue.Holders.Select(each => new AdvisoryLockEntry(key, each.Session, each.IsShared, IsGranted: true)));
@@ -68,7 +68,8 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
             while (true)
             {
                 Task granted = (_waiting[request] = new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
-                if (await LookAsync(key, request, lease, cancellationToken).ConfigureAwait(false) is var outcome and not AdvisoryOutcome.Queued)
+                AdvisoryOutcome outcome = await LookAsync(key, request, lease, cancellationToken).ConfigureAwait(false);
+                if (outcome != AdvisoryOutcome.Queued)
                     return outcome;
                 await granted.WaitAsync(AreGrantsAnnounced ? s_poll : s_pollBesideOlderBuilds, cancellationToken)
                     .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -112,7 +113,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     {
         Dictionary<Guid, bool> isAlive = [];
         List<AdvisoryKey> stale = [];
-        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await AdvisoryRows.ReadAllAsync(_client, cancellationToken).ConfigureAwait(false))
+        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await ReadAllAsync(cancellationToken).ConfigureAwait(false))
         {
             if (await RemoveEndedAsync(queue, isAlive, cancellationToken).ConfigureAwait(false))
                 stale.Add(key);
@@ -128,6 +129,9 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         TryWake(AdvisoryRequest.Parse(System.Text.Encoding.ASCII.GetString(request.Payload.Span)));
         return new(PeerReply.Empty);
     }
+
+    private ValueTask<List<(AdvisoryKey, AdvisoryQueue)>> ReadAllAsync(CancellationToken cancellationToken) =>
+        AdvisoryRows.ReadAllAsync(_client, cancellationToken);
 
     private bool TryWake(AdvisoryRequest request) => _waiting.GetValueOrDefault(request)?.TrySetResult() is not null;
 
@@ -195,9 +199,9 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         bool hasEnded = false;
         foreach (AdvisoryRequest request in queue.All)
         {
-            if (!isAlive.TryGetValue(request.Lease, out bool lives))
-                isAlive[request.Lease] = lives = await LeaseRows.ExistsAsync(_client, request.Lease, cancellationToken).ConfigureAwait(false);
-            hasEnded |= !lives;
+            if (!isAlive.ContainsKey(request.Lease))
+                isAlive[request.Lease] = await LeaseRows.ExistsAsync(_client, request.Lease, cancellationToken).ConfigureAwait(false);
+            hasEnded |= !isAlive[request.Lease];
         }
 
         if (hasEnded)

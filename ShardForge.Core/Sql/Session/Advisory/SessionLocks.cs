@@ -57,7 +57,7 @@ internal sealed class SessionLocks(SqlSession session)
                 session.Lease.Release(Task.CompletedTask);
                 return outcome == AdvisoryOutcome.Refused ? false : throw new SqlException(RuntimeState.Deadlock, "deadlock detected")
                 {
-                    Detail = $"Process {session.ProcessId} and another one hold a shared advisory lock, and both wait for the exclusive one.",
+                    Detail = $"Process {session.ProcessId} and another one share an advisory lock, and both wait for the exclusive one.",
                 };
             }
 

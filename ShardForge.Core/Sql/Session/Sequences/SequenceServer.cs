@@ -34,8 +34,8 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         numbers = default;
         if (scope == SequenceScope.Committed)
         {
-            if (!_definitions.TryGetValue(rule.Id, out Definition? known) || !known.Row.TryGet(client.Context, Timestamp.Max, out byte[]? now)
-                || !now.AsSpan().SequenceEqual(known.Stored))
+            if (!_definitions.TryGetValue(rule.Id, out Definition? known)
+                || !known.Row.TryGet(client.Context, Timestamp.Max, out byte[]? now) || !now.AsSpan().SequenceEqual(known.Stored))
                 return false;
             rule = known.Rule;
         }
@@ -86,8 +86,8 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         // The node may have reserved its next block between the read and the question.
         for (SequenceState? before = null; ;)
         {
-            (byte[]? value, _) =
-                await client.Context.Reads.AskAsync(SequenceState.KeyOf(rule.StateId), readAt: null, cancellationToken).ConfigureAwait(false);
+            byte[] key = SequenceState.KeyOf(rule.StateId);
+            (byte[]? value, _) = await client.Context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
             SequenceState stored = SequenceState.Read(rule.StateId, rule.Start, value);
             if (stored.Node is null || stored == before)
                 return stored;
@@ -157,8 +157,8 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
     private static async Task<bool> GiveBackAsync(
         ClientTransaction transaction, KeyValuePair<long, SequenceBlock>[] blocks, CancellationToken cancellationToken)
     {
-        byte[]?[] values = await transaction
-            .GetManyAsync([.. blocks.Select(static each => (ReadOnlyMemory<byte>)each.Value.Row.Key)], cancellationToken).ConfigureAwait(false);
+        ReadOnlyMemory<byte>[] keys = [.. blocks.Select(static each => (ReadOnlyMemory<byte>)each.Value.Row.Key)];
+        byte[]?[] values = await transaction.GetManyAsync(keys, cancellationToken).ConfigureAwait(false);
         foreach (((long stateId, SequenceBlock block), byte[]? value) in blocks.Zip(values))
         {
             if (SequenceState.Read(stateId, start: 0, value) is { Node: not null } stored
@@ -183,7 +183,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             {
                 // A reservation that may have been written is only a gap. The caller's statement has written nothing.
                 if (attempt == UnknownOutcomesMax)
-                    throw new ShardUnavailableException("The next numbers of a sequence could not be reserved. Nothing was written.", error);
+                    throw new ShardUnavailableException("No numbers of the sequence could be reserved. Nothing was written.", error);
             }
         }
 

@@ -34,7 +34,8 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
             numbers = await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
         if (numbers.Count == 0)
         {
-            (string bound, long value) = sequence.Increment > 0 ? ("maximum", sequence.Max) : ("minimum", sequence.Min);
+            SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
+            (string bound, long value) = rule.Increment > 0 ? ("maximum", rule.Max) : ("minimum", rule.Min);
             throw new SqlException(RuntimeState.SequenceLimit, $"nextval: reached {bound} value of sequence \"{sequence.Name}\" ({value})");
         }
 
@@ -107,8 +108,11 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
     private ValueTask<SequenceRule> ResolveAsync(Sequence sequence, CancellationToken cancellationToken) =>
         Cluster.Server.ResolveAsync(SequenceRule.Of(sequence), ScopeOf(sequence), cancellationToken);
 
-    private SequenceScope ScopeOf(Sequence sequence) =>
-        _private.Contains(sequence.StateId) || sequence.Schema == session.Settings.TemporarySchema ? SequenceScope.Private
-        : session.Transaction.Store is { Schema: not null } store && store.Transaction.Writes.Contains(CatalogRows.KeyOfSequence(sequence.Id))
-            ? SequenceScope.Altered : SequenceScope.Committed;
+    private SequenceScope ScopeOf(Sequence sequence)
+    {
+        if (_private.Contains(sequence.StateId) || sequence.Schema == session.Settings.TemporarySchema)
+            return SequenceScope.Private;
+        return session.Transaction.Store is { Schema: not null } store
+            && store.Transaction.Writes.Contains(CatalogRows.KeyOfSequence(sequence.Id)) ? SequenceScope.Altered : SequenceScope.Committed;
+    }
 }
