@@ -94,6 +94,25 @@ public sealed class SequenceTests
     }
 
     [Test]
+    public async Task Alter_sequence_and_the_transactions_that_call_it_wait_for_each_other()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
+        await using ShardForgeConnection caller = await cluster[0].OpenAsync($"begin; {Next}");
+        await using ShardForgeConnection owner = await cluster[1].OpenAsync("set lock_timeout = 50");
+        Assert.That(await owner.RunAsync("alter sequence s maxvalue 2000").StateAsync(), Is.EqualTo("55P03"));
+        await caller.RunAsync("commit");
+        await caller.RunAsync(Next);
+        await owner.RunAsync("reset lock_timeout; begin; alter sequence s restart with 1000");
+
+        Task<string> waiting = caller.RunAsync(Next);
+        await SqlCalls.UntilAsync(
+            async () => waiting.IsCompleted || await cluster[2].RunAsync("select count(*) from pg_locks where not granted") == "1",
+            "the wait");
+        await owner.RunAsync("commit");
+        Assert.That(await waiting, Is.EqualTo("1000"));
+    }
+
+    [Test]
     public async Task A_block_that_an_older_build_takes_ends_the_reservation()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Transactions;
 
@@ -31,7 +32,11 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
         uint oid = CatalogObjects.OidOf(sequence.Id);
         (long calls, NumberRun numbers) = _expected.GetValueOrDefault(oid);
         if (numbers.Count == 0)
+        {
+            using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
             numbers = await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+        }
+
         if (numbers.Count == 0)
         {
             SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
@@ -56,6 +61,7 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
 
     public async ValueTask SetAsync(Sequence sequence, SequenceState state, CancellationToken cancellationToken)
     {
+        using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
         SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
         if (state.Last < rule.Min || state.Last > rule.Max)
         {
@@ -103,6 +109,24 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
             ? number
             : throw new SqlException(RuntimeState.NotInRequiredState,
                 $"currval of sequence \"{sequence.Name}\" is not yet defined in this session");
+    }
+
+    /// <summary>Takes ROW EXCLUSIVE on the sequence, so that ALTER SEQUENCE and the transactions that call it wait for each other.
+    /// After a wait the statement need not be planned again, because the newest definition counts (R77).</summary>
+    private async ValueTask<CallLock> LockAsync(Sequence sequence, CancellationToken cancellationToken)
+    {
+        if (ScopeOf(sequence) == SequenceScope.Private)
+            return default;
+        SessionTableLocks locks = session.TableLocks;
+        int mark = locks.Mark;
+        await locks.TakeAsync(new TableLock(sequence.Id, TableLockMode.RowExclusive), waits: true, cancellationToken).ConfigureAwait(false);
+        return locks.Shared.Transaction is null ? new CallLock(locks, mark) : default;
+    }
+
+    /// <summary>A query that runs without a transaction has no end at which its locks go, so it holds one only during the call.</summary>
+    private readonly struct CallLock(SessionTableLocks? locks, int mark) : IDisposable
+    {
+        public void Dispose() => locks?.ReleaseSince(mark);
     }
 
     private ValueTask<SequenceRule> ResolveAsync(Sequence sequence, CancellationToken cancellationToken) =>
