@@ -316,7 +316,7 @@ public sealed class RuleTests
     {
         const string Row = "select a from t where id = 1";
         await using ShardForgeConnection first = await _node.OpenAsync($"begin; {Row} for share");
-        await using ShardForgeConnection second = await _node.OpenAsync($"begin; {Row} for key share nowait");
+        await using ShardForgeConnection second = await _node.OpenAsync($"begin; {Row} for share nowait");
         Assert.That(await _node.RunAsync($"{Row} for update nowait").StateAsync(), Is.EqualTo("55P03"));
         Assert.That(await second.RunAsync($"{Row} for update skip locked"), Is.Empty);
         Task update = first.RunAsync("update t set a = 2 where id = 1; commit");

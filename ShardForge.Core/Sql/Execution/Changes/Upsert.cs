@@ -72,8 +72,12 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
     private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
     {
         run.InsertedRow = row.Shown;
-        if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict)
+        if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict
+            && (action.Indexes is not null || AreKnownBefore(conflict, row)))
+        {
             return await TryResolveAsync(row, conflict, written).ConfigureAwait(false);
+        }
+
         if (Keys.KeysOfNew(row.Key, row.Values).FirstOrDefault(key => !Keys.IsKnown(key)) is { } blocked)
         {
             return ReferenceEquals(blocked, row.Key) && action.IsMeant(table.PrimaryKey)
@@ -91,6 +95,11 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
         written.Add(row.Shown);
         return null;
     }
+
+    /// <summary>The indexes are looked at in their order, so a key that is being changed is waited for before a later duplicate counts.
+    /// </summary>
+    private bool AreKnownBefore(RowConflict conflict, NewRow row) =>
+        Keys.KeysOfNew(row.Key, row.Values).TakeWhile(key => !UniqueKeys.IsSame(key, conflict.Key)).All(Keys.IsKnown);
 
     private async ValueTask<KeyToLock?> TryResolveAsync(NewRow row, RowConflict conflict, List<SqlValue[]> written)
     {
