@@ -238,9 +238,6 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public void ReadNow(ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt) =>
         _pointReads.ReadNow(batch, places, epoch, readAt);
 
-    /// <summary>See <see cref="PointReads.Peek"/>.</summary>
-    public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) => _pointReads.Peek(key, epoch, readAt);
-
     /// <summary>See <see cref="PessimisticLocks.TryLockNow"/>.</summary>
     public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch) => _pessimisticLocks.TryLockNow(request, epoch);
 

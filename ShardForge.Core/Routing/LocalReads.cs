@@ -55,10 +55,6 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         }
     }
 
-    /// <summary>See <see cref="PointReads.Peek"/>; null: absent, or not known here and now.</summary>
-    public byte[]? Peek(ReadOnlySpan<byte> key, Timestamp readAt) =>
-        maps.Current?.Find(key) is { } route ? findReplica(route.Shard)?.Peek(key, route.Epoch, readAt) : null;
-
     /// <summary>Locks a key and reads it; null: the request has to be sent.</summary>
     public ShardResponse? TryLock(PessimisticLockRequest request) =>
         maps.Current?.Find(request.Key.Span) is { } route ? findReplica(route.Shard)?.TryLockNow(request, route.Epoch) : null;

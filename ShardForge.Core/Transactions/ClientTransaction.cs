@@ -313,7 +313,8 @@ internal sealed class ClientTransaction
     /// <summary>Passes on a scan that the caller makes at the snapshot, and has the commit validate the part that was read.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> KeepUnchangedAsync(
         PlacedRange range, ScanOptions options, IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries) =>
-        options.Limit == 0 || range.Keys.IsEmpty ? entries : new TransactionScan(this, _context, _writes, _reads).NoteAsync(range, options, entries);
+        options.Limit == 0 || range.Keys.IsEmpty
+            ? entries : new TransactionScan(this, _context, _writes, _reads).NoteAsync(range, options, entries);
 
     /// <summary>As <see cref="KeepUnchanged(byte[])"/>, of all keys in a range.</summary>
     public void KeepUnchanged(PlacedRange range)
@@ -480,7 +481,8 @@ internal sealed class ClientTransaction
         for (int i = 0; i < writes.Length; i++)
         {
             if (moments[i].IsZero && NamespaceKey.NamespaceOf(writes[i].Key.Span) == KeyNamespace.Tables)
-                moments[i] = _rows!.Find(writes[i].KeyArray()).Moment is { IsZero: false } own ? own : Timestamp.Later(_rows.Newest, _start);
+                moments[i] = _rows!.Find(writes[i].KeyArray()).Moment is { IsZero: false } own
+                    ? own : Timestamp.Later(_rows.Newest, _start);
         }
 
         return moments;

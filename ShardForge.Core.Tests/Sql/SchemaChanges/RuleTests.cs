@@ -152,7 +152,8 @@ public sealed class RuleTests
 
     [Test]
     public async Task R47_A_migration_that_has_lost_its_table_lock_is_refused_after_a_write(
-        [Values("lock table t; insert into p select id + 10, a from t; truncate t", "alter table t add b int; update t set b = a")] string change)
+        [Values("lock table t; insert into p select id + 10, a from t; truncate t", "alter table t add b int; update t set b = a")]
+        string change)
     {
         await using ShardForgeConnection migration = await _node.OpenAsync($"begin; {change}");
         await migration.LoseLocksAsync();
@@ -186,7 +187,8 @@ public sealed class RuleTests
     public async Task R44_A_cascade_obeys_a_foreign_key_that_was_added_while_it_waited()
     {
         await _node.RunAsync("alter table t add foreign key (a) references p on delete cascade");
-        await using ShardForgeConnection first = await _node.OpenAsync("begin; create table g (t int references t); insert into g values (1)");
+        await using ShardForgeConnection first =
+            await _node.OpenAsync("begin; create table g (t int references t); insert into g values (1)");
         Task<string> second = _node.RunAsync("delete from p").StateAsync();
         await UntilOneWaitsAsync();
         await first.RunAsync("commit");

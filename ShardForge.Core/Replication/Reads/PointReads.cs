@@ -136,12 +136,6 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
-    /// <summary>A value that the key had at or before a timestamp, and that no delete is known to follow. It may be outdated.</summary>
-    /// <remarks>For who locks the key next and reads it then: it waits for no write or lock, and a follower answers too.</remarks>
-    public byte[]? Peek(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
-        MayRead(Core.Shape, key, epoch) && !(locks.TryGet(key, out HeldLock? held) && held.Lock.Value is null)
-        && TryRead(key, readAt, out VersionRead version) ? version.Value : null;
-
     private bool MayRead(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch) =>
         Core.Fault is null && key.Length <= Options.Limits.KeyBytesMax && epoch <= shape.Epoch && shape.Contains(key);
 

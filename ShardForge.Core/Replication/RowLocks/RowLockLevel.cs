@@ -60,7 +60,8 @@ internal readonly record struct RowLockWish(byte[] Key, RowLockLevel Level, RowL
     /// <summary>What the transaction held before. A lock that is not kept goes back to this, so a request can be sent twice.</summary>
     public RowLockLevel Held { get; init; }
 
-    public bool IsKeptFor(bool isPresent) => Keep == RowLockKeep.Always || Keep == (isPresent ? RowLockKeep.IfPresent : RowLockKeep.IfAbsent);
+    public bool IsKeptFor(bool isPresent) =>
+        Keep == RowLockKeep.Always || Keep == (isPresent ? RowLockKeep.IfPresent : RowLockKeep.IfAbsent);
 }
 
 /// <summary>A lock that a transaction's own node reports to a new leader.</summary>

@@ -120,8 +120,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             DequeueLocked(owner, ref woken);
             foreach (RowLockWish wish in wishes)
             {
-                if (_keys.TryGetValue(wish.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant && grant.Level.Covers(wish.Held))
+                if (_keys.TryGetValue(wish.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant
+                    && grant.Level.Covers(wish.Held))
+                {
                     LowerLocked(grant, wish.Held, ref woken);
+                }
             }
 
             while (owner.Grants is [.., { Level.IsNone: true }])
@@ -188,7 +191,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             return _owners.ContainsKey(transaction);
     }
 
-    /// <summary>The transaction whose lock keeps a commit from writing the key. A commit that has locked the key itself meets none.</summary>
+    /// <summary>
+    /// The transaction whose lock keeps a commit from writing the key. A commit that has locked the key itself meets none.
+    /// </summary>
     public OperationId? FindHolder(ReadOnlySpan<byte> key, OperationId writer)
     {
         long now = timeProvider.GetTimestamp();
@@ -280,7 +285,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             _sweptAt = now;
-            foreach (Owner owner in _owners.Values.Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife).ToArray())
+            foreach (Owner owner in _owners.Values
+                .Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife).ToArray())
             {
                 owner.NumberMin = 0;
                 ReleaseLocked(owner, ref woken);

@@ -13,5 +13,6 @@ internal static class RowTrace
 
     private static ReadOnlySpan<byte> Prefix => [0x81, 50, 0x81, 1];
 
-    public static byte[] KeyOf(ReadOnlySpan<byte> rowKey) => [.. rowKey[..NamespaceKey.HeadBytes], .. Prefix, .. rowKey[NamespaceKey.HeadBytes..]];
+    public static byte[] KeyOf(ReadOnlySpan<byte> rowKey) =>
+        [.. rowKey[..NamespaceKey.HeadBytes], .. Prefix, .. rowKey[NamespaceKey.HeadBytes..]];
 }

@@ -66,7 +66,9 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// <summary>The ids of the relations that new or changed views read.</summary>
     public HashSet<long> UsedRelations { get; } = [];
 
-    /// <summary>The names that objects have got, and those of changed types and functions. A schema or a role has an empty schema.</summary>
+    /// <summary>
+    /// The names that objects have got, and those of changed types and functions. A schema or a role has an empty schema.
+    /// </summary>
     public HashSet<(string Schema, string Name)> NewNames { get; } = [];
 
     private void NoteName(string schema, string name)
@@ -98,8 +100,11 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         foreach ((byte[] key, byte[]? value) in rows)
             store.Put(key, value);
         _tables[(table ?? old!).Id] = table;
-        foreach (string name in table?.Indexes.Where(static index => !index.IsHidden).Select(static index => index.Name).Prepend(table.Name) ?? [])
+        foreach (string name in table?.Indexes.Where(static index => !index.IsHidden)
+            .Select(static index => index.Name).Prepend(table.Name) ?? [])
+        {
             NoteName(table!.Schema, name);
+        }
     }
 
     private Table Check(Table table)

@@ -102,7 +102,12 @@ internal sealed class CatalogImage
     {
         Dictionary<string, long> schemas = new(_schemas);
         schemas.TryAdd(PublicSchema, DroppedOid);
-        return new(Version, NextId, schemas, Tables, Sequences, Views) { Security = Security, Defined = Defined, UnreadableIndexes = unreadable };
+        return new(Version, NextId, schemas, Tables, Sequences, Views)
+        {
+            Security = Security,
+            Defined = Defined,
+            UnreadableIndexes = unreadable,
+        };
     }
 
     public Table? FindTable(long id) => _tablesById.GetValueOrDefault(id);

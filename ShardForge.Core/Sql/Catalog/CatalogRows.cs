@@ -76,7 +76,8 @@ internal static class CatalogRows
     public static StoredEntry OfSchema(string name, long oid) => Row(SystemTables.Schemas, Text(name), SqlValue.From(oid));
 
     public static bool AreEqual(Table left, Table right) => ReferenceEquals(left, right)
-        || Of(left).SelectMany(static row => row.Key.Concat(row.Value!)).SequenceEqual(Of(right).SelectMany(static row => row.Key.Concat(row.Value!)));
+        || Of(left).SelectMany(static row => row.Key.Concat(row.Value!))
+            .SequenceEqual(Of(right).SelectMany(static row => row.Key.Concat(row.Value!)));
 
     public static StoredEntry OfVersion(Guid version, long nextId) =>
         Row(SystemTables.Version, SqlValue.From(0L), SqlValue.From(version), SqlValue.From(nextId));

@@ -21,8 +21,6 @@ internal static class TableEpoch
     [ThreadStatic]
     private static ArrayBufferWriter<byte>? s_key;
 
-    public static int PartOf(ReadOnlySpan<byte> rowKey) => NamespaceKey.SlotOf(rowKey).Value / PartCount;
-
     public static byte[] KeyOf(long table, int part)
     {
         ArrayBufferWriter<byte> bytes = s_key ??= new ArrayBufferWriter<byte>();
@@ -53,7 +51,4 @@ internal static class TableEpoch
         KeyEncoding.AppendInteger(bytes, KeyEncoding.ReadInteger(ref storagePrefix));
         return storagePrefix.IsEmpty ? bytes.WrittenSpan.ToArray() : null;
     }
-
-    public static bool Matches(byte[]? stored, Guid? epoch) =>
-        stored is null ? epoch is null : epoch is { } known && new Guid(stored) == known;
 }

@@ -49,8 +49,10 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             rows = await LockAsync(rows, run).ConfigureAwait(false);
 
             // The shard that answered has so many locks, and the others probably have as many.
-            long locks = (run.Transaction.Transaction.Rows.LocksSeen + 2L) * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
-            lookAhead = skips && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax ? (int)Math.Min((2 * locks) + left, CandidatesMax) : 0;
+            long locks = (run.Transaction.Transaction.Rows.LocksSeen + 2L)
+                * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
+            lookAhead = skips && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
+                ? (int)Math.Min((2 * locks) + left, CandidatesMax) : 0;
             left -= rows.Count;
             if (rows.Count > 0)
                 yield return rows;
@@ -59,7 +61,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
     private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(Queue<SqlValue[]> candidates, int count, StatementRun run)
     {
-        LockingClause[] skipping = [.. clauses.Where(each => each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table))];
+        LockingClause[] skipping =
+            [.. clauses.Where(each => each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table))];
         KeyToLock[] keys = [.. candidates.Take(count).SelectMany(row => skipping.Select(clause => RowVersions.KeyOf(RowOf(clause, row))))];
         bool[] isFree = keys.Length == 0 ? [] : await run.Transaction.Rows.PeekAsync(keys, run.Cancellation).ConfigureAwait(false);
         return new(candidates.Where((_, i) => i >= count || !isFree.AsSpan(i * skipping.Length, skipping.Length).Contains(false)));
@@ -86,7 +89,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 changed.Add(rows[i / some.Length]);
             }
 
-            rows = [.. rows.Where((_, i) => Array.FindIndex(locked, i * some.Length, some.Length, static row => row.State == RowState.Gone) < 0)];
+            rows = [.. rows.Where((_, i) =>
+                Array.FindIndex(locked, i * some.Length, some.Length, static row => row.State == RowState.Gone) < 0)];
         }
 
         List<SqlValue[]> kept = new(rows.Count);

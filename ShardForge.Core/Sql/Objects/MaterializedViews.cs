@@ -85,7 +85,8 @@ internal sealed class MaterializedViews(DefinitionContext context)
     {
         EvaluationContext evaluation = next.Evaluation.AsOwner(next.Catalog.Security.GetOwner(CatalogObjects.OidOf(view.Id)));
         CatalogImage catalog =
-            await next.Store.ReadCatalogAsync(next.Schema.Session.Engine.Catalogs, onlyReads: false, next.Cancellation).ConfigureAwait(false);
+            await next.Store.ReadCatalogAsync(next.Schema.Session.Engine.Catalogs, onlyReads: false, next.Cancellation)
+                .ConfigureAwait(false);
         PlanContext planning = new(catalog, evaluation, new ParameterTable([], names: null)) { RefreshedView = view.Id };
         StatementPlan plan = planning.BindInside(view,
             () => StatementPlan.Create(new Insert(0, new NamedTable(0, NameOf(view)), [], view.Query), planning));

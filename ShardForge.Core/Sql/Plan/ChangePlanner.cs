@@ -40,7 +40,8 @@ internal sealed class ChangePlanner(PlanContext plan)
         List<JoinItem> items = [target, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
         PlanNode source = PlanSource(named, items, delete.Where, conditions, scope);
         named.RequireStoredColumns();
-        DeleteNode node = new(new FoundRows(source, RecheckPlanner.Describe(target), new RecheckPlanner(plan, [target]).Plan(items, conditions, [])));
+        DeleteNode node = new(
+            new FoundRows(source, RecheckPlanner.Describe(target), new RecheckPlanner(plan, [target]).Plan(items, conditions, [])));
         return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
     }
 

@@ -51,7 +51,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
-        plan.NeedsLocks |= insert.OnConflict is not null || table.Columns.Index().Any(each => each.Item.SequenceId is not null && values[each.Index] is null);
+        plan.NeedsLocks |= insert.OnConflict is not null
+            || table.Columns.Index().Any(each => each.Item.SequenceId is not null && values[each.Index] is null);
         PlanNode node = new InsertNode
         {
             Source = SubqueryBinder.Apply(source, defaults),

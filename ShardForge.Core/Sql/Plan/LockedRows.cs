@@ -74,9 +74,10 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
     {
         if (tables.Count == 0)
             return node;
-        LockingClause[] clauses = [.. tables.GroupBy(static each => each.Item, static each => each.Lock).Select(static locks => new LockingClause(
-            RecheckPlanner.Describe(locks.Key), ModeOf(locks.Max(static each => each.Strength)),
-            locks.Any(static each => each.Wait == LockWait.NoWait) ? LockWait.NoWait : locks.Max(static each => each.Wait)))];
+        LockingClause[] clauses = [.. tables.GroupBy(static each => each.Item, static each => each.Lock)
+            .Select(static locks => new LockingClause(
+                RecheckPlanner.Describe(locks.Key), ModeOf(locks.Max(static each => each.Strength)),
+                locks.Any(static each => each.Wait == LockWait.NoWait) ? LockWait.NoWait : locks.Max(static each => each.Wait)))];
         RecheckPlanner recheck = new(plan, [.. tables.Select(static each => each.Item)]);
         return new LockRowsNode(node, clauses, recheck.Plan(items, conditions, computed)) { IsRowByRow = isRowByRow };
     }

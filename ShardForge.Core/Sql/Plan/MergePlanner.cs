@@ -73,7 +73,8 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         BoundExpression?[] values = _changes.BindAssignments(target, update.Assignments, scope);
         (RowRules rules, StepChecks? checks) = _changes.BindRules(item.Table, item.Names);
         return new UpdateNode(
-            new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null), new RowUpdate(item.Table, values, rules, checks, Condition: null));
+            new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null),
+            new RowUpdate(item.Table, values, rules, checks, Condition: null));
     }
 
     private PlanNode BindInsert(MergeInsert action, ChangeTarget target, PlanNode rows, Scope scope)

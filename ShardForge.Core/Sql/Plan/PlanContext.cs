@@ -105,7 +105,9 @@ internal sealed class PlanContext
     /// <summary>The relations that the statement uses, in the order in which it names them, each with its table lock.</summary>
     public List<TableLock> TableLocks { get; } = [];
 
-    /// <summary>What the statement does depends on who holds its rows, or must not be done twice, so it cannot rely on validation.</summary>
+    /// <summary>
+    /// What the statement does depends on who holds its rows, or must not be done twice, so it cannot rely on validation.
+    /// </summary>
     public bool NeedsLocks { get; set; }
 
     public void NoteRelation(long id)

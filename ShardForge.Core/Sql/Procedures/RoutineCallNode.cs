@@ -15,8 +15,8 @@ namespace ShardForge.Sql.Procedures;
 internal sealed record CallFrame(int Depth, bool MayWrite);
 
 /// <summary>One row with the result of a routine, whose statements run in the transaction of the caller.</summary>
-/// <remarks>A stable routine reads the caller's snapshot. Each statement of a volatile one sees all that the transaction has written, and at
-/// READ COMMITTED it takes a new snapshot.</remarks>
+/// <remarks>A stable routine reads the caller's snapshot. Each statement of a volatile one sees all that the transaction has written, and
+/// at READ COMMITTED it takes a new snapshot.</remarks>
 internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<BoundExpression> arguments, int slot) : PlanNode
 {
     private const int DepthMax = 1_000;

@@ -7,7 +7,9 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Runs one statement in a transaction of its own (autocommit), and retries it after a conflict or a failover. Used once.</summary>
+/// <summary>
+/// Runs one statement in a transaction of its own (autocommit), and retries it after a conflict or a failover. Used once.
+/// </summary>
 /// <remarks>The first attempt of a simple change locks no rows (R52). If its commit meets a lock or a newer version, the second attempt
 /// locks, and so waits as the statement would have in PostgreSQL.</remarks>
 internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, int index)

@@ -27,7 +27,8 @@ internal readonly struct CommitChecks(TransactionStore store)
         List<(TableStorage Storage, Timestamp Moment)> fences = store.Tables?.Fences ?? [];
         Transaction.Rows.NoteRead(store.PrivateAt);
 
-        Timestamp start = Transaction.IsOld ? await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false) : Transaction.Start;
+        Timestamp start = Transaction.IsOld
+            ? await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false) : Transaction.Start;
         keys.ForEach(each => start = Timestamp.Later(start, each.Moment));
         ranges.ForEach(each => start = Timestamp.Later(start, each.Moment));
         fences.ForEach(each => start = Timestamp.Later(start, each.Moment));
@@ -54,14 +55,16 @@ internal readonly struct CommitChecks(TransactionStore store)
     private async ValueTask ValidateUpToAsync(Timestamp start, List<(byte[] Key, Timestamp Moment)> keys,
         List<(PlacedRange Range, Timestamp Moment)> ranges, CancellationToken cancellationToken)
     {
-        ILookup<Timestamp, ReadOnlyMemory<byte>> keysAt = keys.ToLookup(static each => each.Moment, static each => (ReadOnlyMemory<byte>)each.Key);
+        ILookup<Timestamp, ReadOnlyMemory<byte>> keysAt =
+            keys.ToLookup(static each => each.Moment, static each => (ReadOnlyMemory<byte>)each.Key);
         ILookup<Timestamp, PlacedRange> rangesAt = ranges.ToLookup(static each => each.Moment, static each => each.Range);
         ClientTransaction transaction = Transaction;
         foreach (Timestamp[] moments in keysAt.Select(static group => group.Key).Union(rangesAt.Select(static group => group.Key))
             .Where(moment => moment < start).Chunk(ParallelValidationsMax))
         {
             await Task.WhenAll(moments.Select(moment => transaction
-                .ValidateUpToStartAsync([.. keysAt[moment]], [.. rangesAt[moment]], moment, cancellationToken).AsTask())).ConfigureAwait(false);
+                .ValidateUpToStartAsync([.. keysAt[moment]], [.. rangesAt[moment]], moment, cancellationToken).AsTask()))
+                .ConfigureAwait(false);
         }
     }
 

@@ -43,7 +43,8 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
     {
         CatalogReader catalogs = session.Engine.Catalogs;
         bool isCurrent = store.TryBeginStatementNow(catalogs, plan.Catalog);
-        byte[]? unconfirmed = isCurrent || store.IsFresh || _hasReferences || !change.ReadsOnlyItsKeys ? null : catalogs.VersionOf(plan.Catalog);
+        byte[]? unconfirmed = isCurrent || store.IsFresh || _hasReferences || !change.ReadsOnlyItsKeys
+            ? null : catalogs.VersionOf(plan.Catalog);
         if (!isCurrent && unconfirmed is null)
         {
             await store.BeginStatementAsync(script.Cancellation).ConfigureAwait(false);
@@ -56,7 +57,8 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
     }
 
     /// <returns>Null: nothing was done that counts.</returns>
-    private async ValueTask<StatementResult?> TryChangeAsync(SqlSession session, ScriptRun script, TransactionStore store, byte[]? unconfirmed)
+    private async ValueTask<StatementResult?> TryChangeAsync(
+        SqlSession session, ScriptRun script, TransactionStore store, byte[]? unconfirmed)
     {
         store.ChooseLocking(plan);
         Action? undo = unconfirmed is not null || _hasReferences ? store.SetSavepoint() : null;

@@ -88,7 +88,8 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     /// <summary>Later writes of a table that has a new storage go to keys that a SERIALIZABLE transaction has not read.</summary>
     public async ValueTask RequireReadTablesAsync(CancellationToken cancellationToken)
     {
-        Table[] tables = [.. _read.Values.Where(table => !TemporarySchemas.IsOne(table.Schema) && !store.Tables!.KeepsWritersOutOf(table.Id))];
+        Table[] tables =
+            [.. _read.Values.Where(table => !TemporarySchemas.IsOne(table.Schema) && !store.Tables!.KeepsWritersOutOf(table.Id))];
         if (tables.Length == 0)
             return;
         Timestamp now = await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);

@@ -193,7 +193,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             await Engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
         try
         {
-            return await DescribeAsync(text, types, new TransactionStore(transaction, Engine.Client), cancellationToken).ConfigureAwait(false);
+            return await DescribeAsync(text, types, new TransactionStore(transaction, Engine.Client), cancellationToken)
+                .ConfigureAwait(false);
         }
         finally
         {

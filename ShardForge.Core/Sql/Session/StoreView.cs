@@ -52,7 +52,12 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     /// <summary>A view of another moment, whose reads are not validated.</summary>
     public StoreView At(Timestamp moment, bool seesOwnWrites = true) =>
-        new(Owner) { ReadAt = moment, PrivateAt = Timestamp.Later(moment, Owner.PrivateAt), Frozen = seesOwnWrites ? null : SortedMap.Empty };
+        new(Owner)
+        {
+            ReadAt = moment,
+            PrivateAt = Timestamp.Later(moment, Owner.PrivateAt),
+            Frozen = seesOwnWrites ? null : SortedMap.Empty,
+        };
 
     private StoreView Copy(SortedMap? frozen) => new(Owner)
     {
@@ -117,7 +122,8 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         return others is null ? new(values) : Reads.FillAsync(keys, others, values, at, cancellationToken);
     }
 
-    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
     {
         IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = IsHidden(range.Keys.Start.Span)
             ? OwnWritesMerge.RunAsync(AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>(), Own, range, options)

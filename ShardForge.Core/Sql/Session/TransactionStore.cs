@@ -207,7 +207,9 @@ internal sealed class TransactionStore : StoreView
         Transaction.PutOwned(key, value);
     }
 
-    /// <summary>Writes a key that changes only together with a row that the transaction writes, such as an entry of a plain index.</summary>
+    /// <summary>
+    /// Writes a key that changes only together with a row that the transaction writes, such as an entry of a plain index.
+    /// </summary>
     public void WriteDerived(byte[] key, byte[]? value) => Transaction.PutOwned(key, value);
 
     /// <remarks><code>| timestamp of the transaction 8 | its id 4 | number of the row 4 |</code></remarks>

@@ -18,7 +18,8 @@ internal static class DeferredKeys
     /// <summary>Locks the values of new rows: at once where that is possible, and by waiting if they are about to be checked.</summary>
     public static async ValueTask LockAsync(IEnumerable<KeyEvent> events, LockWait wait, StatementRun run)
     {
-        foreach (KeyEvent[] some in events.Where(each => !IsExempt(each) && run.Transaction.Rows.LocksRowsOf(each.Table)).Chunk(PlanNode.BatchRowsMax))
+        foreach (KeyEvent[] some in events.Where(each => !IsExempt(each) && run.Transaction.Rows.LocksRowsOf(each.Table))
+            .Chunk(PlanNode.BatchRowsMax))
         {
             KeyToLock[] keys = Array.ConvertAll(some, each => new KeyToLock(each.Table,
                 new RowLockWish(each.Table.Storage.GuardKeyOf(each.Index, each.Row), RowLockLevel.Writer, RowLockKeep.Always), wait));

@@ -35,7 +35,8 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
         if (again.Count > 0)
             found = [.. found.DistinctBy(KeyOf, ByteOrder.Instance)];
         for (int first = 0; first < found.Count; first += PlanNode.BatchRowsMax)
-            yield return found.Count <= PlanNode.BatchRowsMax ? found : found.GetRange(first, Math.Min(PlanNode.BatchRowsMax, found.Count - first));
+            yield return found.Count <= PlanNode.BatchRowsMax
+                ? found : found.GetRange(first, Math.Min(PlanNode.BatchRowsMax, found.Count - first));
         foreach (SqlValue[] row in again.Where(row => WasPassed(row, run)))
             yield return [row];
     }
@@ -63,7 +64,8 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
         KeyToLock wanted = new(target.Table, new RowLockWish(key, level, RowLockKeep.IfPresent), Language.Syntax.LockWait.SkipLocked);
         RowLockResult result = (await run.Transaction.Rows
             .LockAsync([wanted], Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
-        return result.IsBlocked ? throw new StatementOutdatedException() : result.Value is { } value ? lookup.RowOf(key, value, run, seed) : null;
+        return result.IsBlocked ? throw new StatementOutdatedException()
+            : result.Value is { } value ? lookup.RowOf(key, value, run, seed) : null;
     }
 
     public byte[] KeyOf(SqlValue[] row) => row[target.KeySlot].Bytes;

@@ -48,7 +48,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
     public override string Describe() => $"Insert on {Table.Name}";
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
-        await WriteAsync([((ValuesNode)Source).RowOf(0, run, seed)], CreateUpsert(run), run).ConfigureAwait(false) is [var row] ? row : null;
+        await WriteAsync([((ValuesNode)Source).RowOf(0, run, seed)], CreateUpsert(run), run).ConfigureAwait(false) is [var row]
+            ? row : null;
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
         Checks is null && OnConflict is null && TableLoad.Find(run.Transaction, Table) is { } load

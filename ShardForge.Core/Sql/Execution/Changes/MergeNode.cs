@@ -73,7 +73,8 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
                 target.Table, each.Row[target.KeySlot].Bytes, each.Row[target.ValueSlot].Bytes,
                 each.Step.Change is DeleteNode ? DeleteNode.Level : new RowLockLevel(RowLockMode.NoKeyUpdate, Writes: true))), run)
                 .ConfigureAwait(false);
-            foreach (((SqlValue[] row, _), LockedRow newest) in some.Zip(locked).Where(static each => each.Second.State != RowState.Unchanged))
+            foreach (((SqlValue[] row, _), LockedRow newest) in some.Zip(locked)
+                .Where(static each => each.Second.State != RowState.Unchanged))
             {
                 reopened.Add(row);
                 run.Transaction.Rows.KeepLockOnly(newest.Key);

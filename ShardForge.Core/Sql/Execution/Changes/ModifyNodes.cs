@@ -24,7 +24,8 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
     public override string Describe() => $"Update on {update.Table.Name}";
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
-        await (hasSnapshot ? found.ReadOneAsync(run, seed) : found.LockOneAsync(s_keepingKeys, run, seed)).ConfigureAwait(false) is { } shown
+        await (hasSnapshot ? found.ReadOneAsync(run, seed) : found.LockOneAsync(s_keepingKeys, run, seed)).ConfigureAwait(false)
+            is { } shown
         && await ChangeAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var changed] ? changed : null;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -52,7 +53,8 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
         }
 
         bool hasNewLevels = areLocked;
-        RowState[] states = areLocked ? new RowState[rows.Count] : await found.LockAsync(shown, rows.ConvertAll(LevelOf), run).ConfigureAwait(false);
+        RowState[] states = areLocked
+            ? new RowState[rows.Count] : await found.LockAsync(shown, rows.ConvertAll(LevelOf), run).ConfigureAwait(false);
         int count = 0;
         for (int i = 0; i < states.Length; i++)
         {
@@ -66,7 +68,11 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
         rows.RemoveRange(count, rows.Count - count);
         shown.RemoveRange(count, shown.Count - count);
         if (hasNewLevels)
-            await run.Transaction.Rows.StrengthenAsync(Table, rows.Select(row => (row.Key, LevelOf(row))), run.Cancellation).ConfigureAwait(false);
+        {
+            await run.Transaction.Rows.StrengthenAsync(Table, rows.Select(row => (row.Key, LevelOf(row))), run.Cancellation)
+                .ConfigureAwait(false);
+        }
+
         await new TableWriter(Table, run).UpdateAsync(rows, update.KeepsUniqueKeys).ConfigureAwait(false);
         failure?.Throw();
         return shown;
@@ -123,7 +129,8 @@ internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
             shown = [.. shown.Where((_, i) => states[i] != RowState.Gone)];
         }
 
-        await new TableWriter(Table, run).DeleteAsync(shown.ConvertAll(row => (found.KeyOf(row), found.ColumnsOf(row)))).ConfigureAwait(false);
+        await new TableWriter(Table, run).DeleteAsync(shown.ConvertAll(row => (found.KeyOf(row), found.ColumnsOf(row))))
+            .ConfigureAwait(false);
         return shown;
     }
 }

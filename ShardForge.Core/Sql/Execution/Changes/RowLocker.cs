@@ -72,7 +72,8 @@ internal sealed class RowLocker(TransactionStore store)
         static result => !result.IsBlocked);
 
     /// <summary>Raises the locks of rows that the transaction has locked already, as when an update turns out to change a key.</summary>
-    public async ValueTask StrengthenAsync(Table table, IEnumerable<(byte[] Key, RowLockLevel Level)> rows, CancellationToken cancellationToken)
+    public async ValueTask StrengthenAsync(
+        Table table, IEnumerable<(byte[] Key, RowLockLevel Level)> rows, CancellationToken cancellationToken)
     {
         KeyToLock[] weaker = !LocksRowsOf(table) ? [] : [.. rows.Where(row => !Locks.Find(row.Key).Level.Covers(row.Level))
             .Select(row => new KeyToLock(table, new RowLockWish(row.Key, row.Level, RowLockKeep.Always)))];
@@ -104,7 +105,8 @@ internal sealed class RowLocker(TransactionStore store)
             RowLockWish wish = keys[i].Wish;
 
             // Nobody else sees a row that the transaction has inserted, so its lock need not be raised.
-            if (FindOwn(wish.Key) is { } own && Locks.Find(wish.Key).Level is var held && (held.Mode == RowLockMode.None || held.Covers(wish.Level)))
+            if (FindOwn(wish.Key) is { } own && Locks.Find(wish.Key).Level is var held
+                && (held.Mode == RowLockMode.None || held.Covers(wish.Level)))
             {
                 results[i] = own;
                 continue;
@@ -149,13 +151,15 @@ internal sealed class RowLocker(TransactionStore store)
         return -1;
     }
 
-    private async ValueTask<RowLockResult> WaitAsync(KeyToLock key, Timestamp snapshot, bool knowsValue, CancellationToken cancellationToken)
+    private async ValueTask<RowLockResult> WaitAsync(
+        KeyToLock key, Timestamp snapshot, bool knowsValue, CancellationToken cancellationToken)
     {
         RowLockResult result = await Locks.WaitAsync(key.Wish, snapshot, knowsValue, s_firstWait, cancellationToken).ConfigureAwait(false);
         return result.IsBlocked ? await WaitLongAsync(key, result, knowsValue, cancellationToken).ConfigureAwait(false) : result;
     }
 
-    private async ValueTask<RowLockResult> WaitLongAsync(KeyToLock key, RowLockResult result, bool knowsValue, CancellationToken cancellationToken)
+    private async ValueTask<RowLockResult> WaitLongAsync(
+        KeyToLock key, RowLockResult result, bool knowsValue, CancellationToken cancellationToken)
     {
         try
         {

@@ -16,7 +16,8 @@ internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? O
         if (origin is null && (to is null || transaction.Writes.Contains(RowTrace.KeyOf(from))))
             return this;
         Put(transaction, origin ??= from, to);
-        ImmutableDictionary<byte[], byte[]> origins = (Origins ?? ImmutableDictionary.Create<byte[], byte[]>(ByteOrder.Instance)).Remove(from);
+        ImmutableDictionary<byte[], byte[]> origins =
+            (Origins ?? ImmutableDictionary.Create<byte[], byte[]>(ByteOrder.Instance)).Remove(from);
         return new RowTraces(to is null ? origins : origins.SetItem(to, origin));
     }
 

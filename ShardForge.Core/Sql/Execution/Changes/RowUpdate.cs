@@ -34,7 +34,8 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
     {
         if (Steps is not null)
             (await Steps.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0].CopyTo(shown, 0);
-        return Condition is null || FilterNode.Holds([Condition], shown, run) ? await ComputeAsync(old, shown, run).ConfigureAwait(false) : null;
+        return Condition is null || FilterNode.Holds([Condition], shown, run)
+            ? await ComputeAsync(old, shown, run).ConfigureAwait(false) : null;
     }
 
     /// <summary>Computes the new row and checks it. <paramref name="shown"/> is what expressions read, and shows the new row afterwards.

@@ -58,7 +58,8 @@ internal static class RowVersions
 
     public static KeyToLock KeyOf(RowToLock row) => new(row.Table, new RowLockWish(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait);
 
-    public static TransactionConflictException Conflict() => new("A row has changed since the transaction's snapshot. Nothing was written.");
+    public static TransactionConflictException Conflict() =>
+        new("A row has changed since the transaction's snapshot. Nothing was written.");
 
     public static SqlException ChangedByFunction() =>
         new("27000", "tuple to be modified was already modified by an operation triggered by the current command");

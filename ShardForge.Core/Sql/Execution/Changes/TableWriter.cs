@@ -98,7 +98,11 @@ internal sealed class TableWriter
     public async ValueTask UpdateAsync(List<ChangedRow> rows, bool keepsUniqueKeys)
     {
         if (!keepsUniqueKeys)
-            await Keys.LockAsync(rows.SelectMany(row => Keys.KeysOfChange(row.Key, row.Old, row.New)), stopsAtDuplicate: false).ConfigureAwait(false);
+        {
+            await Keys.LockAsync(rows.SelectMany(row => Keys.KeysOfChange(row.Key, row.Old, row.New)), stopsAtDuplicate: false)
+                .ConfigureAwait(false);
+        }
+
         foreach (ChangedRow row in rows)
         {
             byte[] key = keepsUniqueKeys ? row.Key : Storage.KeyOf(row.New);

@@ -52,7 +52,9 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
         }
     }
 
-    /// <summary>The keys that a row takes and those that it gives up. Whoever wants a value that is given up waits for the outcome.</summary>
+    /// <summary>
+    /// The keys that a row takes and those that it gives up. Whoever wants a value that is given up waits for the outcome.
+    /// </summary>
     public IEnumerable<KeyToLock> KeysOfChange(byte[] oldKey, SqlValue[] old, SqlValue[]? row)
     {
         if (row is not null && Storage.KeyOf(row) is var key && !IsSame(key, oldKey))

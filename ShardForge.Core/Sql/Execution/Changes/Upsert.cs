@@ -8,9 +8,9 @@ using ShardForge.Transactions;
 namespace ShardForge.Sql.Execution.Changes;
 
 /// <summary>Writes the rows of one INSERT … ON CONFLICT.</summary>
-/// <remarks>It works in rounds. A round tries to lock the keys of all remaining rows and the rows that are in their way, writes as many rows
-/// as it can, and releases what it has not used. Only then does it wait for the first key that was blocked. So an upsert never holds an
-/// index entry while it waits for a row, which a DELETE locks in the other order.</remarks>
+/// <remarks>It works in rounds. A round tries to lock the keys of all remaining rows and the rows that are in their way, writes as many
+/// rows as it can, and releases what it has not used. Only then does it wait for the first key that was blocked. So an upsert never holds
+/// an index entry while it waits for a row, which a DELETE locks in the other order.</remarks>
 internal sealed class Upsert(Table table, ConflictAction action, RowRules rules, StatementRun run)
 {
     private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
@@ -48,8 +48,9 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
         // A row that is updated if its primary key is taken needs one request either way.
         bool isUpdatedByKey = action.Update is not null && action.IsMeant(table.PrimaryKey);
         Keys.Forget();
-        await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values).Select(key => isUpdatedByKey && ReferenceEquals(key, row.Key)
-            ? RowWish(key, RowLockKeep.Always, LockWait.SkipLocked) : Keys.Wish(key, RowLockKeep.IfAbsent, LockWait.SkipLocked)))])
+        await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)
+            .Select(key => isUpdatedByKey && ReferenceEquals(key, row.Key)
+                ? RowWish(key, RowLockKeep.Always, LockWait.SkipLocked) : Keys.Wish(key, RowLockKeep.IfAbsent, LockWait.SkipLocked)))])
             .ConfigureAwait(false);
         await LockAsync([.. rows.Select(row => Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes))
             .OfType<RowConflict>().Where(static conflict => !conflict.Index.IsPrimary)
@@ -66,7 +67,8 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
     /// <summary>DO NOTHING leaves the row that is in the way unlocked. It only waits for a transaction that is changing it.</summary>
     private KeyToLock RowWish(byte[] key, RowLockKeep keep, LockWait wait) => action.Update is not { } update
         ? Keys.Wish(key, RowLockKeep.Never, wait)
-        : new KeyToLock(table, new RowLockWish(key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
+        : new KeyToLock(table, new RowLockWish(
+            key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
 
     /// <returns>The key to wait for before the row is tried again, or null if the row is done.</returns>
     private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
@@ -116,7 +118,8 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
             await Keys.LockAsync([Keys.Wish(conflict.Key, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
             return Keys[conflict.Key] is { Value: not null } entry && Timestamp.Later(entry.Written, found.Written) <= run.View.ReadAt
                 && UniqueKeys.IsSame(table.Storage.RowKeyOf(conflict.Index, conflict.Key, entry.Value), key)
-                ? throw new CorruptionException($"table {table.Schema}.{table.Name}", 0, "an entry of a unique index names a row that is not there.")
+                ? throw new CorruptionException(
+                    $"table {table.Schema}.{table.Name}", 0, "an entry of a unique index names a row that is not there.")
                 : Keys.Wish(conflict.Key, RowLockKeep.Never);
         }
 

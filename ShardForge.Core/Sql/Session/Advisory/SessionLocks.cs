@@ -130,7 +130,10 @@ internal sealed class SessionLocks(SqlSession session)
     private async ValueTask<AdvisoryOutcome> WaitInTimeAsync(HeldLock wanted, CancellationToken cancellationToken)
     {
         AdvisoryOutcome outcome = AdvisoryOutcome.Queued;
-        SessionWait wait = new(WaitKind.Advisory) { Promote = () => Cluster.PromoteAsync(wanted.Key, session.ProcessId, cancellationToken) };
+        SessionWait wait = new(WaitKind.Advisory)
+        {
+            Promote = () => Cluster.PromoteAsync(wanted.Key, session.ProcessId, cancellationToken),
+        };
         await session.Waits.RunAsync(
             wait, async cancellation => outcome = await WaitAsync(wanted, cancellation).ConfigureAwait(false), cancellationToken)
             .ConfigureAwait(false);

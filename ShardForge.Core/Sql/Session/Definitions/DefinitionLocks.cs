@@ -44,7 +44,8 @@ internal sealed class DefinitionLocks(DefinitionContext context)
         (ObjectName? name, string command) = statement switch
         {
             CreateIndex create => (create.Table, "CREATE INDEX"),
-            Alter { Kind: ObjectKind.Table } alter when alter.Actions.Any(static action => action is AddColumn or DropColumn or AddConstraint) =>
+            Alter { Kind: ObjectKind.Table } alter
+                when alter.Actions.Any(static action => action is AddColumn or DropColumn or AddConstraint) =>
                 (alter.Name, "ALTER TABLE"),
             _ => (null, ""),
         };
@@ -195,7 +196,8 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             await TakeAsync(table.Id, TableLockMode.ShareUpdateExclusive).ConfigureAwait(false);
         SessionTableLocks locks = context.Schema.Session.TableLocks;
         List<TableLock> held = [.. locks.Shared.Held.Select(static each => each.Lock)];
-        Predicate<TableLock> keepsOut = each => each is { Kind: LockTargetKind.Relation } && each.Id == table.Id && each.Mode.KeepsWritersOut();
+        Predicate<TableLock> keepsOut = each =>
+            each is { Kind: LockTargetKind.Relation } && each.Id == table.Id && each.Mode.KeepsWritersOut();
         if (held.FindIndex(keepsOut) is >= 0 and int first && (first < Tables.StatementMark || context.Schema.Checked.Contains(table.Id)))
             return false;
         foreach (TableLock each in held.FindAll(keepsOut).OrderBy(static each => each.Mode))
@@ -231,5 +233,6 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             await TakeAsync(new TableLock(hash, TableLockMode.Exclusive, LockTargetKind.Name)).ConfigureAwait(false);
     }
 
-    private async ValueTask TakeAsync(TableLock wanted) => await Tables.TakeAsync(wanted, waits: true, context.Cancellation).ConfigureAwait(false);
+    private async ValueTask TakeAsync(TableLock wanted) =>
+        await Tables.TakeAsync(wanted, waits: true, context.Cancellation).ConfigureAwait(false);
 }

@@ -21,8 +21,8 @@ internal sealed record TransactionName(ulong High, ulong Low)
 /// <summary>See <see cref="SessionWait"/>. <paramref name="Since"/> tells two waits of one session apart.</summary>
 internal sealed record WaitReport(WaitKind Kind, TableLock Table, long Since, long CheckAt, bool HasPassedCheck);
 
-/// <summary>A session that is in a transaction or waits. <paramref name="Blockers"/> hold, or are ahead in the queue of, the row or key that
-/// it waits for.</summary>
+/// <summary>A session that is in a transaction or waits. <paramref name="Blockers"/> hold, or are ahead in the queue of, the row or key
+/// that it waits for.</summary>
 internal sealed record SessionReport(
     int ProcessId, TransactionName? Transaction, TableLock[] Held, WaitReport? Wait, TransactionName[] Blockers);
 

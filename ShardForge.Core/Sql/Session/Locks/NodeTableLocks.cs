@@ -2,7 +2,9 @@ using System.Diagnostics;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>The table locks as one node sees them: the weak locks of its own sessions, and the strong locks of all sessions (R63).</summary>
+/// <summary>
+/// The table locks as one node sees them: the weak locks of its own sessions, and the strong locks of all sessions (R63).
+/// </summary>
 /// <remarks>A weak lock is an entry in its session's own list. It is taken in two steps:
 /// <list type="number">
 /// <item>Under the session's gate, look whether anybody holds or wants a strong lock in the table's stripe.</item>

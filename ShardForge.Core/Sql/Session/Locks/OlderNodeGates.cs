@@ -76,7 +76,8 @@ internal sealed class OlderNodeGates(NodeTableLocks local, PeerBroadcast peers) 
         foreach (long number in numbers)
             KeyEncoding.AppendInteger(bytes, number);
         byte[]?[] answers = await peers
-            .AskAsync(PeerService.TableGates, bytes.WrittenSpan.ToArray(), static node => node == FeatureLevels.Namespaces).ConfigureAwait(false);
+            .AskAsync(PeerService.TableGates, bytes.WrittenSpan.ToArray(), static node => node == FeatureLevels.Namespaces)
+            .ConfigureAwait(false);
         return Array.Exists(answers, static answer => answer is [1]);
     }
 

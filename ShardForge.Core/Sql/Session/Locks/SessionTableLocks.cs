@@ -148,7 +148,8 @@ internal sealed class SessionTableLocks : IDisposable
     }
 
     private async ValueTask<StrongLockWish> WishAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) => new(
-        wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value, Shared.ModesOn(wanted), step);
+        wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
+        Shared.ModesOn(wanted), step);
 
     private StrongLockMessage NewMessage(StrongLockWish? wish) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
         [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], wish);

@@ -40,7 +40,9 @@ internal sealed class SessionWait(WaitKind kind)
     public WaitReport Report() => new(kind, Table, Since, CheckAt, HasPassedCheck);
 }
 
-/// <summary>Runs every wait of a session for a lock: it shows the wait, applies <c>lock_timeout</c>, and looks for deadlocks (R64).</summary>
+/// <summary>
+/// Runs every wait of a session for a lock: it shows the wait, applies <c>lock_timeout</c>, and looks for deadlocks (R64).
+/// </summary>
 internal sealed class SessionWaits(SqlSession session)
 {
     private static readonly TimeSpan s_recheckMin = TimeSpan.FromMilliseconds(20), s_recheckMax = TimeSpan.FromSeconds(1);

@@ -29,7 +29,9 @@ internal sealed class CatalogIds(StorageIds counters)
             (_next, _end) = first >= _end ? (first, first + count) : (_next, _end);
     }
 
-    /// <exception cref="StatementOutdatedException">None is left, so the statement begins again after <see cref="PrepareAsync"/>.</exception>
+    /// <exception cref="StatementOutdatedException">
+    /// None is left, so the statement begins again after <see cref="PrepareAsync"/>.
+    /// </exception>
     public long Take(long lowest)
     {
         lock (_gate)

@@ -46,7 +46,8 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
         byte[][] ranges = rewrite is null ? Array.ConvertAll(conversion.Indexes, table.Storage.PrefixOf) : [table.Storage.TablePrefix];
         Array.ForEach(ranges, _work.AddPrivate);
         Table[] read = [.. references.Select(static reference => reference.Target).Append(old).Where(each => !_work.IsPrivate(each))];
-        Table[] closing = context.OnlyValidates ? [] : [.. read, .. SchemaFence.FindDependents(context, old, table).Select(context.Catalog.GetTable)];
+        Table[] closing = context.OnlyValidates
+            ? [] : [.. read, .. SchemaFence.FindDependents(context, old, table).Select(context.Catalog.GetTable)];
 
         bool isBulk = filled is not null || (!context.OnlyValidates && await IsLargeAsync().ConfigureAwait(false));
         if (isBulk)

@@ -69,7 +69,8 @@ internal static class LockRelations
 
     private static IEnumerable<LockRow> RowsOf(WaitForGraph graph, SessionReport session)
     {
-        foreach (TableLock held in session.Held.Where(static held => held is not { Kind: LockTargetKind.Catalog, Mode: TableLockMode.AccessShare })
+        foreach (TableLock held in session.Held
+            .Where(static held => held is not { Kind: LockTargetKind.Catalog, Mode: TableLockMode.AccessShare })
             .Distinct())
             yield return RowOf(held, session.ProcessId, isGranted: true);
         if (session is { Transaction: { } own, Held.Length: > 0 })

@@ -90,7 +90,8 @@ internal sealed class DeferredReferences
         await DeferredKeys.CheckAsync([.. _keys.Where(each => (isCommit || !IsDeferred(each))
             && catalog.FindTable(each.Table.Id)?.Indexes.Any(index => index.Id == each.Index.Id) == true)], run).ConfigureAwait(false);
         _keys = isCommit ? [] : _keys.FindAll(IsDeferred);
-        foreach (IGrouping<(ReferenceLink Link, bool IsOfTarget), ReferenceEvent> group in due.GroupBy(static each => (each.Link, each.IsOfTarget)))
+        foreach (IGrouping<(ReferenceLink Link, bool IsOfTarget), ReferenceEvent> group
+            in due.GroupBy(static each => (each.Link, each.IsOfTarget)))
         {
             // The constraint, or its table, may have been dropped in the same transaction.
             if (catalog.FindTable(group.Key.Link.Table.Id)?.ForeignKeys.Any(key => key.Id == group.Key.Link.Key.Id) != true)
@@ -104,8 +105,11 @@ internal sealed class DeferredReferences
             List<SqlValue[]> rows = [];
             foreach (ReferenceEvent each in group)
             {
-                if (await IsThereAsync(each, run).ConfigureAwait(false) || await ReferenceQueue.HasPeerAsync(each, run).ConfigureAwait(false))
+                if (await IsThereAsync(each, run).ConfigureAwait(false)
+                    || await ReferenceQueue.HasPeerAsync(each, run).ConfigureAwait(false))
+                {
                     rows.Add(each.Row);
+                }
             }
 
             await ParentRows.RequireAsync(group.Key.Link, rows, run).ConfigureAwait(false);

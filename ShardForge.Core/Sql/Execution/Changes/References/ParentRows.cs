@@ -19,7 +19,8 @@ internal static class ParentRows
 
     private sealed record Parent(byte[] Key, byte[] Guard, SqlValue[] Child);
 
-    public static PlacedRange MarksOf(byte[] guard) => new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(guard)), SlotRange.All);
+    public static PlacedRange MarksOf(byte[] guard) =>
+        new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(guard)), SlotRange.All);
 
     /// <summary>Locks the table at the other end of a foreign key, which may have been changed since the statement was planned.</summary>
     /// <returns>The foreign key as it is now, or null if it is gone.</returns>
@@ -42,7 +43,8 @@ internal static class ParentRows
             : catalog.FindTable(link.Table.Id) is not { } children || catalog.FindTable(link.Target.Id) is not { } parents
                 || children.ForeignKeys.FirstOrDefault(key => key.Id == link.Key.Id) is not { } current ? null
             : CatalogRows.AreEqual(isOfChildren ? link.Table : link.Target, isOfChildren ? children : parents) ? link
-            : new ReferenceLink(catalog, new Reference(isOfChildren ? children : link.Table, current), isOfChildren ? link.Target : parents);
+            : new ReferenceLink(
+                catalog, new Reference(isOfChildren ? children : link.Table, current), isOfChildren ? link.Target : parents);
     }
 
     /// <exception cref="Language.SqlException">23503: a row refers to none.</exception>
@@ -51,7 +53,8 @@ internal static class ParentRows
         if (rows.Any(planned.IsMixed))
             throw planned.Mixed();
         if (rows.All(row => planned.ToTarget(row, run.Context) is null)
-            || await LockOtherTableAsync(planned, new TableLock(planned.Target.Id, TableLockMode.RowShare), run).ConfigureAwait(false) is not { } link)
+            || await LockOtherTableAsync(planned, new TableLock(planned.Target.Id, TableLockMode.RowShare), run)
+                .ConfigureAwait(false) is not { } link)
         {
             return;
         }
@@ -94,7 +97,8 @@ internal static class ParentRows
 
     private static async ValueTask<List<Parent>> LockNewestAsync(ReferenceLink link, Parent[] parents, StatementRun run)
     {
-        KeyToLock[] keys = Array.ConvertAll(parents, parent => new KeyToLock(link.Target, new(parent.Key, s_keyShare, RowLockKeep.IfPresent)));
+        KeyToLock[] keys = Array.ConvertAll(parents,
+            parent => new KeyToLock(link.Target, new(parent.Key, s_keyShare, RowLockKeep.IfPresent)));
         RowLockResult[] results = await run.Transaction.Rows
             .LockAsync(keys, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false);
         List<Parent> missing = [];
@@ -117,7 +121,8 @@ internal static class ParentRows
         byte[]?[] entries = await source.GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
         (Parent Parent, byte[]? Entry)[] found = [.. parents.Zip(entries).Where(static each => each.Second is not null)];
         LockedRow[] rows = await RowVersions.LockAsync(Array.ConvertAll(found,
-            each => new RowToLock(link.Target, link.RowKeyOf(each.Parent.Key, each.Entry!), Value: null, s_keyShare)), run).ConfigureAwait(false);
+            each => new RowToLock(link.Target, link.RowKeyOf(each.Parent.Key, each.Entry!), Value: null, s_keyShare)), run)
+            .ConfigureAwait(false);
         HashSet<Parent> kept = [];
         foreach (((Parent parent, _), LockedRow row) in found.Zip(rows))
         {

@@ -20,8 +20,9 @@ internal readonly record struct ReferenceEvent(ReferenceLink Link, bool IsOfTarg
 /// a row refers to another        the other one must be there, and stay until the commit
 /// a row is gone, or its key      those that refer to it go as well, or change, or are in the way; and no new one may come until the commit
 /// </code>
-/// What cascades is a statement of its own with this queue, so its changes are the next round. A child locks its parent FOR KEY SHARE, which
-/// the delete of the parent waits for. In case a lock is lost, each of the two validates a key that the other one writes (R50, R51).</remarks>
+/// What cascades is a statement of its own with this queue, so its changes are the next round. A child locks its parent FOR KEY SHARE,
+/// which the delete of the parent waits for. In case a lock is lost, each of the two validates a key that the other one writes (R50,
+/// R51).</remarks>
 internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences deferred)
 {
     private List<ReferenceEvent> _events = [];
@@ -160,7 +161,8 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
     }
 
     /// <summary>Locks the table of the children, and takes a snapshot that has all who held the parents before this transaction.</summary>
-    private static async ValueTask<(ReferenceLink Link, StatementRun Latest)?> BeginAsync(ReferenceLink planned, bool changesRows, StatementRun run)
+    private static async ValueTask<(ReferenceLink Link, StatementRun Latest)?> BeginAsync(
+        ReferenceLink planned, bool changesRows, StatementRun run)
     {
         TableLock wanted = new(planned.Table.Id, changesRows ? TableLockMode.RowExclusive : TableLockMode.RowShare);
         return await ParentRows.LockOtherTableAsync(planned, wanted, run).ConfigureAwait(false) is not { } link ? null
