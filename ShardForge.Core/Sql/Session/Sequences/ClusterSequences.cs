@@ -107,7 +107,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     {
         (SequenceRule rule, SequenceScope scope, long cache) = calls.Source;
         cache = Math.Max(cache, 1);
-        while (CountWaiting(calls) is (> 0 and var callCount, long wanted))
+        while (CountWaiting(calls) is ( > 0 and var callCount, long wanted))
         {
             NumberRun numbers = default;
             Exception? failure = null;

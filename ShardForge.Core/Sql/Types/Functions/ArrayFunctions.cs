@@ -106,7 +106,7 @@ internal static class ArrayFunctions
             Interrupts.Spend(count);
             if (count == 0 || lengths.Length == 0)
                 return SqlValue.From(SqlArray.Empty(types[0]));
-            if (lengths.Zip(bounds).FirstOrDefault(static each => each.First + each.Second.Integer > int.MaxValue) is (> 0, var bound))
+            if (lengths.Zip(bounds).FirstOrDefault(static each => each.First + each.Second.Integer > int.MaxValue) is ( > 0, var bound))
                 throw new SqlException(SqlState.LimitExceeded, $"array lower bound is too large: {bound.Integer}");
             SqlValue[] elements = new SqlValue[count];
             Array.Fill(elements, arguments[0]);
