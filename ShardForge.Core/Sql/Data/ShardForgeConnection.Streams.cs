@@ -87,8 +87,8 @@ public sealed partial class ShardForgeConnection
         {
             using ShardForgeCommand command = CreateCommand();
             using StatementTexts texts = new(this, [(statement, command.Parameters)], timeoutSeconds: 0, batch: null, cancellationToken);
-            if (session.Engine.Statements.Get(statement, parameterNames: null).Statements is not [{ Statement: Copy copy }]
-                || copy.IsFrom != isFrom)
+            if (session.Engine.Statements.Get(statement, parameterNames: null, cancellationToken).Statements
+                is not [{ Statement: Copy copy }] || copy.IsFrom != isFrom)
                 throw new ArgumentException($"Expected one COPY {(isFrom ? "FROM STDIN" : "TO STDOUT")} statement.", nameof(statement));
             session.CopyChannel = new StreamCopyChannel(stream);
             long count = 0;

@@ -24,11 +24,11 @@ internal static class Interrupts
     private static long s_threadGrace;
 
     /// <summary>Watches a token until the scope is disposed. A token that cannot be cancelled leaves the outer scope in force.</summary>
-    public static Scope Watch(CancellationToken cancellationToken) => new(cancellationToken, grace: 0);
+    public static Scope Watch(CancellationToken cancellationToken) => new(grace: 0, cancellationToken);
 
     /// <summary>Watches a token during one function call. A short call still returns its result when the token is cancelled, so a caller
     /// that must not run long, such as constant folding, passes a token that is cancelled already.</summary>
-    public static Scope WatchCall(CancellationToken cancellationToken) => new(cancellationToken, CallGrace);
+    public static Scope WatchCall(CancellationToken cancellationToken) => new(CallGrace, cancellationToken);
 
     /// <summary>Accounts for one step of a recursion or of a loop over larger things than characters.</summary>
     /// <exception cref="OperationCanceledException">The statement was cancelled.</exception>
@@ -49,7 +49,7 @@ internal static class Interrupts
         private readonly long _outerGrace;
         private readonly bool _isEntered;
 
-        public Scope(CancellationToken token, long grace)
+        public Scope(long grace, CancellationToken token)
         {
             if (!token.CanBeCanceled)
                 return;

@@ -134,6 +134,7 @@ internal sealed class DatabaseRunner(
     {
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         await new DefinitionRunner(new DefinitionContext(store, catalog, evaluation, cancellationToken))
-            .RunAsync(session.Engine.Statements.Get(text, parameterNames: null).Statements[0].Statement).ConfigureAwait(false);
+            .RunAsync(session.Engine.Statements.Get(text, parameterNames: null, cancellationToken).Statements[0].Statement)
+            .ConfigureAwait(false);
     }
 }

@@ -114,8 +114,10 @@ internal static class SessionStatements
 
         TransactionModes? next = chains ? new TransactionModes(0, transaction.Level, transaction.IsReadOnly, IsDeferrable: null) : null;
         bool isCommitted = commits && await session.CommitAsync(cancellationToken).ConfigureAwait(false);
+#pragma warning disable CA1849 // It does not block. ScriptRun waits for the release of the locks after the statement.
         if (!commits)
             session.Rollback();
+#pragma warning restore CA1849
         if (chains)
             transaction.Begin(next, isImplicit: false);
         return Done(isCommitted ? "COMMIT" : "ROLLBACK");

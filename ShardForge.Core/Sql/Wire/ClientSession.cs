@@ -116,9 +116,12 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         CancellationToken cancellationToken = connection.Running.Begin(session.Settings.View.StatementTimeout);
         try
         {
-            await (type == 'P' ? _extended.ParseAsync(body, cancellationToken)
-                : type == 'B' ? _extended.BindAsync(body, cancellationToken)
-                : _extended.DescribeAsync(body, cancellationToken)).ConfigureAwait(false);
+            if (type == 'P')
+                await _extended.ParseAsync(body, cancellationToken).ConfigureAwait(false);
+            else if (type == 'B')
+                await _extended.BindAsync(body, cancellationToken).ConfigureAwait(false);
+            else
+                await _extended.DescribeAsync(body, cancellationToken).ConfigureAwait(false);
         }
         finally
         {

@@ -45,8 +45,11 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
     private bool WasPassed(SqlValue[] row, StatementRun run) => recheck is not null && run.Transaction.Rows.LocksRowsOf(target.Table)
         && !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
 
-    /// <summary>Finds the row of a lookup by the primary key, or null.</summary>
-    public async ValueTask<SqlValue[]?> ReadOneAsync(StatementRun run, SqlValue[] seed)
+    /// <summary>Finds the row of a lookup by the primary key, or null. Without a snapshot, it also locks the row.</summary>
+    public ValueTask<SqlValue[]?> FindOneAsync(RowLockLevel level, bool hasSnapshot, StatementRun run, SqlValue[] seed) =>
+        hasSnapshot ? ReadOneAsync(run, seed) : LockOneAsync(level, run, seed);
+
+    private async ValueTask<SqlValue[]?> ReadOneAsync(StatementRun run, SqlValue[] seed)
     {
         TableScanNode lookup = (TableScanNode)source;
         return lookup.SingleKeyOf(run, seed) is { } key
@@ -56,7 +59,7 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
 
     /// <summary>Locks the row of a lookup without a filter and reads it in the same request, which needs no snapshot.</summary>
     /// <exception cref="StatementOutdatedException">The statement has to wait for the row, and needs a snapshot for that.</exception>
-    public async ValueTask<SqlValue[]?> LockOneAsync(RowLockLevel level, StatementRun run, SqlValue[] seed)
+    private async ValueTask<SqlValue[]?> LockOneAsync(RowLockLevel level, StatementRun run, SqlValue[] seed)
     {
         TableScanNode lookup = (TableScanNode)source;
         if (lookup.SingleKeyOf(run, seed) is not { } key)

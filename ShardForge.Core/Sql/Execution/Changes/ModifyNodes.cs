@@ -24,8 +24,7 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
     public override string Describe() => $"Update on {update.Table.Name}";
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
-        await (hasSnapshot ? found.ReadOneAsync(run, seed) : found.LockOneAsync(s_keepingKeys, run, seed)).ConfigureAwait(false)
-            is { } shown
+        await found.FindOneAsync(s_keepingKeys, hasSnapshot, run, seed).ConfigureAwait(false) is { } shown
         && await ChangeAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var changed] ? changed : null;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -104,7 +103,7 @@ internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
     public override string Describe() => $"Delete on {Table.Name}";
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
-        await (hasSnapshot ? found.ReadOneAsync(run, seed) : found.LockOneAsync(Level, run, seed)).ConfigureAwait(false) is { } shown
+        await found.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false) is { } shown
         && await DeleteAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var deleted] ? deleted : null;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

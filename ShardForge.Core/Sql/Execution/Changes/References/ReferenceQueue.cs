@@ -25,6 +25,7 @@ internal readonly record struct ReferenceEvent(ReferenceLink Link, bool IsOfTarg
 /// R51).</remarks>
 internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences deferred)
 {
+    private CatalogImage _catalog = catalog;
     private List<ReferenceEvent> _events = [];
     private List<KeyEvent>? _keys;
 
@@ -33,15 +34,15 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
     public void NoteInsert(Table table, SqlValue[] row)
     {
-        foreach (TableIndex index in catalog.GetReferences(table).Deferrable)
+        foreach (TableIndex index in _catalog.GetReferences(table).Deferrable)
             (_keys ??= []).Add(new KeyEvent(table, index, row));
-        foreach (ReferenceLink link in catalog.GetReferences(table).Outgoing)
+        foreach (ReferenceLink link in _catalog.GetReferences(table).Outgoing)
             _events.Add(new ReferenceEvent(link, IsOfTarget: false, row, null));
     }
 
     public void NoteDelete(Table table, SqlValue[] row, TransactionStore store)
     {
-        TableReferences references = catalog.GetReferences(table);
+        TableReferences references = _catalog.GetReferences(table);
         foreach (TableIndex index in references.Guarded)
             store.WriteDerived(table.Storage.GuardKeyOf(index, row), null);
         foreach (ReferenceLink link in references.Incoming)
@@ -50,7 +51,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
     public void NoteUpdate(Table table, SqlValue[] old, SqlValue[] row, TransactionStore store)
     {
-        TableReferences references = catalog.GetReferences(table);
+        TableReferences references = _catalog.GetReferences(table);
         foreach (TableIndex index in references.Deferrable)
         {
             if (!table.Storage.GuardKeyOf(index, old).AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)))
@@ -130,7 +131,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
             return;
 
         // The children may have got children of their own while their table was waited for.
-        catalog = run.Transaction.Catalog ?? catalog;
+        _catalog = run.Transaction.Catalog ?? _catalog;
         foreach (ReferenceEvent each in byTime[false])
         {
             ReferentialAction action = ActionOf(each);
