@@ -183,6 +183,66 @@ public sealed class RuleTests
         Assert.That(await second, Is.EqualTo("50"));
     }
 
+    [TestCase("delete from t where id = 1; insert into t values (1, 7)", "")]
+    [TestCase("update t set a = 7 where id = 1", "7")]
+    public async Task R61_A_cursor_changes_the_row_that_it_has_read_and_no_later_one_with_its_key(string meanwhile, string deleted)
+    {
+        await using ShardForgeConnection reader =
+            await _node.OpenAsync("begin; declare k cursor for select * from t where id = 1; fetch k");
+        await _node.RunAsync(meanwhile);
+        Assert.That(await reader.RunAsync("delete from t where current of k returning a"), Is.EqualTo(deleted));
+    }
+
+    [Test]
+    public async Task R44_A_table_is_not_changed_under_an_open_cursor_of_the_same_session(
+        [Values("truncate t", "drop table t", "alter table t drop a", "create index on t (a)")] string change)
+    {
+        await using ShardForgeConnection reader = await _node.OpenAsync("begin; declare k cursor for select * from t");
+        Assert.That(await reader.RunAsync(change).StateAsync(), Is.EqualTo("55006"));
+    }
+
+    [Test]
+    public async Task R63_A_temporary_table_holds_up_no_other_definition()
+    {
+        await _node.RunAsync("create function f() returns int return 1; create type mood as enum ('fine')");
+        await using ShardForgeConnection own = await _node.OpenAsync("begin; create temp table x (a int); alter table x add b int");
+        await _node.RunAsync("set lock_timeout = '20s'; drop function f");
+        await own.RunAsync("commit; begin; create temp table y (m mood)");
+        await _node.RunAsync("set lock_timeout = '20s'; drop type mood");
+        Assert.That(await own.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R48_A_change_lets_no_writer_in_that_could_wait_for_its_earlier_locks(
+        [Values("update p set n = 1 where id = 1", "alter table p add z int")] string earlier)
+    {
+        string? state = null;
+        Once(RebuildPhase.Loading, async () => state = await _node.RunAsync("set lock_timeout = 1; delete from t").StateAsync());
+        await _node.RunAsync($"begin; {earlier}; create index on t (a); commit");
+        Assert.That(state, Is.EqualTo("55P03"));
+    }
+
+    [Test]
+    public async Task R45_A_row_that_a_function_has_changed_after_the_statement_did_is_refused()
+    {
+        await _node.RunAsync("create function bump() returns bool language sql as 'update t set a = a + 1 where id = 1; select true'");
+        Assert.That(await _node.RunAsync("with first as (update t set a = 0 where id = 1 returning bump()) update t set a = 9 from first")
+            .StateAsync(), Is.EqualTo("27000"));
+    }
+
+    [Test]
+    public async Task R63_A_change_of_a_table_waits_for_an_open_grant(
+        [Values("drop table t", "alter table t drop a", "grant insert on t to clerk")] string change)
+    {
+        await _node.RunAsync("create role clerk");
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; grant select (a), update on t to clerk");
+        Task second = _node.RunAsync(change);
+        await UntilOneWaitsAsync();
+        await first.RunAsync("commit");
+        await second;
+        await _node.RunAsync("drop table if exists t; drop role clerk");
+    }
+
     [Test]
     public async Task R44_A_cascade_obeys_a_foreign_key_that_was_added_while_it_waited()
     {

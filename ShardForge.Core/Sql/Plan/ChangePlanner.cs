@@ -25,7 +25,10 @@ internal sealed class ChangePlanner(PlanContext plan)
         BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
         named.RequireStoredColumns();
         RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, [.. scope.Subqueries]);
-        FoundRows found = new(SubqueryBinder.Apply(source, scope), RecheckPlanner.Describe(target), recheck);
+        FoundRows found = new(SubqueryBinder.Apply(source, scope), RecheckPlanner.Describe(target), recheck)
+        {
+            Cursor = (update.Where as CurrentRowOf)?.Cursor,
+        };
         (RowRules rules, StepChecks? checks) = BindRules(target.Table, target.Names);
         PlanNode node = new UpdateNode(found, new RowUpdate(target.Table, values, rules, checks, Condition: null));
         return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
@@ -40,8 +43,9 @@ internal sealed class ChangePlanner(PlanContext plan)
         List<JoinItem> items = [target, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
         PlanNode source = PlanSource(named, items, delete.Where, conditions, scope);
         named.RequireStoredColumns();
+        RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, []);
         DeleteNode node = new(
-            new FoundRows(source, RecheckPlanner.Describe(target), new RecheckPlanner(plan, [target]).Plan(items, conditions, [])));
+            new FoundRows(source, RecheckPlanner.Describe(target), recheck) { Cursor = (delete.Where as CurrentRowOf)?.Cursor });
         return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
     }
 

@@ -61,6 +61,11 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             await session.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
             return result;
         }
+        catch (SqlException error) when (error.SqlState == RuntimeState.Deadlock && store.Schema is { HasLetWritersIn: true })
+        {
+            // The cycle has a writer that PostgreSQL would not have let in, so the change gives way and tries again.
+            throw new TransactionConflictException("The change of the table had to give way to a writer. Nothing was written.", error);
+        }
         catch (SqlException error) when (store.SkipsLocks && error.SqlState != RuntimeState.Cancelled
             && (error.SqlState == RuntimeState.UniqueViolation || transaction.Writes.Count > 0))
         {

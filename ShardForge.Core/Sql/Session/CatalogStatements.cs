@@ -68,6 +68,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         {
             Table = planning.CursorTable,
             LocksRows = planning.LocksRows,
+            ReadAt = store.ReadAt,
+            Relations = Array.ConvertAll(plan.TableLocks, static each => each.Id),
             Name = declare.Name,
             IsHeld = declare.IsHeld,
             Source = TextOf(declare),

@@ -543,6 +543,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)
     {
+        bool isSerializable = Transaction.Store?.Level == SqlIsolationLevel.Serializable;
         try
         {
             bool isOpen = Transaction.Status == TransactionStatus.Open;
@@ -560,6 +561,10 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             if (HasChannelWork)
                 await Channels.CompleteCommitAsync(store).ConfigureAwait(false);
             return true;
+        }
+        catch (TransactionConflictException error) when (isSerializable)
+        {
+            throw Execution.Changes.RowVersions.ReadConflict(error);
         }
         finally
         {

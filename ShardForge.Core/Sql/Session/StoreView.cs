@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Session;
 /// WITH, a cursor, and the caller of a volatile function go on reading their snapshot while the transaction writes.</remarks>
 internal class StoreView(TransactionStore? owner) : IRowStore
 {
-    private HashSet<byte[]>? _written;
+    private Dictionary<byte[], byte[]?>? _written;
 
     public TransactionStore Owner => owner ?? (TransactionStore)this;
 
@@ -33,13 +33,14 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     private SnapshotReads Reads => Owner.Client.Context.Reads;
 
-    /// <summary>Whether a row was written through this frozen view, that is by the statement itself and not by a function.</summary>
-    public bool HasWritten(byte[] rowKey) => _written?.Contains(rowKey) == true;
+    /// <summary>Whether a row was last written through this frozen view, that is by the statement and not by a function.</summary>
+    public bool HasWritten(byte[] rowKey) => _written is not null && _written.TryGetValue(rowKey, out byte[]? value)
+        && (!Owner.Transaction.Writes.TryGet(rowKey, out byte[]? last) || last.AsSpan().SequenceEqual(value));
 
-    public void NoteWritten(byte[] rowKey)
+    public void NoteWritten(byte[] rowKey, byte[]? value)
     {
         if (IsFrozen)
-            (_written ??= new(ByteOrder.Instance)).Add(rowKey);
+            (_written ??= new(ByteOrder.Instance))[rowKey] = value;
     }
 
     public IRowStore Freeze() => Copy(Own);

@@ -11,6 +11,11 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
 
     public LockedTable Target => target;
 
+    /// <summary>The cursor of WHERE CURRENT OF.</summary>
+    public string? Cursor { get; init; }
+
+    public bool IsLookup => source is TableScanNode { IsPureLookup: true } && Cursor is null;
+
     public bool AreLocked => recheck is null;
 
     /// <summary>All rows are found before the first is changed, unless a volatile function has to see each change before the next row.
@@ -87,7 +92,11 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
         int[] places = [.. Enumerable.Range(0, wanted.Length)];
         if (wanted.Length > 1)
             Array.Sort(wanted, places, Comparer<RowToLock>.Create(static (left, right) => ByteOrder.Instance.Compare(left.Key, right.Key)));
-        LockedRow[] locked = await RowVersions.LockAsync(wanted, run).ConfigureAwait(false);
+
+        // A cursor means the row that it has read, and not a later one with the same key.
+        Timestamp? since = Cursor is not null && run.Context.Server!.Session.Cursors.Get(Cursor) is { LocksRows: false } cursor
+            ? cursor.ReadAt : null;
+        LockedRow[] locked = await RowVersions.LockAsync(wanted, run, since).ConfigureAwait(false);
         RowState[] states = new RowState[locked.Length];
         for (int i = 0; i < locked.Length; i++)
         {

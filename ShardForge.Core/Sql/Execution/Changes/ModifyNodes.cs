@@ -17,7 +17,7 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
 
     public Table Table => update.Table;
 
-    public bool IsOfOneRow => found.Source is TableScanNode { IsPureLookup: true } && update.Checks is null;
+    public bool IsOfOneRow => found.IsLookup && update.Checks is null;
 
     public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys;
 
@@ -96,7 +96,7 @@ internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
 
     public Table Table => found.Target.Table;
 
-    public bool IsOfOneRow => found.Source is TableScanNode { IsPureLookup: true };
+    public bool IsOfOneRow => found.IsLookup;
 
     public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false };
 

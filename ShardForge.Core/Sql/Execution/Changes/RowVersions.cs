@@ -31,14 +31,14 @@ internal static class RowVersions
     /// <exception cref="TransactionConflictException">A row has changed since the snapshot of REPEATABLE READ.</exception>
     /// <exception cref="SqlException">27000: a function that the statement has called has changed a row that it is about to change.
     /// </exception>
-    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, StatementRun run)
+    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, StatementRun run, Timestamp? since = null)
     {
         KeyToLock[] keys = new KeyToLock[rows.Count];
         for (int i = 0; i < keys.Length; i++)
             keys[i] = KeyOf(rows[i]);
         RowLockResult[] results = await run.Transaction.Rows
-            .LockAsync(keys, run.View.ReadAt, knowsValues: rows is [{ Value: not null }, ..], stopsAtDuplicate: false, run.Cancellation)
-            .ConfigureAwait(false);
+            .LockAsync(keys, since ?? run.View.ReadAt, knowsValues: rows is [{ Value: not null }, ..], stopsAtDuplicate: false,
+                run.Cancellation).ConfigureAwait(false);
         LockedRow[] locked = new LockedRow[keys.Length];
         for (int i = 0; i < locked.Length; i++)
         {
@@ -60,6 +60,13 @@ internal static class RowVersions
 
     public static TransactionConflictException Conflict() =>
         new("A row has changed since the transaction's snapshot. Nothing was written.");
+
+    /// <summary>Something that a SERIALIZABLE transaction has read was changed.</summary>
+    public static SqlException ReadConflict(TransactionConflictException cause) => new(RuntimeState.SerializationFailure,
+        "could not serialize access due to read/write dependencies among transactions", innerException: cause)
+    {
+        Detail = cause.Message,
+    };
 
     public static SqlException ChangedByFunction() =>
         new("27000", "tuple to be modified was already modified by an operation triggered by the current command");

@@ -140,8 +140,9 @@ internal sealed class TableWriter
 
     private void PutRow(byte[] key, SqlValue[]? row)
     {
-        _run.View.NoteWritten(key);
-        Put(_table.PrimaryKey, key, row is null ? null : Storage.ValueOf(row, _run.TransactionId));
+        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId);
+        _run.View.NoteWritten(key, value);
+        Put(_table.PrimaryKey, key, value);
     }
 
     private void Put(TableIndex index, byte[] key, byte[]? value)

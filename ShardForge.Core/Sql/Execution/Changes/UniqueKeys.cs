@@ -161,7 +161,7 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
         if (store.Level == SqlIsolationLevel.Serializable && _known[conflict.Key].Written > store.Snapshot
             && store.Transaction.HasReadKey(conflict.Key))
         {
-            throw RowVersions.Conflict();
+            throw RowVersions.ReadConflict(RowVersions.Conflict());
         }
 
         throw DuplicateKey.OfNewRow(table, conflict.Index, row, run.Context);

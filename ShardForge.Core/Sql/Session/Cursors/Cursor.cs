@@ -47,6 +47,11 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// <summary>It has FOR UPDATE or its kin.</summary>
     public bool LocksRows { get; init; }
 
+    public Timestamp ReadAt { get; init; }
+
+    /// <summary>The ids of the relations that it reads.</summary>
+    public required long[] Relations { get; init; }
+
     private long KnownCount => _droppedCount + _rows.Count;
 
     /// <returns>The rows that it has passed, and how many these are. MOVE may only count them.</returns>

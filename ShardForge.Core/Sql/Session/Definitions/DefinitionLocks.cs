@@ -26,17 +26,49 @@ internal sealed class DefinitionLocks(DefinitionContext context)
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
         TableLockMode ofCatalog = ConcernsAnyObject(statement) ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
-        await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
+        if (!IsOfTemporaryTable(statement))
+            await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
         foreach ((long? relation, TableLockMode mode) in FindNamed(statement))
         {
             if (relation is { } id)
                 await TakeAsync(id, mode).ConfigureAwait(false);
+
+            // Two changes of one list of privileges take turns.
+            if (statement is Grant && relation is { } granted)
+                await TakeAsync(DefinitionOf(granted)).ConfigureAwait(false);
         }
 
+        RefuseOwnCursors(statement);
         RefusePendingEvents(statement);
         if (statement is CreateIndex { Name: { } name } create && context.CreatePlan().FindTable(create.Table) is { } table)
             await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
         await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
+    }
+
+    private bool IsOfTemporaryTable(Statement statement) =>
+        statement is CreateTable { Persistence: TablePersistence.Temporary } or CreateTableAs { Persistence: TablePersistence.Temporary }
+        || (statement is not CreateTable && FindNamed(statement).ToArray() is [_, ..] named && Array.TrueForAll(named,
+            each => each.Relation is { } id && Catalog.FindTable(id) is { } table && TemporarySchemas.IsOne(table.Schema)));
+
+    private void RefuseOwnCursors(Statement statement)
+    {
+        (IEnumerable<ObjectName> names, string command) = statement switch
+        {
+            CreateIndex create => ([create.Table], "CREATE INDEX"),
+            Truncate truncate => (truncate.Tables.Select(static table => table.Name), "TRUNCATE"),
+            Drop { Kind: ObjectKind.Table } drop => (drop.Names, "DROP TABLE"),
+            Alter { Kind: ObjectKind.Table, Actions: not [RenameTo or RenameColumn or RenameConstraint or SetSchema] } alter =>
+                ([alter.Name], "ALTER TABLE"),
+            _ => (Enumerable.Empty<ObjectName>(), ""),
+        };
+        foreach (Cursors.Cursor cursor in context.Schema.Session.Cursors.All.Where(static cursor => cursor.Transaction is not null))
+        {
+            if (names.FirstOrDefault(name => Find(name) is { } table && cursor.Relations.Contains(table)) is { } used)
+            {
+                throw new SqlException(RuntimeState.ObjectInUse,
+                    $"cannot {command} \"{used.Name}\" because it is being used by active queries in this session");
+            }
+        }
     }
 
     private void RefusePendingEvents(Statement statement)
@@ -84,6 +116,8 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             .. FindReferenced(alter.Actions.SelectMany(static action =>
                 action is AddConstraint added ? [added.Constraint] : (action as AddColumn)?.Column.Constraints ?? [])),
         ],
+        Grant { Kind: ObjectKind.Table or ObjectKind.Sequence } grant =>
+            grant.Objects.Select(name => (Find(name), TableLockMode.AccessShare)),
         AlterSequence alter => [(Find(alter.Name), TableLockMode.ShareRowExclusive)],
         Drop drop when IsRelation(drop.Kind) =>
             drop.Names.Select(name => (Find(name), drop.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.AccessExclusive)),
@@ -200,6 +234,15 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             each is { Kind: LockTargetKind.Relation } && each.Id == table.Id && each.Mode.KeepsWritersOut();
         if (held.FindIndex(keepsOut) is >= 0 and int first && (first < Tables.StatementMark || context.Schema.Checked.Contains(table.Id)))
             return false;
+
+        // A writer that is let in could go on to wait for what an earlier statement has locked, while the last step waits for it.
+        if (held.Exists(keepsOut) && (!context.Store.Transaction.Rows.IsEmpty
+            || held.Take(Tables.StatementMark).Any(static each => each.Kind == LockTargetKind.Relation && each.Mode.KeepsWritersOut())))
+        {
+            return false;
+        }
+
+        context.Schema.HasLetWritersIn = true;
         foreach (TableLock each in held.FindAll(keepsOut).OrderBy(static each => each.Mode))
         {
             context.Schema.Lowered[table.Id] = each.Mode;

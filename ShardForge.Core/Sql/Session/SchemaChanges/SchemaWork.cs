@@ -29,6 +29,8 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
     /// <summary>The tables that the current statement has opened to writers for a copy, with the modes that it has to take again.</summary>
     public Dictionary<long, TableLockMode> Lowered { get; } = [];
 
+    public bool HasLetWritersIn { get; set; }
+
     /// <summary>The tables whose rows the current statement has checked or copied, so that writers have to stay out.</summary>
     public HashSet<long> Checked { get; } = [];
 
