@@ -29,7 +29,7 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
     public async Task TellAsync(FormattableString message)
     {
         // Behind what was written before it, where both go to one terminal.
-        await console.Output.FlushAsync();
+        await console.Output.FlushAsync(CancellationToken.None);
         await console.Error.WriteLineAsync(message.ToString(CultureInfo.InvariantCulture));
     }
 
