@@ -93,7 +93,8 @@ public sealed class ClusterSecretTests
 
     private static IPEndPoint[] FreeAddresses(int count)
     {
-        Socket[] sockets = [.. Enumerable.Range(0, count).Select(static _ => new Socket(AddressFamily.InterNetwork, SocketType.Stream, 0))];
+        Socket[] sockets = [.. Enumerable.Range(0, count)
+            .Select(static _ => new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp))];
         Array.ForEach(sockets, static socket => socket.Bind(new IPEndPoint(IPAddress.Loopback, 0)));
         IPEndPoint[] addresses = Array.ConvertAll(sockets, static socket => (IPEndPoint)socket.LocalEndPoint!);
         Array.ForEach(sockets, static socket => socket.Dispose());

@@ -68,6 +68,7 @@ public sealed partial class IsolationSpecTests
             Path.Combine(folder, "specs", $"{spec}.spec")])
         {
             RedirectStandardOutput = true,
+            UseShellExecute = false,
             Environment =
             {
                 // These are the settings under which pg_regress made the expected output.
@@ -101,7 +102,8 @@ public sealed partial class IsolationSpecTests
         string expected = Path.Combine(folder, "expected");
         foreach (string path in Directory.GetFiles(expected, $"{spec}_?.out").Append(Path.Combine(expected, $"{spec}.out")))
         {
-            using Process diff = Process.Start(new ProcessStartInfo("diff", ["-U8", path, outputPath]) { RedirectStandardOutput = true })!;
+            ProcessStartInfo start = new("diff", ["-U8", path, outputPath]) { RedirectStandardOutput = true, UseShellExecute = false };
+            using Process diff = Process.Start(start)!;
             diffs.Add(await diff.StandardOutput.ReadToEndAsync());
             await diff.WaitForExitAsync();
             if (diff.ExitCode == 0)

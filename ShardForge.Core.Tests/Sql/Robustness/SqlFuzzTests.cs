@@ -124,7 +124,7 @@ public sealed partial class SqlFuzzTests
     private static char KindOf(string token) => token[0] == '\'' && token.Length > 2 ? '\''
         : char.IsDigit(token[0]) ? '0' : char.IsLetter(token[0]) ? 'a' : '+';
 
-    [GeneratedRegex(@"^(#|begin|start|commit|end|rollback|abort|discard)|timeout|sleep|backend", RegexOptions.IgnoreCase)]
+    [GeneratedRegex(@"^(?:#|begin|start|commit|end|rollback|abort|discard)|timeout|sleep|backend", RegexOptions.IgnoreCase)]
     private static partial Regex Excluded();
 
     [GeneratedRegex(@"'(?:[^']|'')*'|""[^""]*""|\d+\.\d+|\$\w*\$|\$?\w+|::|:=|\.\.|[-+*/<>=~!@#%^&|?]+|\S")]

@@ -31,7 +31,7 @@ public sealed class OutdatedIndexTests
         Assert.That(await node.RunAsync("reindex index names").StateAsync(), Is.EqualTo("23505"));
 
         await node.RunAsync("delete from t where id = 3");
-        await SqlCalls.UntilAsync(async () => await node.RunAsync(Invalid) == "", "the rebuild");
+        await SqlCalls.UntilAsync(async () => (await node.RunAsync(Invalid)).Length == 0, "the rebuild");
         await node.AssertIndexesAgreeAsync();
         Assert.That(await node.RunAsync("explain select id from t where upper(name) = 'I'"), Does.Contain("names"));
     }
