@@ -504,6 +504,9 @@ internal enum ShardStatus : byte
 /// <summary>The answer to a <see cref="ShardRequest"/>.</summary>
 internal sealed record ShardResponse
 {
+    // One field for both kinds of answer that a local caller gets as objects, so that the response to a plain read stays small.
+    private readonly object? _unencoded;
+
     public required ShardStatus Status { get; init; }
 
     /// <summary>Node that leads, as far as the answering replica knows.</summary>
@@ -540,10 +543,10 @@ internal sealed record ShardResponse
     /// <summary>
     /// Of a scan whose program has run here, instead of the entries. The key behind the page is <see cref="Value"/>, if there is more.
     /// </summary>
-    public Reads.IScanResult? Computed { get; init; }
+    public Reads.IScanResult? Computed { get => _unencoded as Reads.IScanResult; init => _unencoded = value; }
 
     /// <summary>The answer about row locks. It travels to another node encoded in <see cref="Value"/>.</summary>
-    public RowLocks.RowLockAnswer? RowLocks { get; init; }
+    public RowLocks.RowLockAnswer? RowLocks { get => _unencoded as RowLocks.RowLockAnswer; init => _unencoded = value; }
 
     /// <summary>
     /// Of a scan: whether the range may hold more behind the page. Of gets as of a timestamp: whether a value among them expires some day.
