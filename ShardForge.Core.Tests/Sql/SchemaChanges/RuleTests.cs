@@ -244,6 +244,16 @@ public sealed class RuleTests
     }
 
     [Test]
+    public async Task R44_A_drop_sees_a_view_that_was_created_while_it_waited()
+    {
+        await using ShardForgeConnection first = await _node.OpenAsync("begin; create view v as select a from t");
+        Task<string> second = _node.RunAsync("begin; drop table t; commit").StateAsync();
+        await UntilOneWaitsAsync();
+        await first.RunAsync("commit");
+        Assert.That(await second, Is.EqualTo("2BP01"));
+    }
+
+    [Test]
     public async Task R44_A_cascade_obeys_a_foreign_key_that_was_added_while_it_waited()
     {
         await _node.RunAsync("alter table t add foreign key (a) references p on delete cascade");

@@ -81,10 +81,21 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
             return true;
         if (!await Locks.TakeAsync(wanted, waits, cancellationToken).ConfigureAwait(false))
             return false;
-        if (!IsOutdatedBy(wanted))
+        if (!IsOutdatedBy(wanted) && !await MayHaveNewDependentsAsync(wanted, cancellationToken).ConfigureAwait(false))
             return true;
         _wasOutdated = true;
         throw new StatementOutdatedException();
+    }
+
+    /// <summary>A view or a privilege is added under a weak lock, whose release leaves no trace but the catalog's version.</summary>
+    private async ValueTask<bool> MayHaveNewDependentsAsync(TableLock taken, CancellationToken cancellationToken)
+    {
+        if (taken is not { Kind: LockTargetKind.Relation, Mode: TableLockMode.AccessExclusive })
+            return false;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        Timestamp now = await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        return (await catalogs.ReadAsync(store.At(store.CatalogAt, seesOwnWrites: false), cancellationToken).ConfigureAwait(false)).Version
+            != (await catalogs.ReadAsync(store.At(now, seesOwnWrites: false), cancellationToken).ConfigureAwait(false)).Version;
     }
 
     private bool IsOutdatedBy(TableLock taken) => session.Engine.Locks.Local.WasReleasedAfter(taken, _catalogClock);
