@@ -99,9 +99,11 @@ public sealed class ProgramTests
     private static Task<string> RunAsync(Server server, string file) => server.RunAsync("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file);
 
     /// <summary>Without the lines that name versions or a random key.</summary>
+    // Some builds of the reference server put an option of their own, pg_attver, on every column.
     private static async Task<string> DumpAsync(Server server, params string[] options) =>
         string.Join('\n', (await server.RunAsync([RequireInstalled("pg_dump"), .. options])).Split('\n')
-            .Where(static line => !line.StartsWith("-- Dumped", StringComparison.Ordinal) && !line.Contains("restrict ")));
+            .Where(static line => !line.StartsWith("-- Dumped", StringComparison.Ordinal) && !line.Contains("restrict ")
+                && !line.Contains(" SET (pg_attver=")));
 
     private Task<string> RunPythonAsync(string module, string script)
     {

@@ -94,7 +94,11 @@ internal sealed class LedgerWorkload(string[] levels)
                 return;
             }
 
-            await session.RunAsync($"begin isolation level {levels[random.Next(levels.Length)]}");
+            // A table that is rewritten after a snapshot looks empty in it, in PostgreSQL too. LOCK TABLE comes before the snapshot.
+            string level = levels[random.Next(levels.Length)];
+            await session.RunAsync($"begin isolation level {level}");
+            if (level != Step.ReadCommitted)
+                await session.RunAsync("lock table account in access share mode");
             await BookAsync(session, name, random.Next(Accounts), amount, random);
             await session.RunAsync(commits ? "commit" : "rollback");
         });
