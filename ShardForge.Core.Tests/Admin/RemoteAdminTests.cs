@@ -25,6 +25,10 @@ public sealed class RemoteAdminTests
             other = TestCertificates.SignedBy(authority, "n2");
         using X509Certificate2 ownAuthority = TestCertificates.Authority("b"),
             administrator = TestCertificates.SignedBy(ownAuthority, "admin");
+
+        // The first chain of a process reads the system's trust store, which on a busy machine takes longer than a handshake may.
+        using (X509Chain chain = new())
+            chain.Build(authority);
         PeerTlsOptions tls = new()
         {
             Certificate = () => node,
