@@ -3,18 +3,20 @@ using ShardForge.Storage;
 namespace ShardForge.Mvcc;
 
 /// <summary>
-/// Looks for values that have expired (R27), a part at a time, and only while one is due: it knows the earliest expiry of what was applied,
-/// and of what a walk has passed.
+/// Finds the values of a replica whose expiry (TTL) has passed (R27). The search runs in bounded steps, and only when the earliest expiry
+/// seen by the apply loop or by the previous search is due.
 /// </summary>
-/// <remarks>There is no index by expiry: it would cost each write with one a second entry, and a split a walk. A walk over a shard is paid
-/// for by what it finds. Threads: the apply loop notes, one other walks.</remarks>
+/// <remarks>
+/// There is no index by expiry: it would add a second entry to every write with a TTL, and a full scan to every split. Threads: the apply
+/// loop reports expiries while one other thread searches.
+/// </remarks>
 internal sealed class ExpiredValues
 {
     private ulong _earliest = ulong.MaxValue;
     private byte[]? _next;
 
-    /// <summary>An engine with unknown content: the first walk tells.</summary>
-    /// <param name="hasExpiring">Values that expire were written to it.</param>
+    /// <summary>Starts over for an engine whose content is unknown. If it may hold expiring values, a search is due at once.</summary>
+    /// <param name="hasExpiring">Whether a value with an expiry was ever written to the engine.</param>
     public void Reset(bool hasExpiring)
     {
         HasNoted = false;
@@ -22,10 +24,10 @@ internal sealed class ExpiredValues
         _next = null;
     }
 
-    /// <summary>Whether one was noted since the last reset.</summary>
+    /// <summary>Whether an expiry has been recorded since the last reset.</summary>
     public bool HasNoted { get; private set; }
 
-    /// <summary>A value is there that expires then.</summary>
+    /// <summary>Records that the engine holds a value that expires at this timestamp.</summary>
     public void Note(Timestamp expiry)
     {
         HasNoted = true;
@@ -39,22 +41,22 @@ internal sealed class ExpiredValues
         }
     }
 
-    /// <summary>Whether there may be values that expire.</summary>
+    /// <summary>Whether the engine may hold values with an expiry.</summary>
     public bool HasAny => _next is not null || Volatile.Read(ref _earliest) != ulong.MaxValue;
 
-    /// <summary>Whether a walk would find something, or is under way.</summary>
+    /// <summary>Whether a search is in progress, or the earliest known expiry has passed.</summary>
     public bool IsDue(Timestamp now) => _next is not null || Volatile.Read(ref _earliest) <= now.Value;
 
-    /// <summary>Walks on.</summary>
-    /// <param name="engine">Where to read.</param>
-    /// <param name="now">What has expired by then is wanted.</param>
-    /// <param name="entriesMax">Versions to look at.</param>
-    /// <param name="isHidden">Says of an engine key that it is another shard's.</param>
-    /// <returns>User keys whose newest version has expired, and the commit of that version.</returns>
+    /// <summary>Runs the next step of the search, from the key at which the previous step stopped.</summary>
+    /// <param name="engine">The engine to read.</param>
+    /// <param name="now">Values that expire at or before this timestamp are returned.</param>
+    /// <param name="entriesMax">The number of versions after which the step stops.</param>
+    /// <param name="isHidden">Returns true for an engine key that belongs to another shard since a split.</param>
+    /// <returns>The user keys whose newest version has expired, each with that version's commit timestamp.</returns>
     public List<(byte[] Key, Timestamp Commit)> Find(
         IStorageEngine engine, Timestamp now, int entriesMax, Func<ReadOnlySpan<byte>, bool> isHidden)
     {
-        // Before the engine is read: what is applied from here on is noted for the next walk.
+        // Reset before reading the engine, so that expiries applied from now on are remembered for the next search.
         if (_next is null)
             Interlocked.Exchange(ref _earliest, ulong.MaxValue);
         List<(byte[] Key, Timestamp Commit)> expired = [];
@@ -64,7 +66,7 @@ internal sealed class ExpiredValues
         bool any = _next is null ? versions.MoveNext() : versions.Seek(_next);
         for (int i = 0; any; i++, any = versions.MoveNext())
         {
-            // The newest version of a key is the first, and the others do not count.
+            // Only the newest version of a key matters, and that version sorts first.
             ReadOnlySpan<byte> key = versions.Key, prefix = key[..^MvccKey.SuffixBytes];
             if (prefix.SequenceEqual(last.AsSpan(0, lastBytes)))
                 continue;

@@ -3,10 +3,12 @@ using ShardForge.Common;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>The other keys of a transaction, as its primary's lock and its decision store them.</summary>
-/// <remarks><code>list | count varint | (length varint | key)... |</code>
-/// There may be hundreds of thousands, and only the recovery of an abandoned transaction looks at them: the bytes are taken apart at the
-/// first look. Immutable.</remarks>
+/// <summary>A transaction's secondary keys (all but the primary key), as stored in the primary's lock and decision record.</summary>
+/// <remarks>
+/// <code>list | count varint | (length varint | key)... |</code>
+/// The list may hold hundreds of thousands of keys and is needed only to recover an abandoned transaction, so it is decoded on first
+/// access. Immutable.
+/// </remarks>
 internal sealed class KeyList : IReadOnlyList<byte[]>
 {
     private readonly byte[] _encoded;
@@ -14,7 +16,7 @@ internal sealed class KeyList : IReadOnlyList<byte[]>
 
     private KeyList(byte[] encoded) => _encoded = encoded;
 
-    /// <summary>A list without keys.</summary>
+    /// <summary>The encoding of an empty list.</summary>
     public static ReadOnlySpan<byte> None => [0];
 
     public int Count => Keys.Length;
@@ -23,7 +25,7 @@ internal sealed class KeyList : IReadOnlyList<byte[]>
 
     public byte[] this[int index] => Keys[index];
 
-    /// <summary>Copies what <see cref="Take"/> has returned.</summary>
+    /// <summary>Copies an encoded list, as returned by <see cref="Take"/>, without decoding its keys yet.</summary>
     public static IReadOnlyList<byte[]> Decode(ReadOnlySpan<byte> list) =>
         list.SequenceEqual(None) ? Array.Empty<byte[]>() : new KeyList(list.ToArray());
 
@@ -44,7 +46,7 @@ internal sealed class KeyList : IReadOnlyList<byte[]>
         return encoded;
     }
 
-    /// <summary>Cuts a list off the beginning of some bytes.</summary>
+    /// <summary>Returns the encoded list at the start of the source, and advances the source past it.</summary>
     /// <exception cref="InvalidDataException">The bytes end inside the list.</exception>
     public static ReadOnlySpan<byte> Take(scoped ref ReadOnlySpan<byte> source)
     {
@@ -54,7 +56,7 @@ internal sealed class KeyList : IReadOnlyList<byte[]>
         return whole[..^source.Length];
     }
 
-    /// <summary>The keys of what <see cref="Take"/> has returned.</summary>
+    /// <summary>Decodes the keys of a list returned by <see cref="Take"/>.</summary>
     public static byte[][] Split(ReadOnlySpan<byte> list)
     {
         byte[][] keys = new byte[TakeCount(ref list)][];
@@ -71,7 +73,7 @@ internal sealed class KeyList : IReadOnlyList<byte[]>
     private static int TakeCount(scoped ref ReadOnlySpan<byte> source)
     {
         if (!Varint.TryRead(source, out uint count, out int countBytes) || count > source.Length)
-            throw new InvalidDataException("A lock or a decision ends inside its list of keys.");
+            throw new InvalidDataException("A lock or decision record is corrupt: it ends inside its list of keys.");
         source = source[countBytes..];
         return (int)count;
     }

@@ -4,10 +4,10 @@ using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>Walks the locks of a range that a read may have to look at, in key order or in reverse. One thread at a time.</summary>
+/// <summary>Iterates, forward or in reverse, over the prewrite locks in a key range that can affect a read. Not thread-safe.</summary>
 /// <remarks>
-/// It goes by a list of the locked keys and asks the engine for those alone. Walking through the space of locks instead would meet what the
-/// engine still has of those that ended: hundreds of thousands after one large transaction, until a compaction drops them.
+/// The cursor follows an in-memory index of the locked keys and reads only those from the engine. Scanning the engine's lock space would
+/// step over the tombstones of released locks: hundreds of thousands after one large transaction, until a compaction drops them.
 /// </remarks>
 internal sealed class LockCursor
 {
@@ -19,13 +19,13 @@ internal sealed class LockCursor
     private readonly SortedMapCursor _keys;
     private bool _begun;
 
-    /// <param name="engine">Where to read.</param>
-    /// <param name="locked">Every key that may have a lock in the snapshot, with what <see cref="EncodeLowest"/> made of the lowest M that
-    /// it may have there.</param>
-    /// <param name="range">Which user keys.</param>
-    /// <param name="reverse">From the last key to the first.</param>
-    /// <param name="upTo">Locks with M above it are passed over.</param>
-    /// <param name="snapshot">As of when.</param>
+    /// <param name="engine">The engine to read.</param>
+    /// <param name="locked">Every key that may be locked in the snapshot, mapped to a lower bound of its lock's minimum commit timestamp,
+    /// as encoded by <see cref="EncodeLowest"/>.</param>
+    /// <param name="range">The user keys to visit.</param>
+    /// <param name="reverse">Whether to go from the last key to the first.</param>
+    /// <param name="upTo">Locks whose minimum commit timestamp is above this timestamp are skipped.</param>
+    /// <param name="snapshot">The engine snapshot to read.</param>
     public LockCursor(IStorageEngine engine, SortedMap locked, KeyRange range, bool reverse, Timestamp upTo, IStorageSnapshot snapshot)
     {
         _engine = engine;
@@ -39,7 +39,7 @@ internal sealed class LockCursor
     /// <summary>The locked user key.</summary>
     public byte[] Key => _keys.Key;
 
-    /// <summary>The present lock.</summary>
+    /// <summary>The current lock.</summary>
     public LockRecord? Lock { get; private set; }
 
     public static byte[] EncodeLowest(Timestamp minimumCommit)
@@ -49,7 +49,7 @@ internal sealed class LockCursor
         return bytes;
     }
 
-    /// <exception cref="InvalidDataException">What lies there is no lock.</exception>
+    /// <exception cref="InvalidDataException">The stored lock is corrupt.</exception>
     [MemberNotNullWhen(true, nameof(Lock))]
     public bool MoveNext()
     {

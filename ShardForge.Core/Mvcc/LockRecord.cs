@@ -1,49 +1,52 @@
 namespace ShardForge.Mvcc;
 
-/// <summary>A prewritten key of an undecided transaction (R14): what lies in the space of locks.</summary>
+/// <summary>The durable lock, with the new value, that a prewrite leaves on a key until its transaction is resolved (R14).</summary>
 /// <remarks><code>
 /// lock | version 1 | flags 1 | minimum commit timestamp 8 | transaction id 16 | start 8 | primary length varint | primary |
 ///      | others count varint | (length varint | key)... | value length varint | value | life 8 if HasLife |        little-endian
 ///   flags  bit 0 IsExplicit (R16), bit 1 IsDelete: no value, bit 2 HasLife; bits 3-7 must be 0
 ///   minimum commit timestamp  M of R06 for this key; never changes
-///   start   the transaction's age: the first oracle timestamp of its call, kept when it is run again (R20)
+///   start   the transaction's age: the first oracle timestamp of its call, kept across retries (R20)
 ///   others  the transaction's other keys, in the primary's lock only
 ///   life    milliseconds from the commit to the value's expiry (R27); only where the cluster has the feature level for it
 /// </code>
-/// Versions of the format: 1 (this one).</remarks>
+/// Versions of the format: 1 (this one).
+/// </remarks>
 internal sealed record LockRecord
 {
-    /// <summary>M: the transaction commits at this or above.</summary>
+    /// <summary>The minimum commit timestamp (M): the transaction commits at or above it.</summary>
     public required Timestamp MinimumCommit { get; init; }
 
     public required OperationId Transaction { get; init; }
 
-    /// <summary>The transaction's age (R20): the first oracle timestamp of its call, over all of its runs.</summary>
+    /// <summary>The transaction's age (R20): the oracle timestamp of its first attempt, which retries keep.</summary>
     public required Timestamp Start { get; init; }
 
-    /// <summary>The key at which the transaction is decided.</summary>
+    /// <summary>The primary key of the transaction, where its commit or abort is decided.</summary>
     public required byte[] Primary { get; init; }
 
     /// <summary>The transaction's other keys; empty in every lock but the primary's.</summary>
     public IReadOnlyList<byte[]> Others { get; init; } = [];
 
-    /// <summary>Never inferred as committed (R16).</summary>
+    /// <summary>Whether only a written decision commits the transaction. Recovery never infers a commit from its locks (R16).</summary>
     public bool IsExplicit { get; init; }
 
-    /// <summary>What the key will hold; null: it will be deleted.</summary>
+    /// <summary>The value to write, or null if the transaction deletes the key.</summary>
     public byte[]? Value { get; init; }
 
-    /// <summary>From the commit to the value's expiry (R27); 0: it stays.</summary>
+    /// <summary>The value's time to live, counted from the commit (R27), or 0 if it never expires.</summary>
     public long LifeMilliseconds { get; init; }
 
-    /// <summary>What the key holds at a timestamp if the transaction is committed at C, at or below it.</summary>
+    /// <summary>
+    /// The value that a read at <paramref name="moment"/> sees, given that the transaction committed at or before that timestamp.
+    /// </summary>
     public byte[]? ValueAt(Timestamp moment, Timestamp commit) =>
         LifeMilliseconds == 0 || moment < VersionHeader.ExpiryAfter(commit, LifeMilliseconds) ? Value : null;
 
-    /// <summary>What others need to know of it.</summary>
+    /// <summary>Returns the lock with its value emptied, which is all that other transactions need to know.</summary>
     public LockRecord WithoutValue() => Value is null or { Length: 0 } ? this : this with { Value = [] };
 
-    /// <summary>R20: the older one may wait for the other. No two transactions are the same age.</summary>
+    /// <summary>Whether a transaction is older than a lock's owner, and so may wait for it (R20). The id breaks ties.</summary>
     public static bool IsOlder(Timestamp start, OperationId id, LockRecord other) =>
         start != other.Start ? start < other.Start : (id.High, id.Low).CompareTo((other.Transaction.High, other.Transaction.Low)) < 0;
 
@@ -66,9 +69,9 @@ internal sealed record LockRecord
         return target;
     }
 
-    /// <param name="bytes">A lock.</param>
-    /// <param name="withValue">False: as <see cref="WithoutValue"/> would leave it.</param>
-    /// <exception cref="InvalidDataException">Not what <see cref="Encode"/> writes.</exception>
+    /// <param name="bytes">An encoded lock.</param>
+    /// <param name="withValue">False to drop the value, as <see cref="WithoutValue"/> does.</param>
+    /// <exception cref="InvalidDataException">The bytes are not a valid lock.</exception>
     public static LockRecord Decode(ReadOnlySpan<byte> bytes, bool withValue = true)
     {
         LockView view = LockView.Read(bytes);

@@ -16,7 +16,7 @@ internal readonly ref struct LockView
 
     public required ReadOnlySpan<byte> Primary { get; init; }
 
-    /// <summary>As <see cref="KeyList"/> encodes them.</summary>
+    /// <summary>The transaction's secondary keys, encoded as a <see cref="KeyList"/>.</summary>
     public required ReadOnlySpan<byte> Others { get; init; }
 
     public required bool IsExplicit { get; init; }
@@ -27,14 +27,14 @@ internal readonly ref struct LockView
 
     public required long LifeMilliseconds { get; init; }
 
-    /// <summary>The length of what <see cref="Write"/> writes.</summary>
+    /// <summary>The encoded length of the lock.</summary>
     public int Bytes =>
         FixedBytes + SizedBytes.Length(Primary) + Others.Length + SizedBytes.Length(Value) + (LifeMilliseconds == 0 ? 0 : sizeof(long));
 
-    /// <param name="target">Exactly <see cref="Bytes"/> long.</param>
+    /// <param name="target">A buffer of exactly <see cref="Bytes"/> bytes.</param>
     public void Write(Span<byte> target)
     {
-        Invariant.Check(!IsDelete || Value.IsEmpty);        // Read refuses both
+        Invariant.Check(!IsDelete || Value.IsEmpty);        // Read would reject a lock that fails either check.
         Invariant.Check(LifeMilliseconds >= 0);
         target[0] = Version;
         target[1] = (byte)((IsExplicit ? ExplicitFlag : 0) | (IsDelete ? DeleteFlag : 0) | (LifeMilliseconds == 0 ? 0 : LifeFlag));
@@ -52,7 +52,7 @@ internal readonly ref struct LockView
         Invariant.Check(rest.Length == (LifeMilliseconds == 0 ? 0 : sizeof(long)));
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Write"/> writes.</exception>
+    /// <exception cref="InvalidDataException">The bytes are not a valid lock.</exception>
     public static LockView Read(ReadOnlySpan<byte> bytes)
     {
         if (bytes.Length < FixedBytes || bytes[0] != Version || (bytes[1] & ~(ExplicitFlag | DeleteFlag | LifeFlag)) != 0)
@@ -77,7 +77,7 @@ internal readonly ref struct LockView
         };
     }
 
-    /// <summary>Whether a record without its value can stand for this lock, as for most locks of one prewrite.</summary>
+    /// <summary>Whether this lock equals a record in all but the value's bytes. Most locks of one prewrite can share one record.</summary>
     public bool IsDescribedBy(LockRecord other) =>
         Transaction == other.Transaction && MinimumCommit == other.MinimumCommit && Start == other.Start && IsExplicit == other.IsExplicit
         && IsDelete == (other.Value is null) && LifeMilliseconds == other.LifeMilliseconds && Primary.SequenceEqual(other.Primary)
@@ -87,14 +87,14 @@ internal readonly ref struct LockView
     {
         long life = source.Length < sizeof(long) ? 0 : BinaryPrimitives.ReadInt64LittleEndian(source);
         if (life <= 0)
-            throw new InvalidDataException("A lock ends before the life of its value, or that is none.");
+            throw new InvalidDataException("A lock is corrupt: its value's time to live is missing or not positive.");
         source = source[sizeof(long)..];
         return life;
     }
 
     private static InvalidDataException WrongHead(ReadOnlySpan<byte> bytes) => new(bytes.Length < FixedBytes
-        ? $"A lock of {bytes.Length} bytes; at least {FixedBytes} are needed."
-        : $"A lock of version {bytes[0]} with flags 0x{bytes[1]:X2}; this build reads version {Version}.");
+        ? $"A lock is corrupt: it has {bytes.Length} bytes, and at least {FixedBytes} are needed."
+        : $"Cannot read a lock of format version {bytes[0]} with flags 0x{bytes[1]:X2}; this build reads version {Version}.");
 
-    private static InvalidDataException TooLong(int bytes) => new($"{bytes} bytes too many in a lock.");
+    private static InvalidDataException TooLong(int bytes) => new($"A lock is corrupt: it has {bytes} bytes too many.");
 }

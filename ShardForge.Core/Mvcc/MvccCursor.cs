@@ -6,57 +6,59 @@ using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>Walks the keys of a range that are present as of a timestamp, in key order or in reverse. One thread at a time.</summary>
+/// <summary>Iterates, forward or in reverse, over the keys of a range that have a value as of a timestamp. Not thread-safe.</summary>
 /// <remarks>
-/// Versions of a key lie newest first, so the visible one is the first at or below the timestamp. Forward: step over the newer ones, and
-/// over the older ones to the next key; a key with many versions is left by a seek instead. In reverse a step back lands on the previous
-/// key's oldest version: go on to the key before, with a copy of the last version that was visible. Where there are many, seek forward to
-/// the visible one, then back before the key's prefix (R24).
-/// <para>Where nothing but deleted keys comes for a while, it looks whether they lie in a <see cref="VacantRange"/>, and goes on behind
-/// that. A long scan forward takes most of its versions from <see cref="VersionsAhead"/>.</para>
+/// <para>The versions of a key are sorted newest first, so the visible one is the first at or below the read timestamp. With k@70, k@50 and
+/// k@30, a forward read at 60 skips k@70, returns k@50 and skips k@30. If a key has many versions, the cursor seeks instead of
+/// stepping.</para>
+/// <para>In reverse, a step back lands on the previous key's oldest version (k@30). The cursor keeps stepping back until it leaves the key,
+/// and copies each version at or below the read timestamp; the last copy is the visible one. If there are many versions, it seeks forward
+/// to the visible one, and then back to before the key (R24).</para>
+/// <para>After a run of deleted keys, the cursor checks whether it is inside a <see cref="VacantRange"/> and jumps past it. A long forward
+/// scan takes most of its versions from <see cref="VersionsAhead"/>.</para>
 /// </remarks>
 internal sealed class MvccCursor : IDisposable
 {
     // A step costs about a tenth of a seek, so this is where a seek begins to pay. A step back costs more.
     private const int StepsBeforeSeek = 8, StepsBackBeforeSeek = 3;
 
-    // Deleted keys in a row, after each of which a look for a vacant range costs little beside the steps; and after which somebody should
-    // look how many more there are.
+    // The numbers of consecutive deleted keys after which the cursor looks for a vacant range to skip, and after which it reports the run
+    // for a survey.
     private const int AbsentBeforeLook = 16, AbsentBeforeSurvey = 256;
 
     private readonly IStorageIterator _versions;
     private readonly Timestamp _readAt;
     private readonly bool _reverse;
     private byte[] _absentFrom = [];
-    private int _absentCount, _absentFromBytes;     // deleted keys since the last value or vacant range
+    private int _absentCount, _absentFromBytes;     // the run of deleted keys since the last value or vacant range
     private bool _hasUnknownVacancy, _isRunNoted;
-    // engine key whose first _prefixBytes are the current user key's prefix, with room for a suffix
+    // An engine key: the first _prefixBytes bytes are the current user key's prefix, and there is room for a timestamp suffix.
     private byte[] _key = new byte[64];
     private int _prefixBytes;
     private byte[] _userKey = new byte[64];
-    private int _userKeyBytes;      // -1: not taken out of the engine key yet
+    private int _userKeyBytes;      // -1 until the user key is decoded from the engine key
     private int _headerBytes;
     private State _state;
-    private ArrayBufferWriter<byte>? _copied;       // in reverse: the current version
-    private VersionsAhead _ahead;   // while it is on a version, that is the current one, and _key is not
+    private ArrayBufferWriter<byte>? _copied;       // a copy of the current version, in reverse scans
+    private VersionsAhead _ahead;   // while this is on a version, it holds the current key, and _key is stale
 
     private enum State : byte
     {
         BeforeFirst,
 
-        /// <summary>The iterator stands on an entry of a key that was not looked at.</summary>
+        /// <summary>The iterator is on an entry of a key that has not been examined yet.</summary>
         BeforeKey,
         OnKey,
         AfterLast,
     }
 
-    /// <param name="engine">Where to read.</param>
-    /// <param name="range">Which user keys.</param>
-    /// <param name="readAt">As of when.</param>
-    /// <param name="reverse">From the last key to the first.</param>
-    /// <param name="snapshot">Null: as of now.</param>
-    /// <param name="vacant">Where nothing is to be seen: <see cref="VacantRanges.Ranges"/>, taken after the snapshot. Null: not
-    /// known.</param>
+    /// <param name="engine">The engine to read.</param>
+    /// <param name="range">The user keys to visit.</param>
+    /// <param name="readAt">The read timestamp.</param>
+    /// <param name="reverse">Whether to go from the last key to the first.</param>
+    /// <param name="snapshot">The engine snapshot to read, or null for the current state.</param>
+    /// <param name="vacant">Ranges that may be skipped: <see cref="VacantRanges.Ranges"/>, read after the snapshot was taken. May be
+    /// null.</param>
     /// <param name="passesCacheBy">See <see cref="StorageScanOptions.PassesCacheBy"/>.</param>
     public MvccCursor(
         IStorageEngine engine, KeyRange range, Timestamp readAt, bool reverse, IStorageSnapshot? snapshot, VacantRange[]? vacant = null,
@@ -70,38 +72,42 @@ internal sealed class MvccCursor : IDisposable
             snapshot is null && !passesCacheBy ? null : new StorageScanOptions { Snapshot = snapshot, PassesCacheBy = passesCacheBy });
     }
 
-    /// <summary>Where nothing is to be seen; set here where the cursor is its own snapshot.</summary>
+    /// <summary>
+    /// The ranges that may be skipped. Without a snapshot, set this after construction, when the iterator has fixed its view.
+    /// </summary>
     public VacantRange[] Vacant { get; init; }
 
-    /// <summary>The current user key; lives until the next move.</summary>
+    /// <summary>The current user key, valid until the next move.</summary>
     public ReadOnlySpan<byte> Key => _userKeyBytes >= 0 ? _userKey.AsSpan(0, _userKeyBytes) : ReadUserKey();
 
-    /// <summary>The current value; lives until the next move.</summary>
+    /// <summary>The current value, valid until the next move.</summary>
     public ReadOnlySpan<byte> Value => Version[_headerBytes..];
 
     /// <summary>Timestamp of the current version.</summary>
     public Timestamp Timestamp { get; private set; }
 
-    /// <summary>When the current value expires; zero: never.</summary>
+    /// <summary>When the current value expires, or zero if it never does.</summary>
     public Timestamp Expiry { get; private set; }
 
-    /// <summary>Stops at keys that were written or deleted above it, and at no others; null: at keys that have a value.</summary>
+    /// <summary>
+    /// If set, the cursor returns only keys written or deleted after this timestamp, instead of the keys that have a value.
+    /// </summary>
     public Timestamp? After { get; init; }
 
-    /// <summary>With <see cref="After"/>: the current version deletes its key.</summary>
+    /// <summary>Whether the current version is a tombstone, which is possible only if <see cref="After"/> is set.</summary>
     public bool IsDeleted { get; private set; }
 
     /// <summary>
-    /// An engine key from which on it stepped over many deleted keys that lie in no vacant range known to it; null: it did not.
+    /// The engine key that starts a long run of deleted keys outside all known vacant ranges, or null if the scan met none.
     /// </summary>
     public byte[]? UnknownVacancy => _hasUnknownVacancy ? _absentFrom[.._absentFromBytes] : null;
 
     private ReadOnlySpan<byte> Version => _ahead.IsOnVersion ? _ahead.Current.Value : _reverse ? _copied!.WrittenSpan : _versions.Value;
 
-    /// <summary>To the next key that is present; in reverse to the one before.</summary>
+    /// <summary>Moves to the next key that has a value, or to the previous one in a reverse scan.</summary>
     public bool MoveNext() => MoveNext(out _);
 
-    /// <summary>The same, with its <see cref="Value"/>.</summary>
+    /// <summary>Moves to the next key and also returns its <see cref="Value"/>.</summary>
     public bool MoveNext(out ReadOnlySpan<byte> value)
     {
         while (_state != State.AfterLast && (_reverse ? MoveToPreviousKey() : MoveToNextKey()))
@@ -127,7 +133,7 @@ internal sealed class MvccCursor : IDisposable
         _versions.Dispose();
     }
 
-    // False: nothing lies behind it.
+    // Jumps past the vacant range around the current key, if there is one. Returns false if no entry follows the range.
     private bool LeaveVacancy()
     {
         ReadOnlySpan<byte> key = _ahead.IsOnVersion ? _ahead.Current.Key : _reverse ? SuffixedKey(Timestamp) : _versions.Key;
@@ -143,7 +149,7 @@ internal sealed class MvccCursor : IDisposable
         return _reverse ? _versions.SeekForPrevious(bound) : _versions.Seek(bound);
     }
 
-    // The lowest of the first long run of deleted keys.
+    // Remembers the lowest key of the first long run of deleted keys.
     private void NoteAbsent(ReadOnlySpan<byte> engineKey)
     {
         _isRunNoted |= _hasUnknownVacancy && _absentCount == AbsentBeforeLook;
@@ -158,7 +164,7 @@ internal sealed class MvccCursor : IDisposable
         _absentFromBytes = engineKey.Length;
     }
 
-    // Ends on the visible version of the next key that has one.
+    // Moves to the visible version of the next key that has one.
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private bool MoveToNextKey()
     {
@@ -169,7 +175,7 @@ internal sealed class MvccCursor : IDisposable
         return true;
     }
 
-    // What was read ahead has ended where only a step goes on: at the end of a block, say.
+    // Reads ahead, unless the last read-ahead has just run out. That happens at the end of a block, for example, and needs a normal step.
     private bool TryReadAhead()
     {
         if (!_ahead.IsOnVersion)
@@ -189,20 +195,20 @@ internal sealed class MvccCursor : IDisposable
             key = (any = LeaveKeyForward()) ? _versions.Key : default;
         while (any)
         {
-            // Mostly the newest version is the visible one.
+            // The newest version is usually the visible one.
             Timestamp = SetKey(key);
             if (Timestamp <= _readAt || TryReachVisible(out any))
                 return true;
 
-            // None visible: the iterator already stands behind the key, or at the end.
+            // The key has no visible version. The iterator is already after the key, or at the end.
             key = any ? _versions.Key : default;
         }
 
         return false;
     }
 
-    // From the newest version on: to the first at or below the timestamp. False: the key has none; `any` says whether the iterator stands
-    // on an entry behind it.
+    // Advances from the key's newest version to the first one at or below the read timestamp. Returns false if there is none; `any` then
+    // says whether the iterator is on an entry of a later key.
     private bool TryReachVisible(out bool any)
     {
         any = true;
@@ -234,7 +240,7 @@ internal sealed class MvccCursor : IDisposable
         }
     }
 
-    // The iterator ends before the key, so the state is that of the next move.
+    // Leaves the iterator before the key that it found, so _state describes where the next move starts.
     private bool MoveToPreviousKey()
     {
         bool any = _state == State.BeforeKey || _versions.SeekLast(), isFound = false;
@@ -326,5 +332,6 @@ internal sealed class MvccCursor : IDisposable
     [DoesNotReturn]
     internal static void ThrowMalformed(ReadOnlySpan<byte> key) =>
         throw new InvalidDataException(
-            $"An engine key among the versions is none: {Convert.ToHexString(key[..Math.Min(key.Length, 32)])} ({key.Length} bytes).");
+            $"Invalid MVCC key in the storage engine: {Convert.ToHexString(key[..Math.Min(key.Length, 32)])} ({key.Length} bytes). "
+            + "The replica's data is corrupt: run `shardforge verify`.");
 }

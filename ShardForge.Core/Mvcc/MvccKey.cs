@@ -2,21 +2,24 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>Engine keys of user keys, versions, locks and operations. They compare as plain bytes.</summary>
+/// <summary>
+/// Encodes the engine keys under which a user key's versions, locks and operation records are stored. They sort bytewise.
+/// </summary>
 /// <remarks><code>
 /// version   | 40 | escaped user key | 00 01 | inverted timestamp 8 |             ordered by key, then newest first
 /// lock      | 20 | escaped user key | 00 01 | zeros 8 |
 /// operation | 30 | escaped user key | 00 01 | kind 1 | operation id 16 |
 /// local     | 10 | number 1 | zeros 8 |
-/// the first three of another name space than the user's:
+/// the first three, in a namespace other than the user's:
 ///           | 80 | name space 1 | 40, 20 or 30 | escaped key | 00 01 | ...
 ///
-/// escaped            00 becomes 00 FF, every other byte stays; the terminator 00 01 is below both, so a key that is the beginning
-///                    of another comes first. Of a <see cref="NamespaceKey"/> it begins behind the head, which reading gives back
+/// escaped            00 becomes 00 FF, every other byte stays; the terminator 00 01 is below both, so a key that is a prefix
+///                    of another comes first. The head of a <see cref="NamespaceKey"/> is left out, and restored on reading
 /// inverted timestamp bitwise complement, big-endian
 /// </code>
-/// Every key ends in <see cref="SuffixBytes"/> bytes that filters and prefix bounds leave out; only those of a version mean something.
-/// Versions of the format: 1 (this one); a newer one takes another key space.</remarks>
+/// Every key ends in <see cref="SuffixBytes"/> bytes that Bloom filters and prefix bounds ignore; only in a version do they hold a
+/// timestamp. This is format version 1; a newer format must use another key space.
+/// </remarks>
 internal static class MvccKey
 {
     /// <summary>
@@ -27,10 +30,10 @@ internal static class MvccKey
     private const int SpaceBytes = 1, NamespacedSpaceBytes = 3, TerminatorBytes = 2, KindBytes = 1;
     private const byte Escape = 0x00, EscapedZero = 0xFF, Terminator = 0x01;
 
-    /// <summary>Longest encoding of a user key's version or lock; that of a name space is shorter by some bytes.</summary>
+    /// <summary>The longest possible engine key of a version or lock. Keys of other namespaces are a few bytes shorter.</summary>
     public static int BytesMax(int userKeyBytes) => SpaceBytes + (2 * userKeyBytes) + TerminatorBytes + SuffixBytes;
 
-    /// <summary>Longest encoding of an operation's key.</summary>
+    /// <summary>The longest possible engine key of an operation record.</summary>
     public static int OperationBytesMax(int userKeyBytes) =>
         SpaceBytes + (2 * userKeyBytes) + TerminatorBytes + KindBytes + OperationId.Bytes;
 
@@ -52,7 +55,7 @@ internal static class MvccKey
         return length + SuffixBytes;
     }
 
-    /// <summary>Writes the key of an operation's mark, record or result.</summary>
+    /// <summary>Writes the key of a rollback mark, a transaction decision or a request result.</summary>
     /// <returns>Bytes written.</returns>
     public static int WriteOperation(Span<byte> target, ReadOnlySpan<byte> userKey, OperationRecordKind kind, OperationId id)
     {
@@ -63,7 +66,7 @@ internal static class MvccKey
         return length + KindBytes + OperationId.Bytes;
     }
 
-    /// <summary>The key of something that is the replica's own.</summary>
+    /// <summary>Returns the key of a record of replica-local state.</summary>
     public static byte[] Local(byte number)
     {
         byte[] key = new byte[SpaceBytes + 1 + SuffixBytes];
@@ -72,7 +75,7 @@ internal static class MvccKey
         return key;
     }
 
-    /// <summary>Writes space, escaped key and terminator: what all versions of a key begin with.</summary>
+    /// <summary>Writes the prefix that all records of a key share in one space: space byte, escaped key and terminator.</summary>
     /// <returns>Bytes written.</returns>
     public static int WritePrefix(Span<byte> target, KeySpace space, ReadOnlySpan<byte> userKey)
     {
@@ -87,13 +90,14 @@ internal static class MvccKey
     public static void WriteSuffix(Span<byte> target, Timestamp timestamp) =>
         BinaryPrimitives.WriteUInt64BigEndian(target, ~timestamp.Value);
 
-    /// <summary>Reads what <see cref="WriteSuffix"/> wrote.</summary>
+    /// <summary>Reads the timestamp from a suffix written by <see cref="WriteSuffix"/>.</summary>
     public static Timestamp ReadSuffix(ReadOnlySpan<byte> suffix) => new(~BinaryPrimitives.ReadUInt64BigEndian(suffix));
 
     /// <summary>
-    /// The first engine key behind all versions of a user key: its terminator is below every byte that a longer key goes on with.
+    /// Returns an engine key that sorts after all versions of a user key and before the next user key. Incrementing the terminator is
+    /// enough, because it is below every byte that can continue a longer key.
     /// </summary>
-    /// <param name="prefix">What <see cref="WritePrefix"/> wrote.</param>
+    /// <param name="prefix">A prefix written by <see cref="WritePrefix"/>.</param>
     public static byte[] Behind(ReadOnlySpan<byte> prefix)
     {
         Invariant.Check(prefix[^1] == Terminator);
@@ -102,19 +106,22 @@ internal static class MvccKey
         return behind;
     }
 
-    /// <summary>Which space an engine key is of, in whatever name space; <see cref="KeySpace.None"/>: of none.</summary>
+    /// <summary>Returns the space of an engine key in any namespace, or <see cref="KeySpace.None"/> if the key is too short.</summary>
     public static KeySpace SpaceOf(ReadOnlySpan<byte> engineKey) =>
         engineKey.IsEmpty ? KeySpace.None
         : engineKey[0] != (byte)KeySpace.Namespace ? (KeySpace)engineKey[0]
         : engineKey.Length < NamespacedSpaceBytes ? KeySpace.None : (KeySpace)engineKey[NamespacedSpaceBytes - 1];
 
-    /// <summary>All engine keys of the same space and name space as a given one. For all name spaces: <see cref="SpaceCursor"/>.</summary>
+    /// <summary>
+    /// Returns the range of all engine keys in the same space and namespace as the given key. To cover all namespaces, use
+    /// <see cref="SpaceCursor"/>.
+    /// </summary>
     public static KeyRange SpaceAround(ReadOnlySpan<byte> engineKey) =>
         KeyRange.Prefix(engineKey[..(engineKey[0] == (byte)KeySpace.Namespace ? NamespacedSpaceBytes : SpaceBytes)].ToArray());
 
     /// <summary>
-    /// The versions of every key in a range: each bound is the prefix of its key, which lies before the key's own versions. The range
-    /// belongs to the name space in which it starts, and ends with it at the latest.
+    /// Returns the engine range that holds the versions of a range of user keys. Each bound is its key's prefix, which sorts before that
+    /// key's versions. The result never extends beyond the namespace in which the range starts.
     /// </summary>
     public static KeyRange VersionRange(KeyRange keys)
     {
@@ -125,14 +132,14 @@ internal static class MvccKey
         if (keys.HasEnd && NamespaceKey.NamespaceOf(keys.End.Span) == its)
             return KeyRange.Between(start, Bound(keys.End.Span));
 
-        // A user's range that ends among reserved keys: none of the user's lies there.
+        // A user range that ends among the reserved keys is cut where they start, because no user key lies there.
         bool endsAtReserved = keys.HasEnd && its == KeyNamespace.User;
         return KeyRange.Between(start, endsAtReserved ? Bound(NamespaceKey.Reserved.Start.Span) : SpaceAround(start).End);
     }
 
     /// <summary>
-    /// Everything in a space under the user keys that start with <paramref name="userPrefix"/> (R24): the escaped prefix without a
-    /// terminator, up to its byte successor.
+    /// Returns the engine range, within one space, of the user keys that start with <paramref name="userPrefix"/> (R24): from the escaped
+    /// prefix without a terminator to its byte successor.
     /// </summary>
     public static KeyRange PrefixRange(KeySpace space, ReadOnlySpan<byte> userPrefix)
     {
@@ -143,12 +150,12 @@ internal static class MvccKey
         return KeyRange.Prefix(start.AsMemory(0, length));
     }
 
-    /// <summary>Takes a version's engine key apart.</summary>
-    /// <param name="key">An engine key of the space of versions.</param>
-    /// <param name="userKey">Gets the user key; at least as long as <paramref name="key"/>.</param>
-    /// <param name="userKeyBytes">Bytes written.</param>
+    /// <summary>Decodes the user key and the timestamp from a version's engine key.</summary>
+    /// <param name="key">An engine key of the version space.</param>
+    /// <param name="userKey">Receives the user key. Must be at least as long as <paramref name="key"/>.</param>
+    /// <param name="userKeyBytes">The length of the user key.</param>
     /// <param name="timestamp">The version's timestamp.</param>
-    /// <returns>False: not the key of a version.</returns>
+    /// <returns>False if the key is not a valid version key.</returns>
     public static bool TryReadVersion(ReadOnlySpan<byte> key, Span<byte> userKey, out int userKeyBytes, out Timestamp timestamp)
     {
         timestamp = default;
@@ -159,13 +166,13 @@ internal static class MvccKey
         return true;
     }
 
-    /// <summary>Reads the user key at the beginning of an engine key.</summary>
+    /// <summary>Decodes the user key at the beginning of an engine key.</summary>
     /// <param name="key">The engine key.</param>
-    /// <param name="space">The space it must be of.</param>
-    /// <param name="userKey">Gets the user key; at least as long as <paramref name="key"/>.</param>
-    /// <param name="userKeyBytes">Bytes written.</param>
-    /// <param name="prefixBytes">Where the prefix ends: behind the terminator.</param>
-    /// <returns>False: another space, or no well-formed key.</returns>
+    /// <param name="space">The space that the key must belong to.</param>
+    /// <param name="userKey">Receives the user key. Must be at least as long as <paramref name="key"/>.</param>
+    /// <param name="userKeyBytes">The length of the user key.</param>
+    /// <param name="prefixBytes">The offset of the first byte after the terminator.</param>
+    /// <returns>False if the key belongs to another space or is malformed.</returns>
     public static bool TryReadUserKey(ReadOnlySpan<byte> key, KeySpace space, Span<byte> userKey, out int userKeyBytes, out int prefixBytes)
     {
         userKeyBytes = 0;
@@ -175,7 +182,7 @@ internal static class MvccKey
         ReadOnlySpan<byte> rest = key[SpaceBytes..];
         if (key[0] == (byte)KeySpace.Namespace)
         {
-            // The head is longer than what is stored for it, but not by more than what follows a well-formed key.
+            // The restored head is longer than its stored form. It still fits, because the terminator and the suffix are not copied.
             if (key.Length < NamespacedSpaceBytes + TerminatorBytes + SuffixBytes)
                 return false;
             NamespaceKey.WriteHead(userKey, (KeyNamespace)key[SpaceBytes]);
@@ -185,7 +192,7 @@ internal static class MvccKey
 
         while (true)
         {
-            // A run of zeros, as numbers have them, needs no search.
+            // Encoded integers contain runs of zeros, which need no search.
             while (rest is [Escape, EscapedZero, ..] && userKeyBytes < userKey.Length)
             {
                 userKey[userKeyBytes++] = 0;
@@ -211,10 +218,10 @@ internal static class MvccKey
         }
     }
 
-    /// <summary>Writes where a key lies.</summary>
-    /// <param name="target">Gets it.</param>
-    /// <param name="space">What lies there.</param>
-    /// <param name="userKey">Loses what is written by that.</param>
+    /// <summary>Writes the bytes that name a key's namespace and space.</summary>
+    /// <param name="target">The buffer to write to.</param>
+    /// <param name="space">The kind of record.</param>
+    /// <param name="userKey">The key. Its namespace head, if it has one, is sliced off.</param>
     /// <returns>Bytes written.</returns>
     private static int WriteSpace(Span<byte> target, KeySpace space, ref ReadOnlySpan<byte> userKey)
     {
@@ -248,7 +255,7 @@ internal static class MvccKey
             return userKey.Length;
         }
 
-        // Zeros come in numbers, several at a time: a search for each would cost more than this loop.
+        // Zeros usually come in runs, inside encoded integers. A vectorized search for each would cost more than this loop.
         userKey[..length].CopyTo(target);
         foreach (byte next in userKey[length..])
         {

@@ -5,35 +5,35 @@ using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>What a point read found.</summary>
-/// <param name="Timestamp">Of the version; zero: there is none.</param>
+/// <summary>The version that a point read found.</summary>
+/// <param name="Timestamp">The version's commit timestamp, or zero if there is no version.</param>
 /// <param name="Header">The version's header.</param>
-/// <param name="Value">The value; null: absent, deleted, expired as of the read, or not asked for. A read of the newest of all judges no
-/// expiry: <see cref="ValueAt"/> does.</param>
+/// <param name="Value">The value, or null if the key is absent, deleted or expired, or if only the header was read. A read of the newest
+/// version has no timestamp to check the expiry against; use <see cref="ValueAt"/> for that.</param>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct VersionRead(Timestamp Timestamp, VersionHeader Header, byte[]? Value)
 {
-    /// <summary>The value, unless it has expired by a timestamp (R27).</summary>
+    /// <summary>Returns the value, or null if it has expired by the given timestamp (R27).</summary>
     public byte[]? ValueAt(Timestamp moment) => Header.IsPresentAt(moment) ? Value : null;
 }
 
-/// <summary>Point reads of versions, locks and operations over any engine. Stateless.</summary>
+/// <summary>Point reads of versions, locks and operation records from any storage engine. Stateless.</summary>
 /// <remarks>
-/// A point read asks the engine for one version: as of now that is atomic, so it needs no snapshot. What compares several things of one
-/// moment (a version and a lock) passes one.
+/// Reading one version is atomic and needs no engine snapshot. A caller that needs several records from the same moment, such as a version
+/// and a lock, passes a snapshot.
 /// </remarks>
 internal static class MvccReader
 {
     private const int StackKeyBytes = 512;
 
-    // As in MvccCursor.
+    // The number of tombstones after which a range check looks for a vacant range to skip, as MvccCursor does.
     private const int DeletesBeforeLook = 16;
 
-    /// <summary>The newest version at or below a timestamp.</summary>
-    /// <param name="engine">Where to read.</param>
+    /// <summary>Reads the newest version of a key at or below a timestamp.</summary>
+    /// <param name="engine">The engine to read.</param>
     /// <param name="userKey">The key.</param>
-    /// <param name="readAt"><see cref="Timestamp.Max"/>: the newest of all.</param>
-    /// <param name="snapshot">Null: as of now.</param>
+    /// <param name="readAt">The read timestamp, or <see cref="Timestamp.Max"/> for the newest version.</param>
+    /// <param name="snapshot">The engine snapshot to read, or null for the current state.</param>
     public static VersionRead Read(
         IStorageEngine engine, ReadOnlySpan<byte> userKey, Timestamp readAt, IStorageSnapshot? snapshot = null) =>
         Read(engine, userKey, readAt, withValue: true, snapshot);
@@ -43,7 +43,10 @@ internal static class MvccReader
         IStorageEngine engine, ReadOnlySpan<byte> userKey, Timestamp readAt, IStorageSnapshot? snapshot = null) =>
         Read(engine, userKey, readAt, withValue: false, snapshot);
 
-    /// <summary>The version above a timestamp that a given operation wrote (R14, R22); zero: there is none.</summary>
+    /// <summary>
+    /// Returns the timestamp of the version that an operation wrote after <paramref name="above"/>, or zero if it wrote none. This is how a
+    /// repeated request finds that it has already committed (R14, R22).
+    /// </summary>
     public static Timestamp FindOperation(
         IStorageEngine engine, ReadOnlySpan<byte> userKey, OperationId operation, Timestamp above, IStorageSnapshot? snapshot = null)
     {
@@ -59,7 +62,7 @@ internal static class MvccReader
         }
     }
 
-    /// <summary>The lock on a key, encoded; null: none.</summary>
+    /// <summary>Returns the encoded lock on a key, or null if the key is not locked.</summary>
     public static byte[]? ReadLock(IStorageEngine engine, ReadOnlySpan<byte> userKey, IStorageSnapshot? snapshot = null)
     {
         VersionBuffer value = VersionBuffer.Rent();
@@ -73,7 +76,7 @@ internal static class MvccReader
         }
     }
 
-    /// <summary>Puts the lock on a key, encoded, in place of what a buffer holds. False: there is none.</summary>
+    /// <summary>Replaces the buffer's content with the encoded lock on a key. Returns false if the key is not locked.</summary>
     public static bool TryReadLock(IStorageEngine engine, ReadOnlySpan<byte> userKey, VersionBuffer value, IStorageSnapshot? snapshot)
     {
         int bytesMax = MvccKey.BytesMax(userKey.Length);
@@ -82,18 +85,14 @@ internal static class MvccReader
         return engine.TryGet(key[..MvccKey.WriteLock(key, userKey)], value, snapshot);
     }
 
-    /// <summary>
-    /// Whether any key of a range has a version, delete markers too, above one timestamp and at or below another; or one that was there at
-    /// the first and has expired by the second.
-    /// </summary>
-    /// <param name="engine">Where to read.</param>
+    /// <summary>Whether a range changed between two timestamps: a key was written or deleted, or a visible value expired.</summary>
+    /// <param name="engine">The engine to read.</param>
     /// <param name="userKeys">The range.</param>
-    /// <param name="above">The one.</param>
-    /// <param name="upTo">The other.</param>
-    /// <param name="snapshot">Null: as of now.</param>
-    /// <param name="isHidden">Says of an engine key that it is not to be looked at; null: all are.</param>
-    /// <param name="vacant">Where nothing was to be seen at the first timestamp, and nothing is since: taken after the snapshot. Null: not
-    /// known.</param>
+    /// <param name="above">The start of the interval, exclusive.</param>
+    /// <param name="upTo">The end of the interval, inclusive.</param>
+    /// <param name="snapshot">The engine snapshot to read, or null for the current state.</param>
+    /// <param name="isHidden">Returns true for engine keys to ignore. If null, all keys count.</param>
+    /// <param name="vacant">The known vacant ranges, read after the snapshot was taken. May be null.</param>
     public static bool HasVersionBetween(
         IStorageEngine engine, KeyRange userKeys, Timestamp above, Timestamp upTo, IStorageSnapshot? snapshot = null,
             Func<ReadOnlySpan<byte>, bool>? isHidden = null, VacantRange[]? vacant = null)
@@ -120,7 +119,7 @@ internal static class MvccReader
         return false;
     }
 
-    // Of a version that is not the newest at the first timestamp nobody has read.
+    // An expiry counts only for the version that was visible at `above`: the reader cannot have seen an older one.
     private static bool HasExpired(
         IStorageEngine engine, ReadOnlySpan<byte> engineKey, VersionHeader header, Timestamp above, Timestamp upTo,
         IStorageSnapshot? snapshot)
@@ -132,7 +131,7 @@ internal static class MvccReader
             ReadHeader(engine, userKey.AsSpan(0, userKeyBytes), above, snapshot).Timestamp == timestamp;
     }
 
-    /// <summary>A mark, decision or result under a key; null: none.</summary>
+    /// <summary>Reads a rollback mark, decision or request result stored under a key. Returns null if there is none.</summary>
     public static OperationRecord? ReadOperation(
         IStorageEngine engine, ReadOnlySpan<byte> userKey, OperationRecordKind kind, OperationId id, IStorageSnapshot? snapshot = null)
     {

@@ -3,34 +3,38 @@ using System.Buffers.Binary;
 namespace ShardForge.Mvcc;
 
 /// <summary>
-/// What lies in the space of operations, under a user key and an operation id. Part of the key, so the numbers are for ever.
+/// The kinds of record stored under a user key and an operation id. The numbers are part of the key and must never change.
 /// </summary>
 internal enum OperationRecordKind : byte
 {
     None = 0,
 
-    /// <summary>A prewrite of that transaction at this key may not come any more (R17).</summary>
+    /// <summary>A rollback mark: a late prewrite of the transaction at this key must fail (R17).</summary>
     Mark = 1,
 
     /// <summary>The transaction's decision, at its primary key (R15).</summary>
     Decision = 2,
 
-    /// <summary>A request's result, where no version says it (R22).</summary>
+    /// <summary>The result of a request that left no version from which a retry could learn the outcome (R22).</summary>
     Result = 3,
 }
 
-/// <summary>The value of a mark, decision or result. Kept for the horizon (R18).</summary>
+/// <summary>
+/// The stored value of a rollback mark, transaction decision or request result. Records are kept for the horizon, which is at least ten
+/// minutes (R18).
+/// </summary>
 /// <remarks><code>
 /// operation | version 1 | flags 1 | timestamp 8 | written 8 | others count varint, (length varint, key)... if HasOthers |      little-endian
 ///   flags      bit 0 IsCommitted, bit 1 HasOthers; bits 2-7 must be 0
-///   timestamp  of the commit; 0: aborted, or a mark
+///   timestamp  the commit timestamp; 0 for an abort or a mark
 ///   written    an oracle timestamp of when it was written: the horizon is counted from it
-///   others     of a committed decision: the transaction's other keys, whose locks must be gone before the decision may go (R18)
+///   others     in a commit decision, the secondary keys; the record is kept until their locks are resolved (R18)
 /// </code>
-/// Versions of the format: 1 (this one).</remarks>
+/// Versions of the format: 1 (this one).
+/// </remarks>
 internal readonly record struct OperationRecord(bool IsCommitted, Timestamp Timestamp, Timestamp Written)
 {
-    /// <summary>Length without the other keys.</summary>
+    /// <summary>The encoded length without the secondary keys.</summary>
     public const int Bytes = 18;
 
     private const byte Version = 1, CommittedFlag = 1, OthersFlag = 2;
@@ -43,10 +47,10 @@ internal readonly record struct OperationRecord(bool IsCommitted, Timestamp Time
         BinaryPrimitives.WriteUInt64LittleEndian(target[10..], Written.Value);
     }
 
-    /// <summary>Its length with the transaction's other keys, which are given as <see cref="KeyList"/> encodes them.</summary>
+    /// <summary>Returns the encoded length including the secondary keys, which are given as an encoded <see cref="KeyList"/>.</summary>
     public static int BytesWith(ReadOnlySpan<byte> others) => Bytes + (others.SequenceEqual(KeyList.None) ? 0 : others.Length);
 
-    /// <summary>Writes it with the transaction's other keys, into exactly <see cref="BytesWith"/> bytes.</summary>
+    /// <summary>Writes the record and the transaction's secondary keys into exactly <see cref="BytesWith"/> bytes.</summary>
     public void WriteWith(Span<byte> target, ReadOnlySpan<byte> others)
     {
         Invariant.Check(target.Length == BytesWith(others));
@@ -58,21 +62,21 @@ internal readonly record struct OperationRecord(bool IsCommitted, Timestamp Time
         others.CopyTo(target[Bytes..]);
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Write"/> or <see cref="WriteWith"/> writes.</exception>
+    /// <exception cref="InvalidDataException">The bytes are not a valid operation record.</exception>
     public static OperationRecord Read(ReadOnlySpan<byte> bytes)
     {
         if (bytes.Length < Bytes || bytes[0] != Version || (bytes[1] & ~(CommittedFlag | OthersFlag)) != 0
             || (bytes.Length > Bytes) != ((bytes[1] & OthersFlag) != 0))
             throw new InvalidDataException(
-                $"An operation's record of {bytes.Length} bytes and version {(bytes.IsEmpty ? 0 : bytes[0])}; this build reads {Bytes} "
+                $"Invalid operation record of {bytes.Length} bytes and version {(bytes.IsEmpty ? 0 : bytes[0])}; this build reads {Bytes} "
                 + $"bytes of version {Version}.");
         return new(
             (bytes[1] & CommittedFlag) != 0, new(BinaryPrimitives.ReadUInt64LittleEndian(bytes[2..])),
             new(BinaryPrimitives.ReadUInt64LittleEndian(bytes[10..])));
     }
 
-    /// <summary>The other keys of a decision's transaction.</summary>
-    /// <exception cref="InvalidDataException">Not what <see cref="WriteWith"/> writes.</exception>
+    /// <summary>Decodes the secondary keys from a decision record.</summary>
+    /// <exception cref="InvalidDataException">The bytes are not a valid operation record.</exception>
     public static byte[][] ReadOthers(ReadOnlySpan<byte> bytes)
     {
         _ = Read(bytes);
@@ -81,7 +85,7 @@ internal readonly record struct OperationRecord(bool IsCommitted, Timestamp Time
         ReadOnlySpan<byte> rest = bytes[Bytes..];
         byte[][] others = KeyList.Split(KeyList.Take(ref rest));
         if (others.Length == 0)
-            throw new InvalidDataException("An operation's record has an empty list of keys.");
-        return rest.IsEmpty ? others : throw new InvalidDataException($"{rest.Length} bytes too many in an operation's record.");
+            throw new InvalidDataException("An operation record is corrupt: it has an empty list of keys.");
+        return rest.IsEmpty ? others : throw new InvalidDataException($"Corrupt operation record: {rest.Length} bytes too many.");
     }
 }

@@ -4,11 +4,11 @@ using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>User keys that are read together as of one timestamp, with their values as far as they are known.</summary>
-/// <remarks>One for each thread, so such reads allocate nothing; it never lives across an await.</remarks>
+/// <summary>A set of user keys that are read together at one timestamp, with the values found so far.</summary>
+/// <remarks>Each thread reuses one batch, so these reads do not allocate. A batch must not be held across an await.</remarks>
 internal sealed class ReadBatch : IDisposable
 {
-    // A buffer that once held large values is not kept for ever by every thread of the pool.
+    // Larger buffers are released, so that one large read does not pin memory on every thread-pool thread.
     private const int KeptBytesMax = 256 * 1024;
 
     [ThreadStatic]
@@ -17,12 +17,12 @@ internal sealed class ReadBatch : IDisposable
 
     private readonly ByteList _keys = new(), _engineKeys = new(), _values = new();
 
-    // Of each key: its item among the values, or what IManyVersions has in the place of one; and where the user's bytes begin in it.
+    // For each key: its index in _values (or IManyVersions.Unknown or Absent), and the length of the version header there.
     private (int Item, int HeaderBytes)[] _found = new (int, int)[64];
 
     public int Count => _keys.Count;
 
-    /// <summary>Takes this thread's batch, empty; another call before that is disposed makes a new one.</summary>
+    /// <summary>Rents this thread's empty batch. If that batch is still in use, a new one is allocated.</summary>
     public static ReadBatch Rent()
     {
         ReadBatch batch = t_free ?? new ReadBatch();
@@ -34,7 +34,7 @@ internal sealed class ReadBatch : IDisposable
 
     public bool IsKnown(int place) => _found[place].Item != IManyVersions.Unknown;
 
-    /// <summary>False: the key is absent, or not known.</summary>
+    /// <summary>Gets a key's value. Returns false if the key is absent or its value is not known yet.</summary>
     public bool TryGetValue(int place, out ReadOnlySpan<byte> value)
     {
         (int item, int headerBytes) = _found[place];
@@ -42,7 +42,7 @@ internal sealed class ReadBatch : IDisposable
         return item >= 0;
     }
 
-    /// <summary>Adds a key whose value is not known, and which the caller fills in at once.</summary>
+    /// <summary>Adds a key with an unknown value, and returns the span into which the caller must write the key at once.</summary>
     public Span<byte> AddBlank(int keyBytes)
     {
         Span<byte> key = _keys.GetSpan(keyBytes)[..keyBytes];
@@ -53,15 +53,17 @@ internal sealed class ReadBatch : IDisposable
         return key;
     }
 
-    /// <summary>Adds a key that was read otherwise.</summary>
+    /// <summary>Adds a key whose value the caller has already read.</summary>
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         key.CopyTo(AddBlank(key.Length));
         _found[Count - 1] = (_values.Add(value), 0);
     }
 
-    /// <summary>Reads the newest version at or below a timestamp of the keys at some places.</summary>
-    /// <remarks>A value that expires stays unknown, and so does what comes after <see cref="IManyVersions.ValueBytesMax"/>.</remarks>
+    /// <summary>Reads the newest version at or below a timestamp for the keys at the given indexes.</summary>
+    /// <remarks>
+    /// Values with an expiry stay unknown, as do all values once the batch holds <see cref="IManyVersions.ValueBytesMax"/>.
+    /// </remarks>
     public void Read(IStorageEngine engine, ReadOnlySpan<int> places, Timestamp readAt)
     {
         // The engine of another shard may have failed in the middle of a value.
@@ -86,7 +88,7 @@ internal sealed class ReadBatch : IDisposable
         }
     }
 
-    /// <summary>What was read of these keys does not count.</summary>
+    /// <summary>Discards what was read for the keys at the given indexes, so that their values are unknown again.</summary>
     public void Forget(ReadOnlySpan<int> places)
     {
         foreach (int place in places)

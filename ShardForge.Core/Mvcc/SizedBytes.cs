@@ -2,7 +2,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>A key or a value within a lock or a decision: its length as a varint, then its bytes.</summary>
+/// <summary>Encodes a length-prefixed key or value within a lock or decision record: a varint length, then the bytes.</summary>
 internal static class SizedBytes
 {
     public static int Length(ReadOnlySpan<byte> bytes) => Varint.Length((ulong)bytes.Length) + bytes.Length;
@@ -18,7 +18,7 @@ internal static class SizedBytes
     public static ReadOnlySpan<byte> Take(scoped ref ReadOnlySpan<byte> source)
     {
         if (!Varint.TryRead(source, out uint length, out int lengthBytes) || length > source.Length - lengthBytes)
-            throw new InvalidDataException("A lock or a decision ends inside a key or value.");
+            throw new InvalidDataException("A lock or decision record is corrupt: it ends inside a key or value.");
         ReadOnlySpan<byte> bytes = source.Slice(lengthBytes, (int)length);
         source = source[(lengthBytes + (int)length)..];
         return bytes;

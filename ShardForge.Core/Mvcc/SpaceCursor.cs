@@ -2,14 +2,11 @@ using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>
-/// Walks all that an engine has of one key space, through all name spaces: the user's first, then the others, each in key order. One
-/// thread at a time.
-/// </summary>
+/// <summary>Iterates over one key space in all namespaces: the user's first, then the others, each in key order. Not thread-safe.</summary>
 /// <remarks>
-/// For whoever looks after a shard as a whole: what a split left, old versions, expired values, the locks at the start. A read of keys
-/// stays in one name space (<see cref="MvccCursor"/>). The user's keys are read as of the cursor's creation, the others as of the moment at
-/// which it reaches them.
+/// This cursor serves maintenance of a whole shard: cleaning up after a split, collecting old versions and expired values, and loading the
+/// locks at startup. Normal reads stay in one namespace and use <see cref="MvccCursor"/>. The user's keys are read as of the cursor's
+/// creation, the others as of the moment at which the cursor reaches them.
 /// </remarks>
 internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisposable
 {
@@ -20,22 +17,22 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
     private IStorageIterator _iterator = engine.Scan(KeyRange.Prefix(new[] { (byte)space }));
     private bool _isInOthers;
 
-    /// <summary>Whether an engine has anything of another name space than the user's.</summary>
+    /// <summary>Whether an engine holds any key outside the user's namespace.</summary>
     public static bool HasOthers(IStorageEngine engine)
     {
         using IStorageIterator others = engine.Scan(KeyRange.Prefix(s_others));
         return others.MoveNext();
     }
 
-    /// <summary>The entry's engine key; lives until the next move.</summary>
+    /// <summary>The current engine key, valid until the next move.</summary>
     public ReadOnlySpan<byte> Key => _iterator.Key;
 
-    /// <summary>The entry's value; lives until the next move.</summary>
+    /// <summary>The current value, valid until the next move.</summary>
     public ReadOnlySpan<byte> Value => _iterator.Value;
 
     public bool MoveNext() => _isInOthers ? _iterator.MoveNext() && FindSpace() : _iterator.MoveNext() || EnterOthers(s_others);
 
-    /// <summary>To the first entry at or after an engine key. Not back from one name space to another.</summary>
+    /// <summary>Moves to the first entry at or after an engine key. The cursor cannot seek back to an earlier namespace.</summary>
     public bool Seek(ReadOnlySpan<byte> engineKey)
     {
         if (_isInOthers)
@@ -54,7 +51,7 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
         return _iterator.Seek(from) && FindSpace();
     }
 
-    // From an entry of a name space on to the next one of the wanted kind, in this name space or a later one.
+    // Skips forward to the next entry of the wanted space, in the current namespace or a later one.
     private bool FindSpace()
     {
         while (true)
@@ -64,9 +61,9 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
             if (found == _space)
                 return true;
             if (found == KeySpace.None)
-                throw new InvalidDataException($"An engine key of a name space is none: {Convert.ToHexString(key)}.");
+                throw new InvalidDataException($"The replica's data is corrupt. Invalid namespace key: {Convert.ToHexString(key)}.");
 
-            // Behind what it stands on: here, or from the next name space on.
+            // Seek to the wanted space in this namespace if it is still ahead, and otherwise in the next namespace.
             byte its = key[1];
             bool isHere = found < _space;
             if (!isHere && its == byte.MaxValue)

@@ -2,9 +2,7 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>
-/// A version as it leaves its shard whole, for a backup: when it was committed, when it expires, whether it deletes its key.
-/// </summary>
+/// <summary>A version as a shard sends it to a backup: its commit timestamp, its expiry and whether it is a tombstone.</summary>
 /// <remarks><code>version | commit 8 | expiry 8, zero: never | deleted 1 | value |          little-endian</code></remarks>
 internal readonly record struct StoredVersion
 {
@@ -12,7 +10,7 @@ internal readonly record struct StoredVersion
 
     public Timestamp Commit { get; init; }
 
-    /// <summary>Zero: it stays.</summary>
+    /// <summary>When the value expires, or zero if it never does.</summary>
     public Timestamp Expiry { get; init; }
 
     public bool IsDeleted { get; init; }
@@ -28,12 +26,12 @@ internal readonly record struct StoredVersion
         return encoded;
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Encode"/> gives.</exception>
+    /// <exception cref="InvalidDataException">The bytes were not written by <see cref="Encode"/>.</exception>
     public static StoredVersion Decode(ReadOnlyMemory<byte> encoded, out ReadOnlyMemory<byte> value)
     {
         ReadOnlySpan<byte> bytes = encoded.Span;
         if (bytes.Length < HeaderBytes || bytes[16] > 1 || (bytes[16] == 1 && bytes.Length > HeaderBytes))
-            throw new InvalidDataException($"A version of {bytes.Length} bytes is none.");
+            throw new InvalidDataException($"Invalid version of {bytes.Length} bytes in a backup scan: its header is corrupt.");
         value = encoded[HeaderBytes..];
         return new()
         {

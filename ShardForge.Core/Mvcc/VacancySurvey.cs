@@ -2,20 +2,20 @@ using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>Looks how far it is to the next value: the walk that a scan is spared afterwards. Stateless.</summary>
+/// <summary>Measures a run of deleted keys, so that later scans can skip it as a vacant range. Stateless.</summary>
 internal static class VacancySurvey
 {
-    // As in MvccCursor: where a seek begins to pay.
+    // The number of steps after which a seek is cheaper, as in MvccCursor.
     private const int StepsBeforeSeek = 8;
 
-    /// <summary>Walks from a place on to the first key with a value, up to a bound.</summary>
-    /// <param name="engine">Where to read.</param>
-    /// <param name="from">An engine key without a suffix.</param>
-    /// <param name="end">Where to stop at the latest; null: nowhere.</param>
-    /// <param name="now">What has expired by then counts as deleted.</param>
-    /// <param name="keysMax">User keys to walk over at most.</param>
-    /// <param name="isCut">It ended because of one of the two bounds: behind it there may be more of the same.</param>
-    /// <returns>It ends behind the last key that it walked over; without one, the place has a value, or nothing lies behind it.</returns>
+    /// <summary>Scans forward until it reaches a key that has a value, or one of two bounds.</summary>
+    /// <param name="engine">The engine to read.</param>
+    /// <param name="from">The engine key to start at, without a timestamp suffix.</param>
+    /// <param name="end">The engine key to stop at, or null for no bound.</param>
+    /// <param name="now">Values that have expired by this timestamp count as deleted.</param>
+    /// <param name="keysMax">The largest number of user keys to pass.</param>
+    /// <param name="isCut">Whether a bound stopped the scan, so that more deleted keys may follow.</param>
+    /// <returns>The range of the deleted keys, which is empty if the first key has a value or there is no key.</returns>
     public static VacantRange Walk(IStorageEngine engine, byte[] from, byte[]? end, Timestamp now, int keysMax, out bool isCut)
     {
         using IStorageIterator versions = engine.Scan(MvccKey.SpaceAround(from));
@@ -30,7 +30,7 @@ internal static class VacancySurvey
             if (end is not null && key.SequenceCompareTo(end) >= 0)
                 return new VacantRange(from, end, since, keyCount);
 
-            // The newest version of its key.
+            // The iterator is on the key's newest version.
             VersionHeader header = VersionHeader.Read(versions.Value, out _);
             if (header.IsPresentAt(now))
                 break;
@@ -45,7 +45,7 @@ internal static class VacancySurvey
             any = LeaveKey(versions, prefix, prefixBytes);
         }
 
-        // Not up to the next value, or the end of all keys: behind the last one is often where new ones are put.
+        // End the range right after the last deleted key, not at the next value: new keys are often inserted in that gap.
         isCut = false;
         return new VacantRange(from, keyCount == 0 ? from : MvccKey.Behind(prefix.AsSpan(0, prefixBytes)), since, keyCount);
     }

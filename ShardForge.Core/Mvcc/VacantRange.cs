@@ -2,22 +2,23 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>Engine keys in which a read sees nothing: all versions that are visible there are delete marks or have expired.</summary>
-/// <param name="Start">First engine key, without a suffix: it lies before all versions of its user key.</param>
-/// <param name="End">Behind the last one; as <paramref name="Start"/>.</param>
-/// <param name="Since">Holds for reads at or above it: the highest commit of a delete mark, or expiry, that is the newest of its
-/// key.</param>
-/// <param name="KeyCount">User keys in it, about: what a scan saves.</param>
+/// <summary>A range of engine keys that a scan can skip, because the newest version of every key is a tombstone or has expired.</summary>
+/// <param name="Start">The first engine key. Having no timestamp suffix, it sorts before all versions of its user key.</param>
+/// <param name="End">The exclusive end, in the same form as <paramref name="Start"/>.</param>
+/// <param name="Since">The timestamp of the latest delete or expiry in the range. Only reads at or above it may skip the range.</param>
+/// <param name="KeyCount">The approximate number of user keys in the range.</param>
 internal sealed record VacantRange(byte[] Start, byte[] End, Timestamp Since, int KeyCount)
 {
-    /// <summary>The engine was asked to drop what lies in it.</summary>
+    /// <summary>Whether the engine has been asked to garbage-collect the range.</summary>
     public bool IsCollected { get; init; }
 
     public bool Contains(ReadOnlySpan<byte> engineKey) => engineKey.SequenceCompareTo(Start) >= 0 && engineKey.SequenceCompareTo(End) < 0;
 
     public bool Touches(VacantRange next) => End.AsSpan().SequenceEqual(next.Start);
 
-    /// <summary>Index of the last of disjoint, ascending ranges that starts at or before a key; -1: none does.</summary>
+    /// <summary>
+    /// Returns the index of the last range that starts at or before a key, or -1. The ranges must be disjoint and sorted.
+    /// </summary>
     public static int FindStartingBefore(ReadOnlySpan<VacantRange> ranges, ReadOnlySpan<byte> engineKey)
     {
         int low = 0, high = ranges.Length;
@@ -33,13 +34,13 @@ internal sealed record VacantRange(byte[] Start, byte[] End, Timestamp Since, in
         return low - 1;
     }
 
-    /// <summary>Where a read may go on that stands on an engine key: behind all ranges that follow each other without a gap.</summary>
-    /// <param name="ranges">Disjoint and ascending.</param>
-    /// <param name="engineKey">Where it stands.</param>
-    /// <param name="readAt">As of when it reads.</param>
-    /// <param name="reverse">It goes from the last key to the first.</param>
-    /// <param name="bound">Exclusive in reverse, else inclusive.</param>
-    /// <returns>False: something may be visible here.</returns>
+    /// <summary>Finds how far a scan may jump from an engine key: past the vacant range around it, and past all adjacent ones.</summary>
+    /// <param name="ranges">The vacant ranges, disjoint and sorted.</param>
+    /// <param name="engineKey">The scan's position.</param>
+    /// <param name="readAt">The scan's read timestamp.</param>
+    /// <param name="reverse">Whether the scan goes from the last key to the first.</param>
+    /// <param name="bound">The key to continue at: inclusive for a forward scan, exclusive for a reverse scan.</param>
+    /// <returns>False if the key is in no range that is vacant at the read timestamp.</returns>
     public static bool TrySkip(
         ReadOnlySpan<VacantRange> ranges, ReadOnlySpan<byte> engineKey, Timestamp readAt, bool reverse,
         [NotNullWhen(true)] out byte[]? bound)

@@ -3,75 +3,77 @@ using ShardForge.Storage;
 namespace ShardForge.Mvcc;
 
 /// <summary>
-/// What a replica knows of ranges in which everything was deleted, so that a scan steps over a million taken elements of a queue at once.
-/// In memory; forgotten, it costs time and nothing else.
+/// Tracks the ranges of a replica in which every key is deleted, so that a scan of a queue can skip a million consumed entries with one
+/// seek. The ranges are an in-memory cache; losing them only makes scans slower.
 /// </summary>
-/// <remarks><code>
-/// apply loop   BeginGroup(batch) ─► engine has the batch ─► EndGroup(batch)        values take their key out of its range; some of the deleted keys become places
-/// survey       place ─► BeginSurvey ─► look at the engine ─► EndSurvey             a range is added, without the keys that got a value meanwhile
+/// <remarks>
+/// <code>
+/// apply loop   BeginGroup(batch) ─► engine write ─► EndGroup(batch)      a put removes its key from its range; deletes add candidates
+/// survey       candidate ─► BeginSurvey ─► engine scan ─► EndSurvey      adds a range, without the keys that were put meanwhile
 /// reader       engine snapshot ─► Ranges
 /// </code>
-/// A range is right for a reader because a value takes its key out before the engine has it, and the reader looks at the ranges after it
-/// has taken its snapshot.
-/// <para>A survey may begin while a group is on its way into the engine: neither is the group in what the survey sees, nor was the survey
-/// there when the group was noted. So it counts groups when it begins, after it can be seen; <see cref="EndGroup"/> notes that group once
-/// more, and before that the survey is of no use. A group that begins later sees the survey (each writes its own mark and then reads the
-/// other's, with a fence between: Dekker 1965).</para>
-/// Threads: one applies, one surveys, any number read.</remarks>
-/// <param name="expired">Is told of values that expire: they are met on the same walk over what is applied.</param>
+/// <para>A reader never skips a visible value, because a put takes its key out of the range before the engine has it, and the reader
+/// fetches the ranges after taking its snapshot.</para>
+/// <para>A survey may begin between BeginGroup and the engine write. Then the survey does not see the batch, and BeginGroup did not see the
+/// survey. To close that gap, the survey first publishes itself and then reads how many groups have begun. <see cref="EndGroup"/> reports
+/// that group's puts again, and the survey's result is discarded unless the group has ended. A group that begins later sees the survey,
+/// because each side writes its own flag, fences, and then reads the other's (Dekker 1965).</para>
+/// <para>Threads: one applies, one surveys, and any number read.</para>
+/// </remarks>
+/// <param name="expired">Receives the expiries of applied values, which are found in the same pass over each batch.</param>
 internal sealed class VacantRanges(ExpiredValues expired)
 {
     /// <summary>
-    /// User keys in a range at most. A read below the newest delete of a range has to step over all of it, so it must not grow with the
-    /// queue.
+    /// The largest number of user keys in a range. A read below a range's newest delete cannot skip any of the range, so ranges must not
+    /// grow with the queue.
     /// </summary>
     public const int RangeKeysMax = 4_096;
 
-    // Fewer are stepped over in the time that it takes to look for them.
+    // Stepping over fewer keys than this is as fast as looking up their range.
     private const int RangeKeysMin = 32;
     private const int RangesMax = 1_024, PlacesMax = 1_024, ValuesMax = 4_096;
 
-    // Of so many deleted keys the lowest is looked at: what else was deleted beside it lies behind it, and deletes all over a large shard
+    // The lowest key of every 64 deletes becomes a survey candidate. A survey from there covers the adjacent deletes, and scattered deletes
     // do not cost a read each.
     private const int DeletesPerPlace = 64;
 
     private readonly Lock _gate = new();
     private readonly Queue<byte[]> _places = new();
-    private volatile VacantRange[] _ranges = [];        // disjoint and ascending; replaced, never changed
+    private volatile VacantRange[] _ranges = [];        // disjoint and sorted; copy-on-write
     private Survey? _survey;
-    private volatile bool _isWatching;                  // there are ranges, or a survey: values have to be noted
+    private volatile bool _isWatching;                  // there are ranges or a survey, so puts must be tracked
     private long _groupsBegun, _groupsEnded;
     private bool _hasSurveyor;
-    private byte[]? _resume;                            // the next place: there a survey was cut
+    private byte[]? _resume;                            // where the last survey was cut short; surveyed next
 
-    // Of the apply loop.
+    // Used by the apply loop only.
     private byte[] _lowest = new byte[64];
     private int _lowestBytes, _deletes;
 
-    /// <summary>Take it after the snapshot of the engine that it is used with.</summary>
+    /// <summary>The current ranges. Read them after taking the engine snapshot that they are used with.</summary>
     public VacantRange[] Ranges => _ranges;
 
-    /// <summary>A look at the engine that is under way.</summary>
+    /// <summary>The state of a survey that is scanning the engine.</summary>
     public sealed class Survey
     {
         public const long NotCounted = -1;
 
-        /// <summary>Groups that had begun by then.</summary>
+        /// <summary>How many apply groups had begun when the survey began.</summary>
         public long GroupsBegun { get; set; } = NotCounted;
 
-        /// <summary>Engine keys that got a value meanwhile; null: too many did.</summary>
+        /// <summary>The engine keys that were put during the survey, or null if there were too many to track.</summary>
         public List<byte[]>? Values { get; set; } = [];
     }
 
-    /// <summary>The engine is about to get a batch. By the apply loop.</summary>
+    /// <summary>Called by the apply loop before it writes a batch to the engine.</summary>
     public void BeginGroup(ReadOnlySpan<byte> encodedBatch)
     {
         Interlocked.Increment(ref _groupsBegun);
         Note(encodedBatch, isFirst: true);
     }
 
-    /// <summary>The engine has the batch.</summary>
-    /// <returns>There are places to look at.</returns>
+    /// <summary>Called by the apply loop after it has written the batch to the engine.</summary>
+    /// <returns>Whether candidates are waiting for a survey.</returns>
     public bool EndGroup(ReadOnlySpan<byte> encodedBatch)
     {
         Interlocked.MemoryBarrier();
@@ -82,7 +84,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
         return _places.Count > 0 || Volatile.Read(ref _resume) is not null;
     }
 
-    /// <summary>A scan has stepped over many deleted keys from here on.</summary>
+    /// <summary>Adds a survey candidate: a key at which a long run of deleted keys may start.</summary>
     public void AddPlace(ReadOnlySpan<byte> engineKey)
     {
         lock (_gate)
@@ -92,7 +94,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
         }
     }
 
-    /// <summary>The engine has another content.</summary>
+    /// <summary>Forgets all ranges and candidates, because the engine's content was replaced.</summary>
     public void Clear()
     {
         lock (_gate)
@@ -105,14 +107,14 @@ internal sealed class VacantRanges(ExpiredValues expired)
         }
     }
 
-    /// <summary>One at a time looks at the engine.</summary>
+    /// <summary>Claims the role of the only surveyor. Returns false if it is taken or there are no candidates.</summary>
     public bool TryBecomeSurveyor()
     {
         lock (_gate)
             return !_hasSurveyor && (_hasSurveyor = _places.Count > 0 || _resume is not null);
     }
 
-    /// <summary>The next place to look at. False: there is none, and the caller is surveyor no more.</summary>
+    /// <summary>Takes the next candidate. If there is none, returns false and releases the surveyor role.</summary>
     public bool TryTakePlace(out byte[] place)
     {
         lock (_gate)
@@ -139,15 +141,15 @@ internal sealed class VacantRanges(ExpiredValues expired)
         }
     }
 
-    /// <summary>Puts a place before all others.</summary>
+    /// <summary>Sets the key to survey next, ahead of all other candidates.</summary>
     public void Resume(byte[] place)
     {
         lock (_gate)
             _resume = place;
     }
 
-    /// <summary>Gives up being surveyor; the places stay.</summary>
-    /// <returns>Somebody may go on at once: no group has to end before.</returns>
+    /// <summary>Releases the surveyor role and keeps the candidates.</summary>
+    /// <returns>Whether surveying can resume at once, without waiting for an apply group to end.</returns>
     public bool LeaveSurvey(Survey? waiting)
     {
         lock (_gate)
@@ -158,8 +160,8 @@ internal sealed class VacantRanges(ExpiredValues expired)
     }
 
     /// <summary>
-    /// Where the range before a place ends, at which a look at that place had better begin: then no gap stays between the two. None: the
-    /// place itself.
+    /// Returns the end of the last range before a candidate, or the candidate itself if there is no such range. A survey that starts there
+    /// leaves no gap between the two ranges.
     /// </summary>
     public byte[] BehindLastBefore(byte[] place)
     {
@@ -168,7 +170,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
         return before < 0 ? place : ranges[before].End;
     }
 
-    /// <summary>Where the next range begins; null: there is none.</summary>
+    /// <summary>Returns the start of the first range after a key, or null if there is none.</summary>
     public byte[]? StartOfNext(byte[] from)
     {
         VacantRange[] ranges = _ranges;
@@ -176,7 +178,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
         return next < ranges.Length ? ranges[next].Start : null;
     }
 
-    /// <summary>Call it before the engine is looked at.</summary>
+    /// <summary>Registers a survey. Call this before scanning the engine.</summary>
     public Survey BeginSurvey()
     {
         Survey survey = new();
@@ -191,8 +193,9 @@ internal sealed class VacantRanges(ExpiredValues expired)
         return survey;
     }
 
-    /// <summary>Adds what was found.</summary>
-    /// <returns>False: a group that was on its way is not in the engine yet, or the content is another one. Nothing was added.</returns>
+    /// <summary>Adds the range that a survey found.</summary>
+    /// <returns>False if the result was discarded: a concurrent group has not ended, too many keys were put, or the engine's content was
+    /// replaced.</returns>
     public bool EndSurvey(Survey survey, VacantRange found)
     {
         lock (_gate)
@@ -202,7 +205,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
                 Volatile.Write(ref _survey, null);
             if (counts)
             {
-                // Readers take no lock: none may see the range before the values have left it.
+                // Readers take no lock, so the keys that were put must be removed before the range is published.
                 VacantRange[] ranges = With(_ranges, found);
                 foreach (byte[] key in survey.Values!)
                     ranges = Without(ranges, key);
@@ -215,12 +218,12 @@ internal sealed class VacantRanges(ExpiredValues expired)
     }
 
     /// <summary>
-    /// Finds ranges that follow each other and that no read of the history sees into any more: what lies there can be collected. Each once;
-    /// scans go on stepping over them meanwhile.
+    /// Finds a run of adjacent ranges whose deletes are all at or below the history limit, so that their versions can be garbage-collected.
+    /// Each range is returned once, and scans keep skipping it.
     /// </summary>
-    /// <param name="limit">The limit of history (R28).</param>
-    /// <param name="keysMin">Fewer keys are not worth it.</param>
-    /// <returns>From the first of them to the last; null: there are none.</returns>
+    /// <param name="limit">The history limit (R28).</param>
+    /// <param name="keysMin">The smallest number of keys that is worth collecting.</param>
+    /// <returns>The engine keys of the run, or null if there is no such run.</returns>
     public KeyRange? TakeCollectable(Timestamp limit, int keysMin)
     {
         lock (_gate)
@@ -305,7 +308,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
         return at >= 0 && ranges[at].Contains(engineKey) ? ranges[at] : null;
     }
 
-    // How the keys of a range lie in it is not known: each part counts with half of them.
+    // Splits the range around a key. The distribution of its keys is unknown, so each part is assumed to hold half of them.
     private static VacantRange[] Without(VacantRange[] ranges, ReadOnlySpan<byte> engineKey)
     {
         if (Find(ranges, engineKey) is not { } range)
@@ -337,7 +340,8 @@ internal sealed class VacantRanges(ExpiredValues expired)
         return ranges.Length > RangesMax ? Shrunk(ranges) : ranges;
     }
 
-    // What is collected costs a scan nothing any more. Neighbours become one, two by two; where that does not help, the smaller half goes.
+    // Reduces the number of ranges: drops the collected ones, which no longer slow a scan, and merges adjacent pairs. If too many remain,
+    // the smaller half is dropped.
     private static VacantRange[] Shrunk(VacantRange[] all)
     {
         VacantRange[] ranges = Array.FindAll(all, static range => !range.IsCollected);

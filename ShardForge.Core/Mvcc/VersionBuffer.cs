@@ -4,11 +4,11 @@ using System.Diagnostics.CodeAnalysis;
 namespace ShardForge.Mvcc;
 
 /// <summary>
-/// Where an engine writes one value that is looked at and then forgotten. One per thread, so a point read allocates only what it returns.
+/// A scratch buffer for one value read from an engine. Each thread reuses one, so a point read allocates only its result.
 /// </summary>
 internal sealed class VersionBuffer : IBufferWriter<byte>
 {
-    // A buffer that once held a large value is not kept for ever by every thread of the pool.
+    // Larger buffers are released, so that one large value does not pin memory on every thread-pool thread.
     private const int KeptBytesMax = 256 * 1024, FirstBytes = 512;
 
     [ThreadStatic]
@@ -20,7 +20,7 @@ internal sealed class VersionBuffer : IBufferWriter<byte>
 
     public ReadOnlySpan<byte> Written => _buffer.AsSpan(0, _length);
 
-    /// <summary>Takes this thread's buffer; another call before <see cref="Return"/> makes a new one.</summary>
+    /// <summary>Rents this thread's buffer. A second call before <see cref="Return"/> allocates a new one.</summary>
     public static VersionBuffer Rent()
     {
         VersionBuffer buffer = t_free ?? new VersionBuffer();

@@ -2,33 +2,34 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>What a version's value starts with in the engine; the user's bytes follow.</summary>
+/// <summary>The header that precedes the user's bytes in the stored value of every version.</summary>
 /// <remarks><code>
 /// version | flags 1 | expiry 8 if HasExpiry | operation id 16 if HasOperation | value, or a reference to it if IsReference |
-///   flags   bit 0 IsDeleted: a delete marker, nothing follows the header
+///   flags   bit 0 IsDeleted: a tombstone, nothing follows the header
 ///           bit 1 HasExpiry: from this timestamp on the version reads as deleted (R27)
 ///           bit 2 HasOperation: the request or transaction that wrote it (R15, R22)
 ///           bit 3 IsReference: the value lies elsewhere; reserved for large values, this build refuses it
 ///           bits 4-7 must be 0
 /// </code>
-/// Little-endian. Versions of the format: 1 (this one); a newer one sets a bit that this one refuses.</remarks>
+/// Little-endian. This is format version 1; a newer format must set a bit that this build refuses.
+/// </remarks>
 internal readonly record struct VersionHeader
 {
     private const byte DeletedFlag = 1, ExpiryFlag = 2, OperationFlag = 4, ReferenceFlag = 8, KnownFlags = DeletedFlag | ExpiryFlag | OperationFlag;
 
-    /// <summary>The whole header of a value that stays, and whose writer is not kept.</summary>
+    /// <summary>The complete header of a value with no expiry and no operation id.</summary>
     public const byte Bare = 0;
 
     /// <summary>Longest header.</summary>
     public const int BytesMax = 1 + sizeof(ulong) + OperationId.Bytes;
 
-    /// <summary>The key is absent as of this version.</summary>
+    /// <summary>Whether the version is a tombstone.</summary>
     public bool IsDeleted { get; init; }
 
-    /// <summary>From here on the version reads as deleted; zero: never.</summary>
+    /// <summary>The timestamp from which the version reads as deleted, or zero if it never expires.</summary>
     public Timestamp Expiry { get; init; }
 
-    /// <summary>Who wrote it; none: not kept.</summary>
+    /// <summary>The request or transaction that wrote the version, or none if that was not recorded.</summary>
     public OperationId Operation { get; init; }
 
     /// <summary>Whether a version deletes its key, without reading the rest of its header.</summary>
@@ -37,16 +38,18 @@ internal readonly record struct VersionHeader
     /// <summary>Whether a version has an expiry, without reading the rest of its header.</summary>
     public static bool HasExpiry(ReadOnlySpan<byte> version) => !version.IsEmpty && (version[0] & ExpiryFlag) != 0;
 
-    /// <summary>Whether it is the usual one: a whole header, of a value that stays.</summary>
+    /// <summary>
+    /// Whether a version has the most common header, which needs no parsing: complete, not a tombstone, and without an expiry.
+    /// </summary>
     public static bool IsPlain(ReadOnlySpan<byte> version, out int headerBytes)
     {
         headerBytes = version is [Bare, ..] ? 1 : 1 + OperationId.Bytes;
         return version.Length >= headerBytes && version[0] is OperationFlag or Bare;
     }
 
-    /// <summary>When a value expires that is committed at a timestamp; zero: never.</summary>
-    /// <param name="commit">C.</param>
-    /// <param name="lifeMilliseconds">0: for ever.</param>
+    /// <summary>Returns the expiry of a value, or zero if it never expires.</summary>
+    /// <param name="commit">The commit timestamp.</param>
+    /// <param name="lifeMilliseconds">The time to live, or 0 for no expiry.</param>
     public static Timestamp ExpiryAfter(Timestamp commit, long lifeMilliseconds) =>
         lifeMilliseconds == 0 ? default : new(commit.Value + ((ulong)lifeMilliseconds << Timestamp.CounterBits));
 
@@ -78,21 +81,21 @@ internal readonly record struct VersionHeader
     }
 
     /// <summary>
-    /// Reads a header. The engine's checksums passed before, so what does not fit was written by a newer build or by a bug.
+    /// Reads a header. The engine has verified its checksums, so an invalid header comes from a newer build or from a bug.
     /// </summary>
     /// <exception cref="InvalidDataException">Unknown flags, or the bytes end inside the header.</exception>
     public static VersionHeader Read(ReadOnlySpan<byte> version, out int headerBytes)
     {
         if (version.IsEmpty)
-            throw new InvalidDataException("A version without a header.");
+            throw new InvalidDataException("A stored version is corrupt: it has no header.");
         byte flags = version[0];
         if ((flags & ~KnownFlags) != 0)
             throw new InvalidDataException(
-                $"A version with flags 0x{flags:X2}; this build knows "
+                $"Cannot read a version with flags 0x{flags:X2}; this build knows "
                 + $"0x{KnownFlags:X2}{((flags & ReferenceFlag) != 0 ? " and no values kept apart" : "")}.");
         headerBytes = 1 + ((flags & ExpiryFlag) != 0 ? sizeof(ulong) : 0) + ((flags & OperationFlag) != 0 ? OperationId.Bytes : 0);
         if (version.Length < headerBytes)
-            throw new InvalidDataException($"A version of {version.Length} bytes ends inside its header of {headerBytes}.");
+            throw new InvalidDataException($"A corrupt version of {version.Length} bytes ends inside its header of {headerBytes} bytes.");
         int at = 1;
         Timestamp expiry = default;
         if ((flags & ExpiryFlag) != 0)

@@ -4,9 +4,13 @@ using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
 
-/// <summary>Of the entries that an engine has read ahead for a <see cref="MvccCursor"/>, the visible version of each key.</summary>
-/// <remarks>It is tried once a scan has come some way, so a short one reads no more than it needs; and seldom where it brings little, as
-/// where rows were written all over a table of late.</remarks>
+/// <summary>
+/// The read-ahead of a <see cref="MvccCursor"/>: filters a batch of engine entries down to the visible version of each key.
+/// </summary>
+/// <remarks>
+/// Read-ahead starts only after a number of steps, so a short scan reads no more than it needs. The cursor backs off when batches are
+/// small, as they are in a table with scattered recent writes.
+/// </remarks>
 internal struct VersionsAhead
 {
     private const int StepsBeforeTry = 16, EntriesThatPayMin = 4;
@@ -22,7 +26,7 @@ internal struct VersionsAhead
         get => ref _entries![_at];
     }
 
-    /// <summary>False: it stays on the last one.</summary>
+    /// <summary>Moves to the next version of the batch. At the last one, returns false and stays there.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public bool MoveNext()
     {
@@ -32,13 +36,13 @@ internal struct VersionsAhead
         return true;
     }
 
-    /// <summary>Before the iterator is moved or disposed.</summary>
+    /// <summary>Drops the batch. Call this before the iterator is moved or disposed.</summary>
     public void Clear() => _count = 0;
 
-    /// <summary>Reads ahead, and stands on the first visible version.</summary>
-    /// <param name="versions">Moves on even if there is none, but then only over versions that are not to be seen.</param>
-    /// <param name="prefix">Of the key on whose visible version the iterator stands.</param>
-    /// <param name="readAt">As of when.</param>
+    /// <summary>Reads a batch ahead and moves to its first visible version. Returns false if there is none.</summary>
+    /// <param name="versions">The engine iterator. Even if the result is false it may have moved, but only over invisible versions.</param>
+    /// <param name="prefix">The prefix of the key on whose visible version the iterator stands.</param>
+    /// <param name="readAt">The read timestamp.</param>
     public bool TryRead(IStorageIterator versions, ReadOnlySpan<byte> prefix, Timestamp readAt)
     {
         if (_steps < StepsBeforeTry)
@@ -50,7 +54,7 @@ internal struct VersionsAhead
         _entries = (versions as IReadsAhead)?.ReadAhead();
         (_at, _count) = (0, _entries is null ? 0 : KeepVisible(_entries, prefix, readAt));
 
-        // One try may have come at the end of a block.
+        // A single small batch may just be the end of a block, so back off only after two in a row.
         _steps = _count >= EntriesThatPayMin ? StepsBeforeTry : _steps == StepsBeforeTry ? StepsBeforeTry + 1 : 0;
         return IsOnVersion;
     }

@@ -3,19 +3,20 @@ using ShardForge.Common;
 
 namespace ShardForge.Routing;
 
-/// <summary>Remembers which nodes do not answer, so that calls try others first. After a pause, doubled with each failure, one call tries
-/// again.</summary>
+/// <summary>
+/// Remembers which nodes do not answer, so that calls try other nodes first. After a pause that doubles with each failure, one call probes
+/// the node again.
+/// </summary>
 /// <remarks>
-/// A breaker only orders the candidates: where none is left, those that did not answer are tried all the same, so that a reachable shard
-/// never becomes unreachable. Threads: safe for concurrent use.
+/// The breaker only orders the candidates. If no other node is left, a failed node is still tried, so the breaker never makes a reachable
+/// shard unreachable. Thread-safe.
 /// </remarks>
 internal sealed class CircuitBreaker(TimeProvider timeProvider)
 {
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(50), TimeSpan.FromSeconds(2));
     private readonly ConcurrentDictionary<string, State> _states = new(StringComparer.Ordinal);
 
-    /// <summary>Whether calls to the node should go elsewhere first. At the end of a pause exactly one caller gets false, and its result
-    /// decides.</summary>
+    /// <summary>Whether calls should try other nodes first. When a pause ends, exactly one caller gets false and probes the node.</summary>
     public bool IsOpen(string nodeId)
     {
         if (!_states.TryGetValue(nodeId, out State? state))

@@ -4,18 +4,19 @@ using ShardForge.Replication.Reads;
 
 namespace ShardForge.Routing;
 
-/// <summary>Runs a program over all entries of a range, as of one timestamp, where they are: several shards at once.</summary>
+/// <summary>A scan with pushdown: the shards of a range evaluate a program over their entries in parallel, at one timestamp.</summary>
 /// <remarks><code>
 /// shard 1   page 1 ─► page 2 ─► page 3          results:   1.1  2.1  3.1  1.2  2.2  1.3
-/// shard 2   page 1 ─► page 2                    a shard's next page begins when its last one is shown
+/// shard 2   page 1 ─► page 2                    a shard's next page starts when its previous one is returned
 /// shard 3   page 1
 /// </code>
-/// The shard that is furthest behind is shown next, so the order of the results depends on the data alone, and a reader that wants the
-/// order of the keys holds back one page of each shard at most. A shard that is split meanwhile is followed by its parts (R40), as in
-/// <see cref="MergedScan"/>.</remarks>
+/// The next result always comes from the shard with the lowest unread key. The order therefore depends only on the data, and a consumer
+/// that needs key order buffers at most one page per shard. If a shard is split during the scan, the scan continues in both halves (R40),
+/// as in <see cref="MergedScan"/>.
+/// </remarks>
 internal sealed class ComputedScan(Router router, ScanSettings settings, Timestamp readAt, IScanProgram program)
 {
-    /// <summary>A thread works on each, and a page of results waits for each.</summary>
+    /// <summary>The limit on concurrent page requests. Each one occupies a thread and buffers a page of results.</summary>
     private const int PagesAtOnceMax = 16;
 
     private const int PageEntriesMax = 16_384;

@@ -4,16 +4,16 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>Finds out what became of a transaction whose lock is in a request's way (R17). Implemented by the layer above.</summary>
+/// <summary>Finds the outcome of a transaction whose lock blocks a request (R17). Implemented by the transaction layer.</summary>
 internal interface ILockResolver
 {
-    /// <param name="met">The lock, without its value.</param>
+    /// <param name="met">The blocking lock, without its value.</param>
     /// <param name="key">The locked key.</param>
-    /// <param name="resolve">Whether to wait until the lock is gone, should the transaction be decided: for writes. Reads pass it.</param>
-    /// <param name="deadline">Bound of the call.</param>
-    /// <returns>Null: it is undecided, or that cannot be found out now.</returns>
+    /// <param name="resolve">Whether to wait until a decided transaction's lock is removed. Writes must; reads can read through it.</param>
+    /// <param name="deadline">The deadline of the call.</param>
+    /// <returns>The decision, or null if the transaction is undecided or its state cannot be found out now.</returns>
     ValueTask<DecidedTransaction?> MeetAsync(LockRecord met, byte[] key, bool resolve, Deadline deadline);
 
-    /// <summary>What became of a write in one shard whose outcome was not known; where it has not happened, it never will.</summary>
+    /// <summary>Finds out whether a single-shard write with an unknown outcome has committed. If it has not, it never will.</summary>
     Task<bool> FindOutAsync(WriteRequest request, CancellationToken cancellationToken);
 }

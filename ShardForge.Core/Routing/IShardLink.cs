@@ -5,18 +5,18 @@ namespace ShardForge.Routing;
 /// <summary>Carries a request to the replica of a shard on another node.</summary>
 internal interface IShardLink
 {
-    /// <param name="nodeId">Whom to ask.</param>
+    /// <param name="nodeId">The node to send to.</param>
     /// <param name="call">The request.</param>
-    /// <param name="mayRelay">Whether a node that does not lead may pass it on to the leader, which this node may not reach itself.</param>
-    /// <param name="timeout">Bound of the call.</param>
+    /// <param name="mayRelay">Whether a follower may forward the request to the leader, which this node may be unable to reach.</param>
+    /// <param name="timeout">How long to wait for the response.</param>
     /// <param name="cancellationToken">Stops the wait, not the request.</param>
-    /// <exception cref="ShardLinkException">It was not answered; says whether it may have arrived.</exception>
-    /// <exception cref="OverloadedException">The queue to the node is full; it did not leave.</exception>
+    /// <exception cref="ShardLinkException">No response came. The exception says whether the request may have arrived.</exception>
+    /// <exception cref="OverloadedException">The queue to the node is full, and the request was not sent.</exception>
     ValueTask<ShardResponse> SendAsync(string nodeId, ShardCall call, bool mayRelay, TimeSpan timeout,
         CancellationToken cancellationToken);
 
-    /// <summary>Sends a request whose answer nobody needs. It may be lost without a word.</summary>
-    /// <returns>Completes when this node has nothing more to do with it; never fails.</returns>
+    /// <summary>Sends a one-way request, which may be lost silently.</summary>
+    /// <returns>A task that completes when this node is done with the request, and never fails.</returns>
     async Task PostAsync(string nodeId, ShardCall call, TimeSpan timeout, CancellationToken cancellationToken)
     {
         try
@@ -25,7 +25,7 @@ internal interface IShardLink
         }
         catch (Exception error) when (error is ShardLinkException or OverloadedException or OperationCanceledException)
         {
-            // As if it was lost on the way.
+            // Treat the failure as a lost message.
         }
     }
 }
@@ -34,6 +34,6 @@ internal interface IShardLink
 internal sealed class ShardLinkException(string message, bool mayHaveLeft, Exception? innerException = null)
     : Exception(message, innerException)
 {
-    /// <summary>False: it certainly did not reach the other node.</summary>
+    /// <summary>Whether the request may have reached the other node. If false, it certainly did not.</summary>
     public bool MayHaveLeft { get; } = mayHaveLeft;
 }

@@ -5,18 +5,23 @@ using ShardForge.Replication.Reads;
 
 namespace ShardForge.Routing;
 
-/// <summary>Reads of shards that this node leads, on the caller's thread: no request, no deadline, no await.</summary>
-/// <remarks>Each gives up where something would have to be waited for or is wrong; the caller then asks the <see cref="Router"/>. Safe for
-/// concurrent use.</remarks>
+/// <summary>
+/// The fast path for reads of shards that this node leads. Reads run synchronously, without a request object or a deadline.
+/// </summary>
+/// <remarks>
+/// A method gives up if it would have to wait or meets an error; the caller then uses the <see cref="Router"/>. Thread-safe.
+/// </remarks>
 internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplica?> findReplica)
 {
-    // Keys of a batch that are sorted out by shard at a time.
+    // A batch is grouped by shard in windows of this many keys.
     private const int WindowKeys = 256, Taken = -1;
 
-    /// <summary>This node's replica of a shard, if it leads.</summary>
+    /// <summary>Returns this node's replica of a shard if it is the serving leader, and null otherwise.</summary>
     public ShardReplica? FindLeader(ShardId shard) => findReplica(shard) is { IsServing: true } replica ? replica : null;
 
-    /// <summary>Reads a key as of a timestamp; <see cref="Timestamp.Max"/>: its newest value.</summary>
+    /// <summary>
+    /// Reads a key at a timestamp, or its newest value for <see cref="Timestamp.Max"/>. Returns false if the router is needed.
+    /// </summary>
     public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
     {
         value = null;
@@ -24,7 +29,9 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             && replica.TryGetNow(key, route.Epoch, readAt, out value);
     }
 
-    /// <summary>The same of a key that is seldom written.</summary>
+    /// <summary>
+    /// Reads a rarely written key, reusing its cached version if that is still current. Returns false if the router is needed.
+    /// </summary>
     public bool TryGet(KnownVersion known, Timestamp readAt, out byte[]? value)
     {
         value = null;
@@ -32,7 +39,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             && replica.TryGetNow(known, route.Epoch, readAt, out value);
     }
 
-    /// <summary>Reads the keys of a batch, those of each shard together. What is not known here and now stays unknown.</summary>
+    /// <summary>Reads the keys of a batch, shard by shard. Keys that cannot be read locally without waiting stay unknown.</summary>
     [SkipLocalsInit]
     public void Read(ReadBatch batch, Timestamp readAt)
     {
@@ -55,12 +62,12 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         }
     }
 
-    /// <summary>Locks a key and reads it; null: the request has to be sent.</summary>
+    /// <summary>Takes a pessimistic lock on a key and reads it. Returns null if the request has to go through the router.</summary>
     public ShardResponse? TryLock(PessimisticLockRequest request) =>
         maps.Current?.Find(request.Key.Span) is { } route ? findReplica(route.Shard)?.TryLockNow(request, route.Epoch) : null;
 
-    /// <summary>The first entries of a range, merged over its shards, of which none reads more than is needed.</summary>
-    /// <returns>False: not here, or not now; what the page has got does not count.</returns>
+    /// <summary>Reads the first page of a range by merging its shards lazily, so that none reads more entries than needed.</summary>
+    /// <returns>False if the scan cannot run locally without waiting. The caller must then discard the page.</returns>
     public bool TryScan(PlacedRange range, Timestamp readAt, bool reverse, IScanResult page, int bytesMax, out bool hasMore)
     {
         hasMore = false;
@@ -86,7 +93,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {
-            return false;        // a request meets it again, and tells
+            return false;        // the routed request meets the error again and reports it
         }
         finally
         {
@@ -95,7 +102,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         }
     }
 
-    // No branch depends on a key's shard, which nobody could foresee.
+    // Collects the keys in the first key's shard. The loop is branch-free, because the CPU cannot predict a hashed key's shard.
     private static int TakeAllOfFirst(Span<int> shards, int firstPlace, Span<int> places)
     {
         int shard = shards[0], count = 0;
@@ -110,7 +117,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         return count;
     }
 
-    /// <returns>Whether there may be more.</returns>
+    /// <returns>Whether more entries may follow.</returns>
     private static bool Merge(ReaderOrder order, PlacedRange range, IScanResult page, long bytesLeft)
     {
         for (; order.First is { } first; order.MoveNext())

@@ -5,15 +5,14 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>A range over all shards as one ordered stream, as of one timestamp: a merge of one cursor per shard.</summary>
+/// <summary>Scans a range over all shards as one ordered stream at one timestamp, by merging one cursor per shard.</summary>
 /// <remarks>
-/// Keys are spread over shards by hash, so every shard may hold keys of the range, and each key is in exactly one. Cursors fetch a page at
-/// a time; the first pages are asked for together, and where <see cref="ScanSettings.ReadsAhead"/> is set, the next page of a shard while
-/// the one before is used. Memory: at most two pages per shard.
-/// <para>A shard that is split while the scan is under way (R40): its cursor is replaced by one for each part, from where it was. All read
-/// as of the same timestamp, which history is kept for in both parts, and what was read before the split was complete up to there; so it is
-/// one snapshot still.</para>
-/// <para>Each move has its own deadline. A page that cannot be had throws; the stream never ends early as if complete.</para>
+/// <para>Keys are spread over shards by hash, so every shard may hold keys of the range. Cursors fetch a page at a time, and the first
+/// pages are fetched in parallel. With <see cref="ScanSettings.ReadsAhead"/>, a shard's next page is prefetched while the current one is
+/// consumed, so the scan holds at most two pages per shard.</para>
+/// <para>If a shard is split during the scan (R40), its cursor is replaced by one for each half, starting at the same key. Both halves keep
+/// the history for the read timestamp, so the result is still one snapshot.</para>
+/// <para>Each move has its own deadline. If a page cannot be fetched, the scan throws; it never ends early as if it were complete.</para>
 /// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Reliability", "CA2025",
     Justification = "All fetches are awaited before their deadline goes.")]
@@ -24,8 +23,10 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
     private readonly Router _router = router;
     private readonly ScanSettings _settings = settings;
 
-    /// <summary>With <see cref="ScanContent.ValuesAndExpiries"/>: when the value expires that was shown last; zero: never. Of one
-    /// enumeration at a time.</summary>
+    /// <summary>
+    /// With <see cref="ScanContent.ValuesAndExpiries"/>, the expiry of the entry returned last, or zero if it has none. Valid only while a
+    /// single enumeration runs.
+    /// </summary>
     public Timestamp Expiry { get; private set; }
 
     public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> RunAsync(
@@ -100,7 +101,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         }
     }
 
-    /// <summary>What is left of a range once a scan has shown a key.</summary>
+    /// <summary>Returns the part of a range that remains after a scan has returned a key.</summary>
     public static KeyRange Behind(KeyRange range, byte[] key, bool reverse) =>
         reverse ? KeyRange.Between(range.Start, key) : range.BeginningAt((byte[])[.. key, 0]);
 
@@ -116,11 +117,13 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         }
     }
 
-    /// <summary>Who wants few entries gets them from all shards together: one that has far more than its share is asked again.</summary>
+    /// <summary>
+    /// Returns the page size per shard. A short scan asks each shard for about twice its share, and asks again if that runs out.
+    /// </summary>
     private static int PageOf(int wanted, int shardCount) =>
         wanted < ShortScanMax ? Math.Min(wanted, (2 * wanted / Math.Max(1, shardCount)) + 8) : wanted;
 
-    /// <summary>What all cursors of a scan read with.</summary>
+    /// <summary>The parameters that all cursors of a scan share.</summary>
     private sealed record PageReader(
         Router Router,
         ScanSettings Settings,
@@ -132,8 +135,8 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         CancellationToken Ending);
 
     /// <summary>
-    /// Reads the part of the range that lies in some slots of one shard, a page at a time. A shard answers for all of its slots; keys of
-    /// those that are not wanted are passed over here.
+    /// Reads a range from some slots of one shard, a page at a time. The shard returns the keys of all its slots, and the cursor filters
+    /// out the unwanted ones.
     /// </summary>
     private sealed class ShardCursor(ShardRoute shard, SlotRange slots, KeyRange range, PageReader reader)
     {
@@ -144,7 +147,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         private bool _hasMore = true;
         private Task<ShardResponse>? _ahead;
 
-        /// <summary>Ends with what <see cref="ReadAhead"/> has begun.</summary>
+        /// <summary>Completes when the prefetch started by <see cref="ReadAhead"/> has ended.</summary>
         public Task Ahead => _ahead ?? Task.CompletedTask;
 
         public bool HasCurrent => _at < _page.Count;
@@ -153,7 +156,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
 
         public Timestamp CurrentExpiry => new(BinaryPrimitives.ReadUInt64LittleEndian(_expiries.AsSpan(_at * sizeof(ulong))));
 
-        /// <summary>One for each shard that has some of the slots.</summary>
+        /// <summary>Creates a cursor for each shard that has some of the slots.</summary>
         public static List<ShardCursor> Over(ShardMap map, SlotRange slots, KeyRange range, PageReader reader)
         {
             List<ShardCursor> cursors = [];
@@ -167,7 +170,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             return cursors;
         }
 
-        /// <summary>False: the page is used up and another has to be fetched.</summary>
+        /// <summary>Moves to the next entry. Returns false if the page is used up and another must be fetched.</summary>
         public bool TryAdvance()
         {
             _at++;
@@ -175,21 +178,21 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             return HasCurrent || !_hasMore;
         }
 
-        /// <summary>Asks for the next page, where there is one, while this one is used.</summary>
+        /// <summary>Starts to prefetch the next page, if there is one.</summary>
         public void ReadAhead()
         {
             if (_hasMore)
                 _ahead = AskAheadAsync();
         }
 
-        /// <summary>Gets the next page.</summary>
-        /// <returns>This cursor; or, where the shard was split, those that take its place, each with its page.</returns>
+        /// <summary>Fetches the next page.</summary>
+        /// <returns>This cursor or, if the shard was split, the cursors that replace it, each with its first page.</returns>
         public async Task<List<ShardCursor>> FetchAsync(Deadline deadline)
         {
             List<ShardCursor>? parts = await FetchPageAsync(deadline).ConfigureAwait(false);
             while (parts is null && !HasCurrent && _hasMore)
             {
-                // Nothing of that page is wanted. There may be many of them, so each has its own deadline.
+                // Every key of the page was filtered out. Many such pages may follow, so each gets its own deadline.
                 using Deadline own = reader.Settings.StartDeadline(reader.CancellationToken);
                 parts = await FetchPageAsync(own).ConfigureAwait(false);
             }
@@ -197,7 +200,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             return parts ?? [this];
         }
 
-        // Null: it has the page.
+        // Returns null if the page was fetched, or the replacement cursors if the shard was split.
         private async Task<List<ShardCursor>?> FetchPageAsync(Deadline deadline)
         {
             ShardResponse response;
@@ -218,7 +221,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             _page = response.Entries;
             _expiries = response.Value ?? [];
             if (reader.Settings.Content == ScanContent.ValuesAndExpiries && _expiries.Length != _page.Count * sizeof(ulong))
-                throw new InvalidDataException($"A page of {_page.Count} entries has {_expiries.Length} bytes of expiries.");
+                throw new InvalidDataException($"An invalid scan page of {_page.Count} entries has {_expiries.Length} bytes of expiries.");
             _at = 0;
             _hasMore = response.HasMore;
             if (_page.Count > 0)
@@ -227,7 +230,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             return null;
         }
 
-        // On another thread: a replica of this node answers on that of the caller.
+        // Switches to another thread first, because a local replica would do the work synchronously on the caller's thread.
         private async Task<ShardResponse> AskAheadAsync()
         {
             await PoolTurn.Wait();
@@ -266,12 +269,12 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
     }
 }
 
-/// <summary>Bounds of a scan.</summary>
-/// <param name="StartDeadline">Makes the deadline of one move.</param>
-/// <param name="PageBytesMax">Bytes in a page.</param>
-/// <param name="FromNearest">Replicas on this node may answer, where they have closed the snapshot.</param>
-/// <param name="Content">What is wanted beside the keys.</param>
+/// <summary>The limits and options of a scan.</summary>
+/// <param name="StartDeadline">Starts the deadline of one move.</param>
+/// <param name="PageBytesMax">The size limit of a page, in bytes.</param>
+/// <param name="FromNearest">Whether a local follower may answer if its closed timestamp covers the snapshot.</param>
+/// <param name="Content">What to return besides the keys.</param>
 /// <param name="After">See <see cref="ScanRequest.After"/>.</param>
-/// <param name="ReadsAhead">The reader wants all of it, and as fast as it goes.</param>
+/// <param name="ReadsAhead">Whether to prefetch pages, for a consumer that reads the whole range.</param>
 internal sealed record ScanSettings(Func<CancellationToken, Deadline> StartDeadline, int PageBytesMax, bool FromNearest = false,
     ScanContent Content = ScanContent.Values, Timestamp? After = null, bool ReadsAhead = false);

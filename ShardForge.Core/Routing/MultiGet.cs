@@ -3,23 +3,27 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>Reads many keys as of one timestamp: grouped by shard, the shards side by side, an answer's bytes bounded.</summary>
-/// <remarks>A leader answers for as many of the first keys as fit into a page and are of its shard; the rest is asked for again, by the map
-/// as it is then. So a shard that is split meanwhile costs more questions and no wrong answer.</remarks>
+/// <summary>
+/// Reads many keys at one timestamp. The keys are grouped by shard, and the shards are read in parallel, a page at a time.
+/// </summary>
+/// <remarks>
+/// A leader answers for the leading keys that fit into a page and belong to its shard. The rest is requested again under the current shard
+/// map, so a concurrent split costs extra requests but never gives a wrong answer.
+/// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Reliability", "CA2025",
     Justification = "All requests are awaited before their deadline goes.")]
 internal static class MultiGet
 {
     private const int RequestKeysMax = 1_024;
 
-    /// <param name="router">The node's.</param>
-    /// <param name="keys">Any, in any order, also twice. Read until the task ends.</param>
-    /// <param name="readAt">As of when.</param>
-    /// <param name="pageBytesMax">Values in one answer, in bytes; one value may be larger.</param>
-    /// <param name="fromNearest">Replicas on this node may answer, where they have closed the timestamp.</param>
-    /// <param name="deadline">Bound of the call.</param>
-    /// <param name="expiring">Gets the keys of each answer in which a value expires some day; null: nobody asks.</param>
-    /// <returns>In the order of the keys; null: absent.</returns>
+    /// <param name="router">The node's router.</param>
+    /// <param name="keys">The keys, in any order and with duplicates allowed. They must not change until the task ends.</param>
+    /// <param name="readAt">The read timestamp.</param>
+    /// <param name="pageBytesMax">The limit on value bytes in one response. A single value may exceed it.</param>
+    /// <param name="fromNearest">Whether a local follower may answer if its closed timestamp covers the read.</param>
+    /// <param name="deadline">The deadline of the call.</param>
+    /// <param name="expiring">If not null, receives all keys of every response in which some value has an expiry.</param>
+    /// <returns>The values in the order of the keys, with null for an absent key.</returns>
     public static async ValueTask<byte[]?[]> RunAsync(Router router, IReadOnlyList<ReadOnlyMemory<byte>> keys, Timestamp readAt,
         int pageBytesMax, bool fromNearest, Deadline deadline,
         HashSet<byte[]>? expiring = null)
@@ -78,7 +82,7 @@ internal static class MultiGet
                 values[places[at + i]] = page[i];
             if (response.HasMore && expiring is not null)
             {
-                // The shards answer side by side.
+                // The shards are read in parallel.
                 lock (expiring)
                 {
                     for (int i = 0; i < count; i++)

@@ -5,22 +5,25 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>Bounded-staleness reads: chooses a timestamp that this node's own replicas have closed (R13), so that they can answer without a
-/// round trip.</summary>
-/// <remarks><code>
+/// <summary>
+/// Bounded-staleness (follower) reads: chooses a timestamp that this node's replicas have closed (R13), so that they can answer without a
+/// round trip.
+/// </summary>
+/// <remarks>
+/// <code>
 /// closed at C on all replicas it needs ── how old? ─┬─ within the bound ─────► read here at C
 ///                                                   └─ older, or not known ─► read at the leaders, now;
 ///                                                                             the replicas ask for a later C meanwhile
 /// </code>
-/// <para>How old: a timestamp r that was asked for at a moment s of this machine is above everything acknowledged before s (R02, R06). With
-/// r at or below C, a read at C sees all of that, so it is no older than what has passed since s. That is counted on the machine's
-/// monotonic clock (R03) and assumes nothing of any other clock.</para>
-/// <para>Asking for a later C is what keeps it young; it happens while such reads come, three times in a bound, and once at a time for each
-/// shard.</para>
-/// Threads: safe for concurrent use.</remarks>
+/// <para>The age of C is measured on this machine's monotonic clock alone (R03). A timestamp r that was requested at local time s is above
+/// every write acknowledged before s (R02, R06). If r is at or below C, a read at C sees all those writes, so it is no staler than the time
+/// elapsed since s.</para>
+/// <para>While such reads arrive, the node asks the leaders for a later C about three times per staleness bound, with at most one request
+/// in flight per shard. Thread-safe.</para>
+/// </remarks>
 internal sealed class NearestReads(Router router, NearestReadSettings settings)
 {
-    /// <summary>Longest bound that can be asked for: well within the history that is kept.</summary>
+    /// <summary>The largest staleness bound that a caller may request, which is well within the history window.</summary>
     public static readonly TimeSpan StalenessMax = TimeSpan.FromMinutes(5);
 
     private const int MomentsMax = 64, AsksInBound = 3;
@@ -31,9 +34,9 @@ internal sealed class NearestReads(Router router, NearestReadSettings settings)
     private readonly ConcurrentDictionary<ShardId, long> _asked = new();
     private readonly ConcurrentDictionary<ShardId, bool> _asking = new();
 
-    /// <summary>The timestamp to read at; null: read at the leaders.</summary>
-    /// <param name="shards">All of which it is needed.</param>
-    /// <param name="bound">How old it may be.</param>
+    /// <summary>Returns the timestamp to read at locally, or null if the read must go to the leaders.</summary>
+    /// <param name="shards">The shards that the read needs.</param>
+    /// <param name="bound">The largest acceptable staleness.</param>
     public Timestamp? TryChoose(IReadOnlyList<ShardRoute> shards, TimeSpan bound)
     {
         Timestamp closed = Timestamp.Max, limit = default;
@@ -75,7 +78,7 @@ internal sealed class NearestReads(Router router, NearestReadSettings settings)
     {
         lock (_gate)
         {
-            // One that was overtaken says nothing more.
+            // A timestamp that arrives after a higher one adds no information.
             if (_moments.Count > 0 && _moments.Last().Timestamp >= timestamp)
                 return;
             if (_moments.Count == MomentsMax)
@@ -110,7 +113,7 @@ internal sealed class NearestReads(Router router, NearestReadSettings settings)
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
         {
-            // The next read asks again; until then it goes to the leader.
+            // The next read asks again. Until a request succeeds, reads go to the leader.
             return;
         }
         finally
@@ -120,16 +123,16 @@ internal sealed class NearestReads(Router router, NearestReadSettings settings)
     }
 }
 
-/// <summary>What <see cref="NearestReads"/> needs.</summary>
+/// <summary>The dependencies of <see cref="NearestReads"/>.</summary>
 internal sealed record NearestReadSettings
 {
     public required ILocalReplicas Replicas { get; init; }
 
     public required ITimestampSource Timestamps { get; init; }
 
-    /// <summary>Starts the deadline of work that nobody waits for.</summary>
+    /// <summary>Starts the deadline of a background request.</summary>
     public required Func<Deadline> StartBackground { get; init; }
 
-    /// <summary>Keeps such work until it ends.</summary>
+    /// <summary>Registers a background task, so that the node can await it.</summary>
     public required Action<Task> Track { get; init; }
 }

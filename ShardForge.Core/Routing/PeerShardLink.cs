@@ -3,7 +3,7 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>Requests to shards of other nodes over the peer links. The other end is <see cref="ShardService"/>.</summary>
+/// <summary>Sends shard requests to other nodes over the peer network. <see cref="ShardService"/> receives them.</summary>
 internal sealed class PeerShardLink(IPeerNetwork network, Func<Timestamp> lastKnown) : IShardLink
 {
     public async ValueTask<ShardResponse> SendAsync(string nodeId, ShardCall call, bool mayRelay, TimeSpan timeout,
@@ -25,7 +25,7 @@ internal sealed class PeerShardLink(IPeerNetwork network, Func<Timestamp> lastKn
         }
         catch (InvalidDataException error)
         {
-            throw new ShardLinkException($"{nodeId} answered what is no answer: {error.Message}", mayHaveLeft: true, error);
+            throw new ShardLinkException($"{nodeId} sent an invalid response: {error.Message}", mayHaveLeft: true, error);
         }
     }
 

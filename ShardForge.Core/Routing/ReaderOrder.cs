@@ -3,8 +3,8 @@ using ShardForge.Replication.Reads;
 
 namespace ShardForge.Routing;
 
-/// <summary>The readers of one range in several shards, by the keys on which they stand: a binary heap.</summary>
-/// <remarks>Each is kept with the eight bytes behind what all keys of the range begin with, which decide most comparisons.</remarks>
+/// <summary>A binary heap that merges the readers of one range in several shards by their current keys.</summary>
+/// <remarks>Each heap entry caches the eight key bytes after the range's common prefix, which decide most comparisons.</remarks>
 internal struct ReaderOrder
 {
     private readonly (ulong Word, int Reader)[] _heap;
@@ -13,7 +13,7 @@ internal struct ReaderOrder
     private readonly bool _reverse;
     private int _count;
 
-    /// <summary><paramref name="readers"/>: each stands on an entry.</summary>
+    /// <summary>Builds the heap. Each of the <paramref name="readers"/> must be positioned on an entry.</summary>
     public ReaderOrder(List<RangeReader> readers, KeyRange range, bool reverse)
     {
         (_readers, _reverse, _count) = (readers, reverse, readers.Count);
@@ -23,10 +23,10 @@ internal struct ReaderOrder
             Sink(i, (WordOf(i), i));
     }
 
-    /// <summary>Null: all are at their ends.</summary>
+    /// <summary>The reader with the next key in scan order, or null if all readers are exhausted.</summary>
     public readonly RangeReader? First => _count == 0 ? null : _readers[_heap[0].Reader];
 
-    /// <summary>Moves the first one on.</summary>
+    /// <summary>Advances the first reader and restores the heap order.</summary>
     public void MoveNext()
     {
         int first = _heap[0].Reader;

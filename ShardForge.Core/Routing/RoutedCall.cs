@@ -3,61 +3,63 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>Where a <see cref="RoutedCall"/> stands, and with it what the router does next.</summary>
+/// <summary>The state of a <see cref="RoutedCall"/>, which tells the router what to do next.</summary>
 internal enum CallState
 {
-    /// <summary>Ask a node, at once.</summary>
+    /// <summary>Send the request to a node now.</summary>
     Ready,
 
     /// <summary>A node was asked and has not answered.</summary>
     InFlight,
 
-    /// <summary>The node asked did nothing: ask the next one, after a pause where all were asked.</summary>
+    /// <summary>The attempt failed: try the next node, after a pause if all nodes have been tried.</summary>
     Refused,
 
-    /// <summary>The shard map is out of date: wait shortly for a newer one, then ask.</summary>
+    /// <summary>The shard map is out of date: wait briefly for a newer one, then retry.</summary>
     MapOutdated,
 
-    /// <summary>The request's timestamp is from before the horizon (R18): begin anew with the one in the answer.</summary>
+    /// <summary>The request's timestamp is older than the horizon (R18): retry with the timestamp from the response.</summary>
     TimestampOutdated,
 
-    /// <summary>A lock is in the way: find out what became of its transaction, and tell by
-    /// <see cref="RoutedCall.OnLockExamined"/>.</summary>
+    /// <summary>
+    /// A lock blocks the request: look up its transaction's outcome, and report it to <see cref="RoutedCall.OnLockExamined"/>.
+    /// </summary>
     LockMet,
 
-    /// <summary>The lock's transaction is undecided: wait a little, then ask again.</summary>
+    /// <summary>The lock's transaction is undecided: back off, then retry.</summary>
     LockWait,
 
-    /// <summary>The end: the answer is the call's result.</summary>
+    /// <summary>Final: the response is the call's result.</summary>
     Answered,
 
-    /// <summary>The end: the answer is an error, and nothing was written.</summary>
+    /// <summary>Final: the response is an error, and nothing was written.</summary>
     Failed,
 
-    /// <summary>The end: a negative answer, and an earlier attempt may have been written all the same (R22).</summary>
+    /// <summary>Final: the response is negative, but an earlier attempt may have been written (R22).</summary>
     OutcomeUnknown,
 }
 
-/// <summary>Decides what follows each answer to one request that is brought to its shard's leader. No clock, network or
-/// randomness.</summary>
+/// <summary>The retry state machine of one request on its way to a shard's leader. Uses no clock, network or randomness.</summary>
 /// <remarks>
 /// <code>
 /// Ready → InFlight ┬ done, or a result                       → Answered
 ///                  ├ not the leader, no link, busy, closed   → Refused → the next node, or a pause once all were asked
 ///                  ├ another shard's key                     → MapOutdated
 ///                  ├ a lock                                  → LockMet ┬ decided           → Ready
-///                  │                                                   ├ of a younger one  → LockWait
-///                  │                                                   └ of an older one   → the end: it is not waited for (R20)
-///                  └ anything else                           → Failed; after a doubt OutcomeUnknown
+///                  │                                                   ├ younger owner     → LockWait
+///                  │                                                   └ older owner       → final: never wait for it (R20)
+///                  └ anything else                           → Failed, or OutcomeUnknown if an attempt is in doubt
 /// </code>
-/// <para>An attempt either did nothing, or is in doubt: the request left, and no answer came. Reads are repeated freely. A write is
-/// repeated under the same id, which makes the repetition safe; once an attempt was in doubt, a negative answer to another proves nothing,
-/// and the call ends as unknown (R21, R22).</para>
-/// <para>Threads: one call, one at a time.</para></remarks>
+/// <para>A failed attempt either did nothing or is in doubt, which means that the request was sent and no response came. Reads are retried
+/// freely. A write is retried under the same id, which makes it idempotent. Once an attempt is in doubt, a negative response to a later one
+/// proves nothing, and the outcome of the call is unknown (R21, R22).</para>
+/// <para>Not thread-safe.</para>
+/// </remarks>
 internal sealed class RoutedCall
 {
-    /// <summary>Rounds over all replicas with a full queue before the caller of a write is told: earlier than its deadline, so that it can
-    /// shed load.</summary>
+    /// <summary>
+    /// The number of rounds over the replicas after which an overloaded write fails. Failing before the deadline lets the caller shed load.
+    /// </summary>
     public const int OverloadRoundsMax = 8;
 
     private HashSet<string>? _askedThisRound;           // most calls ask one node only
@@ -68,37 +70,39 @@ internal sealed class RoutedCall
     /// <summary>How many attempts did nothing, or are in doubt.</summary>
     public int FailureCount { get; private set; }
 
-    /// <summary>How many rounds over the shard's replicas are over.</summary>
+    /// <summary>How many rounds over the shard's replicas have been completed.</summary>
     public int RoundCount { get; private set; }
 
     /// <summary>How often the call has waited for a lock.</summary>
     public int LockWaitCount { get; private set; }
 
-    /// <summary>The leader, as the last answer named it, while it was not asked this round; null: nobody named one.</summary>
+    /// <summary>The leader that the last response named, or null if it named none.</summary>
     public string? Hint { get; private set; }
 
-    /// <summary>A node did not answer: others may reach the leader, so they are asked to pass the request on.</summary>
+    /// <summary>
+    /// Whether a node failed to answer. Other nodes may still reach the leader, so later attempts ask them to relay the request.
+    /// </summary>
     public bool MetBrokenLink { get; private set; }
 
     /// <summary>Whether an earlier attempt of a write may have been written.</summary>
     public bool IsInDoubt { get; private set; }
 
-    /// <summary>What the last attempt met, for errors; null: nobody was asked, and nothing was in the way.</summary>
+    /// <summary>Why the last attempt failed, for error messages, or null if none has failed.</summary>
     public string? LastWords { get; private set; }
 
     public bool WasAsked(string node) => _askedThisRound?.Contains(node) == true;
 
-    /// <summary>The request leaves for a node.</summary>
+    /// <summary>Records that the request is being sent to a node.</summary>
     public void OnSending() => State = CallState.InFlight;
 
-    /// <summary>A node has answered.</summary>
+    /// <summary>Records a node's response and decides the next state.</summary>
     public void OnAnswer(ShardRequest request, string node, ShardResponse response) => State = After(request, node, response);
 
-    /// <summary>The link to a node broke, or was not there.</summary>
+    /// <summary>Records that the link to a node broke or could not be opened.</summary>
     /// <param name="request">The call's request.</param>
     /// <param name="node">The node.</param>
-    /// <param name="reason">For errors.</param>
-    /// <param name="mayHaveLeft">The request may have arrived.</param>
+    /// <param name="reason">The cause, for error messages.</param>
+    /// <param name="mayHaveLeft">Whether the request may have arrived.</param>
     public void OnBrokenLink(ShardRequest request, string node, string reason, bool mayHaveLeft)
     {
         IsInDoubt |= mayHaveLeft && request is WriteRequest;
@@ -106,24 +110,24 @@ internal sealed class RoutedCall
         OnNotSent(node, reason);
     }
 
-    /// <summary>The request did not leave: the node's replica here is closed.</summary>
+    /// <summary>Records that the request was not sent, for example because the local replica is closed.</summary>
     public void OnNotSent(string node, string reason)
     {
         NoteFailure(node, reason);
         State = CallState.Refused;
     }
 
-    /// <summary>The request did not leave: the queue to the node is full.</summary>
+    /// <summary>Records that the request was not sent because the queue to the node is full.</summary>
     public void OnQueueFull(ShardRequest request, string node, string reason)
     {
         NoteFailure(node, reason);
         State = AfterOverload(request);
     }
 
-    /// <summary>It is known what became of the transaction whose lock was met.</summary>
+    /// <summary>Decides whether to retry, wait or fail, after the router has looked up the transaction of a blocking lock.</summary>
     /// <param name="request">The call's request.</param>
-    /// <param name="response">The answer that named the lock.</param>
-    /// <param name="isDecided">The transaction is decided, so the lock is in the way no longer.</param>
+    /// <param name="response">The response that named the lock.</param>
+    /// <param name="isDecided">Whether the transaction has committed or aborted, so that its lock no longer blocks the request.</param>
     public void OnLockExamined(ShardRequest request, ShardResponse response, bool isDecided)
     {
         if (isDecided)
@@ -137,14 +141,17 @@ internal sealed class RoutedCall
             (State, LockWaitCount) = (CallState.LockWait, LockWaitCount + 1);
     }
 
-    // R52: the key was read for the update at or above the lock's M, so the lock's outcome is settled. Its owner waits for nobody.
+    // The key was read for update at or above the lock's minimum commit timestamp, so the lock's outcome is already settled. Its owner
+    // waits for nobody, and waiting for it cannot deadlock (R52).
     private static bool HasReadThrough(WriteRequest prewrite, ShardResponse response) =>
         prewrite.LockedAt.Count > 0
         && Array.FindIndex(prewrite.Writes, write => write.Key.Span.SequenceEqual(response.LockedKey)) is >= 0 and int at
         && prewrite.LockedAt[at] >= response.Lock!.MinimumCommit;
 
-    /// <summary>After a refusal: whether there is nobody new to ask, or the shard is busy, so that a pause comes before the next round,
-    /// which begins.</summary>
+    /// <summary>
+    /// After a failed attempt, ends the round if all nodes have been tried or the shard is busy. Returns true if the router should pause
+    /// before the next attempt.
+    /// </summary>
     public bool TryEndRound(IReadOnlyList<string> nodes)
     {
         if (Hint is { } hint && !WasAsked(hint))
@@ -158,7 +165,7 @@ internal sealed class RoutedCall
         return true;
     }
 
-    /// <summary>All replicas may be asked again.</summary>
+    /// <summary>Starts a new round, in which all replicas may be tried again.</summary>
     public void BeginRound()
     {
         RoundCount++;
@@ -181,7 +188,7 @@ internal sealed class RoutedCall
             case ShardStatus.Locked:
                 return CallState.LockMet;
             case ShardStatus.PessimisticallyLocked when isWrite:
-                // The write keeps its place in the key's queue, and has waited there already.
+                // Retry at once: the write has already waited in the key's lock queue, and keeps its position there.
                 LastWords = response.Message ?? response.Status.ToString();
                 return CallState.Ready;
             case ShardStatus.WrongShard:
@@ -200,9 +207,9 @@ internal sealed class RoutedCall
                 return AfterOverload(request);
             case ShardStatus.TooOld when request is WriteRequest { Step: WriteStep.Commit } commit && !IsInDoubt
                 && response.Timestamp > commit.KnownTimestamp:
-                // No earlier attempt is open. A node that has asked for no timestamp since it was opened, or for longer than the horizon,
-                // knows no late enough one. Not for a step of a transaction or a question for an outcome: others may have ended that one,
-                // and their marks may be forgotten by now.
+                // The node's last timestamp is too old because it has taken none since it was opened, or for longer than the horizon.
+                // Retrying with a newer one is safe, since no earlier attempt is in doubt. The same is not true of a transaction's step or
+                // an outcome query: others may have rolled that transaction back, and their marks may have been removed since.
                 return CallState.TimestampOutdated;
             default:
                 return IsInDoubt ? CallState.OutcomeUnknown : CallState.Failed;

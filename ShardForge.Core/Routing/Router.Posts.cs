@@ -2,21 +2,21 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <content>What is said once, without an answer.</content>
+/// <summary><content>One-way messages, which are sent once and get no response.</content></summary>
 internal sealed partial class Router
 {
     /// <summary>
-    /// Tells a shard's leader something that others find out or do by themselves, sooner or later: it may be lost. Costs another node one
-    /// frame, and this one no wait.
+    /// Sends a best-effort hint to a shard's leader. The message may be lost, so it must only speed up something that would happen anyway.
+    /// A remote leader costs one frame and no wait.
     /// </summary>
-    /// <param name="request">What to say.</param>
+    /// <param name="request">The message.</param>
     /// <param name="key">Any key of the shard.</param>
-    /// <param name="cancellationToken">Ends what goes on here.</param>
-    /// <returns>Completes when this node has nothing more to do with it; never fails.</returns>
+    /// <param name="cancellationToken">Cancels the local part of the work.</param>
+    /// <returns>A task that completes when this node is done with the message, and never fails.</returns>
     public Task PostAsync(ShardRequest request, ReadOnlyMemory<byte> key, CancellationToken cancellationToken) =>
         _options.Maps.Current is { } map ? PostAsync(request, map.Find(key.Span), cancellationToken) : Task.CompletedTask;
 
-    /// <summary>The same, to a shard that is known.</summary>
+    /// <summary>Sends a best-effort hint to the leader of the given shard.</summary>
     public Task PostAsync(ShardRequest request, ShardRoute route, CancellationToken cancellationToken)
     {
         if (GetLeader(route.Shard) is not { } leader)
@@ -37,7 +37,7 @@ internal sealed partial class Router
         }
         catch (Exception error) when (error is ObjectDisposedException or ShardForgeException or OperationCanceledException)
         {
-            // As if it was lost on the way.
+            // Treat the failure as a lost message.
         }
     }
 }

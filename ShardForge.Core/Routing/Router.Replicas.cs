@@ -3,10 +3,10 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <content>What every replica of a shard is told.</content>
+/// <summary><content>Broadcasts to all replicas of a shard.</content></summary>
 internal sealed partial class Router
 {
-    /// <summary>Sends a request to each replica of a shard, leading or not, once. Who cannot be reached misses it.</summary>
+    /// <summary>Sends a request once to each replica of a shard, leader or follower. An unreachable replica misses it.</summary>
     public Task TellReplicasAsync(ShardRequest request, ShardRoute route, Deadline deadline)
     {
         List<Task> telling = [];

@@ -4,12 +4,10 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>Brings a request to the leader of its shard, from any node: redirects, retries, deadlines.</summary>
+/// <summary>Delivers a request from any node to the leader of its shard, and handles redirects, retries and deadlines.</summary>
 /// <remarks>
-/// <para>Files: ShardMap, CircuitBreaker, RoutedCall, Router → Router.Posts, Router.Replicas, IShardLink → ShardService (the other end),
-/// MergedScan.</para>
-/// <para>A <see cref="RoutedCall"/> decides what follows an answer; the router sends, waits and returns.</para>
-/// <para>Threads: safe for concurrent use. Nothing is held across an attempt.</para>
+/// A <see cref="RoutedCall"/> decides what follows each response; the router does the sending and waiting. Thread-safe, and no lock is held
+/// across an attempt.
 /// </remarks>
 internal sealed partial class Router(RouterOptions options)
 {
@@ -21,17 +19,19 @@ internal sealed partial class Router(RouterOptions options)
 
     public IShardMapSource Maps => _options.Maps;
 
-    /// <summary>Who finds out about locks that are in the way. Set once, before the first request.</summary>
+    /// <summary>The resolver for locks that block requests. Set once, before the first request.</summary>
     public ILockResolver? Locks { get; set; }
 
-    /// <summary>What the node knows of why others may not answer: whole sentences to follow another, or nothing.</summary>
+    /// <summary>
+    /// Known reasons why other nodes may not answer, as sentences to append to an error message. Empty if there are none.
+    /// </summary>
     public string Problems => _options.DescribeProblems() is { Length: > 0 } problems ? $" {problems}" : "";
 
-    /// <summary>The map to start with; waits for the cluster to be formed, within the deadline.</summary>
+    /// <summary>Returns the current shard map, waiting within the deadline if the cluster is not formed yet.</summary>
     public ValueTask<ShardMap> GetMapAsync(Deadline deadline) =>
         _options.Maps.Current is { } map ? new(map) : WaitForMapAsync(0, deadline);
 
-    /// <summary>The node that leads a shard, as far as this node knows; null: unknown.</summary>
+    /// <summary>Returns the node that leads a shard as far as this node knows, or null if the leader is unknown.</summary>
     public string? GetLeader(ShardId shard)
     {
         Consensus.RaftStatus? local = _options.Replicas.Find(shard)?.Status;
@@ -49,19 +49,19 @@ internal sealed partial class Router(RouterOptions options)
         return _leaders.GetValueOrDefault(shard);
     }
 
-    /// <summary>Forgets who led what; the next calls find out anew.</summary>
+    /// <summary>Clears the leader cache, so that the next calls discover the leaders again.</summary>
     public void ForgetLeaders() => _leaders.Clear();
 
-    /// <summary>Executes a read, again until it is answered. Its shard is found anew for each attempt.</summary>
+    /// <summary>Executes a read, and retries it until it is answered or the deadline passes.</summary>
     /// <param name="request">The read.</param>
-    /// <param name="find">Its shard in a map.</param>
-    /// <param name="deadline">Of the call.</param>
-    /// <param name="fromNearest">This node's replica may answer, leading or not, if it has closed the request's timestamp (R13).</param>
+    /// <param name="find">Finds the request's shard in a map. Called again for each attempt.</param>
+    /// <param name="deadline">The deadline of the call.</param>
+    /// <param name="fromNearest">Whether a local follower may answer if its closed timestamp covers the read (R13).</param>
     public ValueTask<ShardResponse> ReadAsync<TRequest>(
         TRequest request, Func<TRequest, ShardMap, ShardRoute> find, Deadline deadline, bool fromNearest = false)
         where TRequest : ShardRequest
     {
-        // Local and serving: a direct call, done at once most of the time.
+        // If this node leads the shard, call the replica directly. The call usually completes synchronously.
         if (_options.Maps.Current is { } map)
         {
             ShardRoute route = find(request, map);
@@ -84,17 +84,17 @@ internal sealed partial class Router(RouterOptions options)
         return RunAsync(request, find, deadline, first: null);
     }
 
-    /// <summary>Executes a write until its outcome is known or its time is over.</summary>
+    /// <summary>Executes a write until its outcome is known or the deadline passes.</summary>
     /// <returns><see cref="ShardStatus.Ok"/> or <see cref="ShardStatus.ConditionFailed"/>.</returns>
-    /// <exception cref="OutcomeUnknownException">The time is over and an attempt may have been written, or a negative answer came after a
-    /// doubt.</exception>
+    /// <exception cref="OutcomeUnknownException">An attempt may have been written, and then the deadline passed or a later attempt got a
+    /// negative response.</exception>
     public ValueTask<ShardResponse> WriteAsync(WriteRequest request, Func<WriteRequest, ShardMap, ShardRoute> find, Deadline deadline) =>
         RunAsync(request, find, deadline, first: null);
 
-    /// <param name="request">What to execute; its shard and epoch are set for each attempt.</param>
-    /// <param name="find">The request's shard, by the map.</param>
-    /// <param name="deadline">Bound of the call.</param>
-    /// <param name="first">An attempt that was made on this node's own replica; null: none.</param>
+    /// <param name="request">The request. Each attempt addresses it to the current shard and epoch.</param>
+    /// <param name="find">Finds the request's shard in a map.</param>
+    /// <param name="deadline">The deadline of the call.</param>
+    /// <param name="first">An attempt already made on the local replica, or null.</param>
     private async ValueTask<ShardResponse> RunAsync<TRequest>(TRequest request, Func<TRequest, ShardMap, ShardRoute> find,
         Deadline deadline, Task<ShardResponse>? first)
         where TRequest : ShardRequest
@@ -170,7 +170,7 @@ internal sealed partial class Router(RouterOptions options)
                         await PauseAsync(route, call, deadline).ConfigureAwait(false);
                         break;
                     case CallState.LockWait:
-                        // Nothing is held meanwhile: the write takes its turn again (R12).
+                        // The write holds no latch while it waits, and is evaluated again from the start (R12).
                         await DelayAsync(s_lockBackoff, call.LockWaitCount, deadline).ConfigureAwait(false);
                         break;
                     case CallState.MapOutdated:
@@ -225,7 +225,7 @@ internal sealed partial class Router(RouterOptions options)
         if (call.FailureCount == 0 && GetLeader(route.Shard) is { } leader && (IsLocal(leader) || !_breaker.IsOpen(leader)))
             return leader;
 
-        // In turn over the replicas, those that answer first; where all are in a pause, the next one all the same.
+        // Go round-robin over the replicas, preferring those whose circuit breaker is closed. If all are open, take the next one anyway.
         string? fallback = null;
         for (int i = 0; i < route.Nodes.Count; i++)
         {
@@ -248,8 +248,7 @@ internal sealed partial class Router(RouterOptions options)
             _leaders[shard] = leader;
     }
 
-    /// <summary>Goes on at once while there is somebody new to ask, else waits a little, longer with each round over all
-    /// replicas.</summary>
+    /// <summary>Continues at once while an untried node remains. Otherwise backs off, longer after each round over all replicas.</summary>
     private Task PauseAsync(ShardRoute route, RoutedCall call, Deadline deadline)
     {
         deadline.Token.ThrowIfCancellationRequested();
@@ -261,18 +260,17 @@ internal sealed partial class Router(RouterOptions options)
         return DelayAsync(s_backoff, call.RoundCount, deadline);
     }
 
-    /// <summary>From half to one and a half times the pause, so that calls which failed together do not come back together.</summary>
+    /// <summary>Backs off with a jitter of 0.5 to 1.5 times the pause, so that calls that failed together do not retry together.</summary>
     private Task DelayAsync(Backoff backoff, int failures, Deadline deadline) =>
         Task.Delay(backoff.After(failures) * (0.5 + _options.NextRandom()), _options.TimeProvider, deadline.Token);
 
-    /// <summary>Replicas may have moved while the call was tried elsewhere.</summary>
+    /// <summary>Returns the newest known map, because replicas may have moved since the previous attempt.</summary>
     private ShardMap NewerThan(ShardMap map) => _options.Maps.Current is { } current && current.Version > map.Version ? current : map;
 
     private ValueTask<ShardMap> WaitForMapAsync(ulong version, Deadline deadline) =>
         _options.Maps.WaitForNewerAsync(version, deadline.Token);
 
-    /// <summary>A newer map, if there is one soon; else the old one after a pause, since the other side may be the one that is
-    /// behind.</summary>
+    /// <summary>Waits briefly for a newer map. Returns the old one if none arrives, since the other node may be the outdated one.</summary>
     private async ValueTask<ShardMap> RefreshAsync(ShardMap map, Deadline deadline)
     {
         using Deadline soon = new(s_backoff.Longest, _options.TimeProvider, deadline.Token);
@@ -287,7 +285,7 @@ internal sealed partial class Router(RouterOptions options)
     }
 }
 
-/// <summary>What a <see cref="Router"/> needs.</summary>
+/// <summary>The dependencies and limits of a <see cref="Router"/>.</summary>
 internal sealed record RouterOptions
 {
     public required string NodeId { get; init; }
@@ -300,10 +298,10 @@ internal sealed record RouterOptions
 
     public required TimeProvider TimeProvider { get; init; }
 
-    /// <summary>From the node's seeded source; 0 to 1. Called from many threads.</summary>
+    /// <summary>Returns a number from 0 to 1 from the node's seeded random source. Must be thread-safe.</summary>
     public required Func<double> NextRandom { get; init; }
 
-    /// <summary>What the node knows of why leaders may not answer, in whole sentences; for errors.</summary>
+    /// <summary>Describes, in whole sentences for error messages, the known reasons why leaders may not answer.</summary>
     public Func<string> DescribeProblems { get; init; } = static () => "";
 
     /// <summary>Longest wait for one node's answer before another is asked.</summary>

@@ -2,8 +2,9 @@ using ShardForge.Replication;
 
 namespace ShardForge.Routing;
 
-/// <summary>Turns the last answer, or the lack of one, into the error that the caller sees: its type says whether something may have been
-/// written.</summary>
+/// <summary>
+/// Builds the exception for a failed routed call. The exception's type tells the caller whether anything may have been written.
+/// </summary>
 internal static class RouterErrors
 {
     public static ShardUnavailableException Unavailable(Router router, string nodeId, RoutedCall call, TimeSpan limit)
@@ -12,7 +13,7 @@ internal static class RouterErrors
         return new($"No leader answered node {nodeId} within {limit.TotalSeconds:0.###} s{tried}.{router.Problems} Nothing was written.");
     }
 
-    /// <summary>A negative answer, where no attempt is in doubt.</summary>
+    /// <summary>Returns the exception for a negative response when no attempt is in doubt.</summary>
     public static Exception Of(ShardResponse response, ShardRequest request, ShardRoute route, string target) =>
         (request, response.Status) switch
         {
@@ -42,7 +43,7 @@ internal static class RouterErrors
             ShardStatus.HistoryGone => new TransactionConflictException(
                 $"The transaction began before the history that shard {route.Shard} keeps: {response.Message} Nothing was written."),
             ShardStatus.Locked => new TransactionConflictException(
-                $"Conflict in shard {route.Shard} on {target}: {response.Message} It is the older one, so this one does not wait for it. "
+                $"Conflict in shard {route.Shard} on {target}: {response.Message} It is older, so waiting for it could deadlock. "
                 + "Nothing was written."),
             ShardStatus.TooOld => new OutcomeUnknownException(
                 $"The request {request.Id} is older than the results that shard {route.Shard} keeps: {response.Message}")

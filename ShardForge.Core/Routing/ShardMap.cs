@@ -1,17 +1,17 @@
 namespace ShardForge.Routing;
 
-/// <summary>Which shard has which slots, and which nodes have its replicas, as of one version of the metadata. Immutable.</summary>
+/// <summary>Maps slots to shards, and shards to the nodes of their replicas, as of one version of the metadata. Immutable.</summary>
 internal sealed class ShardMap
 {
-    // A table with an entry for each slot would be half a megabyte, and miss the processor's cache for every key.
+    // Slots are looked up by group. A table with an entry for each slot would take half a megabyte and miss the CPU cache for every key.
     private const int GroupSlots = 64;
 
     private readonly ShardRoute[] _shards;
     private readonly ushort[] _firstOfGroup = new ushort[Slot.Count / GroupSlots];      // index of the shard with the group's first slot
 
-    /// <param name="version">Version of the metadata it was made from.</param>
-    /// <param name="partitionRule">The cluster's.</param>
-    /// <param name="shards">Together they cover every slot once.</param>
+    /// <param name="version">The version of the metadata that the map reflects.</param>
+    /// <param name="partitionRule">The cluster's partition rule.</param>
+    /// <param name="shards">The shards, which together must cover every slot exactly once.</param>
     public ShardMap(ulong version, PartitionRule partitionRule, IReadOnlyList<ShardRoute> shards)
     {
         Version = version;
@@ -38,16 +38,16 @@ internal sealed class ShardMap
 
     public PartitionRule PartitionRule { get; }
 
-    /// <summary>In order of their slots.</summary>
+    /// <summary>The shards, in slot order.</summary>
     public IReadOnlyList<ShardRoute> Shards => _shards;
 
     public ShardRoute Find(Slot slot) => _shards[IndexOf(slot.Value)];
 
-    /// <summary>The shards that have any of the slots, in their order.</summary>
+    /// <summary>Returns the shards that have any of the slots, in slot order.</summary>
     public ArraySegment<ShardRoute> FindAll(SlotRange slots) =>
         new ArraySegment<ShardRoute>(_shards)[IndexOf(slots.First)..(IndexOf(slots.Last) + 1)];
 
-    /// <summary>A shard by its number; <see cref="ShardUnavailableException"/> where the map has none.</summary>
+    /// <summary>Finds a shard by its id, and throws <see cref="ShardUnavailableException"/> if the map does not have it.</summary>
     public ShardRoute Find(ShardId shard)
     {
         foreach (ShardRoute route in Shards)
@@ -59,17 +59,17 @@ internal sealed class ShardMap
         throw new ShardUnavailableException($"Shard {shard} is not in version {Version} of the shard map. Nothing was written.");
     }
 
-    /// <summary>A shard by its number, for a request about ranges, which is right for one range of slots only.</summary>
-    /// <exception cref="ShardChangedException">Its epoch is another one in this map.</exception>
+    /// <summary>Finds a shard for a range request, which is valid only for the slots that the shard had in the given epoch.</summary>
+    /// <exception cref="ShardChangedException">The shard has a different epoch in this map.</exception>
     public ShardRoute Find(ShardId shard, Epoch epoch) =>
         Find(shard) is var route && route.Epoch == epoch ? route : throw new ShardChangedException(shard, epoch, route.Epoch);
 
     public ShardRoute Find(ReadOnlySpan<byte> key) => Find(PartitionRule.SlotOf(key));
 
-    /// <summary>The place of a key's shard in <see cref="Shards"/>.</summary>
+    /// <summary>Returns the index of a key's shard in <see cref="Shards"/>.</summary>
     public int IndexOf(ReadOnlySpan<byte> key) => IndexOf(PartitionRule.SlotOf(key).Value);
 
-    /// <summary>The same of a slot.</summary>
+    /// <summary>Returns the index of a slot's shard in <see cref="Shards"/>.</summary>
     public int IndexOf(int slot)
     {
         int at = _firstOfGroup[slot / GroupSlots];
@@ -80,18 +80,20 @@ internal sealed class ShardMap
 }
 
 /// <summary>One shard of a <see cref="ShardMap"/>. Immutable.</summary>
-/// <param name="Shard">Its number.</param>
-/// <param name="Slots">What it holds.</param>
-/// <param name="Epoch">Rises with each change of slots.</param>
-/// <param name="Nodes">Nodes with a replica, the preferred leader first.</param>
+/// <param name="Shard">The shard's id.</param>
+/// <param name="Slots">The slots that the shard holds.</param>
+/// <param name="Epoch">A counter that rises whenever the shard's slots change.</param>
+/// <param name="Nodes">The nodes with a replica, the preferred leader first.</param>
 internal sealed record ShardRoute(ShardId Shard, SlotRange Slots, Epoch Epoch, IReadOnlyList<string> Nodes);
 
-/// <summary>A shard was split since a request was thought out for it: whoever made it thinks again, under a newer map. Never seen by a
-/// caller.</summary>
+/// <summary>
+/// Signals that a shard was split after a request was planned for it. The sender plans again under a newer map, so users never see this
+/// exception.
+/// </summary>
 internal sealed class ShardChangedException(ShardId shard, Epoch thought, Epoch present)
     : Exception($"Shard {shard} has epoch {present}; the request was made for {thought}.");
 
-/// <summary>Where the router gets its map.</summary>
+/// <summary>Supplies the router with the shard map.</summary>
 internal interface IShardMapSource
 {
     /// <summary>The newest map known here; null before the cluster is formed.</summary>

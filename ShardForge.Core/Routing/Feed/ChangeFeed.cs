@@ -6,19 +6,23 @@ using ShardForge.Replication.Feed;
 
 namespace ShardForge.Routing.Feed;
 
-/// <summary>The changes of a range over all shards, in the order of their commits.</summary>
-/// <remarks><code>
-/// open   every leader keeps what it applies from now on
-/// round  timestamp T from the oracle → every shard: its changes up to T, and up to where these are complete
-///        → everything up to the smallest of those timestamps, in order → ... until that is T
-/// then   wait until a shard has news, or it is time for a mark of progress
+/// <summary>
+/// The client side of the change feed (change data capture, CDC): merges a range's changes from all shards in commit order.
+/// </summary>
+/// <remarks>
+/// <code>
+/// open   every leader starts to buffer the changes that it applies
+/// round  take timestamp T from the oracle → ask each shard for its changes up to T, and for its resolved timestamp
+///        → deliver the changes up to the smallest resolved timestamp, in order → repeat until that is T
+/// then   wait until a shard has new changes, or a progress mark is due
 /// </code>
-/// A round is a read of the range at T on every shard (R07), as a scan is, of what came since the round before. So it needs no state at the
-/// leaders that could be lost: with another leader, or another split of the slots, the same question is asked again. Positions are commit
-/// timestamps over all shards.
-/// <para>Memory: a page for each shard. A shard is asked for another only when its page is used up, so who does not move on holds back
-/// nobody and makes nothing grow.</para>
-/// <para>Each round has its own deadline. What cannot be had throws; the feed never goes on with a gap.</para></remarks>
+/// <para>On every shard, a round is a snapshot read at T (R07) of the versions written since the previous round. The feed therefore depends
+/// on no state at the leaders: after a leader change or a split, it asks the same question again. A position is a commit timestamp and is
+/// valid for all shards.</para>
+/// <para>The feed holds one page per shard and fetches the next only when that page is consumed, so a slow consumer blocks nobody and uses
+/// no extra memory.</para>
+/// <para>Each round has its own deadline. If changes cannot be fetched, the feed throws; it never continues with a gap.</para>
+/// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Reliability", "CA2025",
     Justification = "All fetches are awaited before their deadline goes.")]
 internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, PlacedRange range)
@@ -29,8 +33,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
     private static readonly Backoff s_heldBackoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(100));
     private const int BeginningTriesMax = 3;
 
-    // A consumer that is there begins a round every now and then, and waits anew. For one that has dropped its enumerator the waits end by
-    // themselves.
+    // Bounds the long polls of an enumerator that was abandoned without being disposed. An active consumer restarts them with each round.
     private const int WaitsMax = 120;
 
     private readonly Router _router = router;
@@ -39,7 +42,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
     private readonly OperationId _id = settings.NextId();
     private List<FeedCursor> _cursors = [];
     private TaskCompletionSource _news = NewSignal();
-    private Timestamp _position, _told;     // _told: of the last element, or where the watch begins
+    private Timestamp _position, _told;     // _told is the position last given to the consumer, or the start
     private long _delivered;
 
     public async IAsyncEnumerable<ChangeSet> RunAsync(FeedPosition from, [EnumeratorCancellation] CancellationToken cancellationToken)
@@ -77,7 +80,8 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
 
                     _position = Timestamp.Later(_position, reached);
 
-                    // Positions ascend: a consumer that is slow, or a lock that holds the feed back, is no progress.
+                    // Positions must strictly ascend, so no progress mark is sent unless the position has advanced (a lock can hold it
+                    // back).
                     if (UntilMark() <= TimeSpan.Zero && _position > _told)
                         yield return Mark();
                 }
@@ -108,7 +112,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
 
     private TimeSpan UntilMark() => _settings.ProgressInterval - _settings.TimeProvider.GetElapsedTime(_delivered);
 
-    // ---- the start
+    // ---- opening
 
     private async ValueTask OpenAsync(FeedPosition from, CancellationToken cancellationToken)
     {
@@ -118,7 +122,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         List<FeedCursor> opening = _range.Keys.IsEmpty ? [] : [.. whole.SplitBy(map)];
         if (from.IsNow || from.IsBeginning)
         {
-            // From here on the leaders keep what is applied; a timestamp taken afterwards is one that they cover.
+            // The leaders buffer changes from now on, so their buffers cover any timestamp that is taken afterwards.
             Timestamp limit = default;
             foreach (ShardResponse opened in await Task.WhenAll(
                     opening.ConvertAll(cursor => TellAsync(WatchStep.Open, cursor.Slots, deadline))).ConfigureAwait(false))
@@ -130,7 +134,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
             _position = from.Timestamp;
             if (_position > await _settings.TakeTimestamp(deadline).ConfigureAwait(false))
                 throw new ArgumentOutOfRangeException(nameof(from), from,
-                    "The position is later than now by the cluster's clock: it is of another cluster.");
+                    "The position is ahead of this cluster's clock, so it belongs to another cluster.");
         }
 
         _told = _position;
@@ -156,7 +160,8 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         return _router.ReadAsync(request, static (request, map) => map.Find(new Slot(request.Slots.First)), deadline).AsTask();
     }
 
-    // The limit may rise between the question and the first page: the beginning is later then, and nobody was told of an earlier one yet.
+    // The history limit may rise between opening and the first fetch. Opening again at the later limit is safe, because the consumer has
+    // not seen a position yet.
     private async ValueTask FetchBeginningAsync(CancellationToken cancellationToken)
     {
         for (int tries = 1; ; tries++)
@@ -240,7 +245,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         return reached;
     }
 
-    // Everything up to a timestamp that all shards have reached.
+    // Returns the buffered changes up to a timestamp that all shards have resolved, grouped by commit.
     private IEnumerable<ChangeSet> Drain(Timestamp upTo)
     {
         List<ChangeEvent> changes = [];
@@ -291,7 +296,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         }
         catch (TimeoutException)
         {
-            // A mark is due, and a round before it.
+            // A progress mark is due. The next round runs first and then sends it.
         }
         catch (OperationCanceledException error)
         {
@@ -299,7 +304,8 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         }
     }
 
-    // Ends with news, with an error (the next round meets it, and tells), or with the feed.
+    // Long-polls a shard until it has new changes or the feed ends. An error also ends the wait; the next round meets it again and reports
+    // it.
     private async Task WaitForNewsAsync(FeedCursor cursor, CancellationToken ending)
     {
         try
@@ -332,7 +338,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         _news.TrySetResult();
     }
 
-    // Whichever replica leads next has kept what it needs, and need not look for it in its engine.
+    // Asks all replicas to buffer changes too, so that the next leader can serve the feed without scanning its engine.
     private Task FollowAsync(FeedCursor cursor, CancellationToken ending)
     {
         cursor.FollowedAt = _settings.TimeProvider.GetTimestamp();
@@ -348,7 +354,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         await _router.TellReplicasAsync(request, map.Find(new Slot(slots.First)), deadline).ConfigureAwait(false);
     }
 
-    // An abandoned transaction is ended by whoever meets its locks (R17); a live one is left alone.
+    // Resolves the locks that hold the feed back if their transactions are abandoned (R17). Live transactions are left alone.
     private async ValueTask MeetLocksAsync(CancellationToken cancellationToken)
     {
         foreach (FeedCursor cursor in _cursors)
@@ -370,35 +376,35 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         }
     }
 
-    // They would find out by themselves, a little later.
+    // Lets the replicas free their buffers now. If the message is lost, the watch times out there a little later.
     private Task EndAsync(List<FeedCursor> cursors) =>
         Task.WhenAll(cursors.ConvertAll(cursor => TellReplicasAsync(WatchStep.End, cursor.Slots, CancellationToken.None)));
 
     private static TaskCompletionSource NewSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 }
 
-/// <summary>Slots that one shard had are in several now.</summary>
+/// <summary>Signals that a split has spread a feed cursor's slots over several shards.</summary>
 internal sealed class SlotsDividedException() : Exception("The slots are in several shards.");
 
-/// <summary>What a feed needs.</summary>
+/// <summary>The dependencies and limits of a change feed.</summary>
 internal sealed record ChangeFeedSettings
 {
-    /// <summary>Makes the deadline of one step.</summary>
+    /// <summary>Starts the deadline of one step.</summary>
     public required Func<CancellationToken, Deadline> StartDeadline { get; init; }
 
-    /// <summary>A fresh timestamp; a typed error where there is none in time.</summary>
+    /// <summary>Takes a fresh timestamp from the oracle, and throws a typed error if none arrives before the deadline.</summary>
     public required Func<Deadline, ValueTask<Timestamp>> TakeTimestamp { get; init; }
 
     public required Func<OperationId> NextId { get; init; }
 
     public required Action ThrowIfDisposed { get; init; }
 
-    /// <summary>Keeps work that goes on after the feed.</summary>
+    /// <summary>Registers background work that outlives the feed, so that the node can await it.</summary>
     public required Action<Task> Track { get; init; }
 
     public required TimeProvider TimeProvider { get; init; }
 
-    /// <summary>Longest time between two elements.</summary>
+    /// <summary>The longest time between two elements; after it, a progress mark is sent.</summary>
     public required TimeSpan ProgressInterval { get; init; }
 
     public required int PageBytesMax { get; init; }

@@ -3,8 +3,9 @@ using ShardForge.Replication.Feed;
 
 namespace ShardForge.Routing.Feed;
 
-/// <summary>A feed's place in one range of slots: how far it is resolved, and what was fetched and is not delivered. Memory: one
-/// page.</summary>
+/// <summary>
+/// A change feed's position in one range of slots: its resolved timestamp, and one page of fetched but undelivered changes.
+/// </summary>
 internal sealed class FeedCursor(SlotRange slots, Timestamp resolved)
 {
     private List<ChangeEvent> _page = [];
@@ -12,22 +13,22 @@ internal sealed class FeedCursor(SlotRange slots, Timestamp resolved)
 
     public SlotRange Slots => slots;
 
-    /// <summary>Everything up to here is in the page, or was delivered.</summary>
+    /// <summary>The resolved timestamp: every change at or below it is in the page or has been delivered.</summary>
     public Timestamp Resolved { get; private set; } = resolved;
 
-    /// <summary>Why it is not resolved further: an undecided transaction.</summary>
+    /// <summary>The lock of an undecided transaction that keeps the resolved timestamp from advancing, if there is one.</summary>
     public (LockRecord Lock, byte[] Key)? HeldBackBy { get; private set; }
 
-    /// <summary>The shard map knows no shard with all of its slots any more.</summary>
+    /// <summary>Whether a split has spread the cursor's slots over several shards.</summary>
     public bool IsSplit { get; set; }
 
-    /// <summary>The wait for news that is under way.</summary>
+    /// <summary>The running long poll for new changes.</summary>
     public Task Waiting { get; set; } = Task.CompletedTask;
 
-    /// <summary>The other replicas are told of the feed.</summary>
+    /// <summary>The running request that asks the shard's followers to buffer changes too.</summary>
     public Task Following { get; set; } = Task.CompletedTask;
 
-    /// <summary>When they were told last, by the clock of the feed; null: never.</summary>
+    /// <summary>When the followers were last asked, by the feed's clock, or null if they never were.</summary>
     public long? FollowedAt { get; set; }
 
     public bool IsEmpty => _at == _page.Count;
@@ -42,10 +43,10 @@ internal sealed class FeedCursor(SlotRange slots, Timestamp resolved)
         HeldBackBy = heldBackBy;
     }
 
-    /// <summary>Forgets the lock: it will be asked again.</summary>
+    /// <summary>Forgets the blocking lock, so that the next round asks the shard again.</summary>
     public void GoOn() => HeldBackBy = null;
 
-    /// <summary>Moves what is up to a timestamp out of the page.</summary>
+    /// <summary>Moves the changes at or below a timestamp from the page to a list.</summary>
     public void Drain(Timestamp upTo, List<ChangeEvent> target)
     {
         while (_at < _page.Count && _page[_at].Timestamp <= upTo)
@@ -57,8 +58,10 @@ internal sealed class FeedCursor(SlotRange slots, Timestamp resolved)
         }
     }
 
-    /// <summary>One cursor for each shard that has a part of the slots. What is in the page goes with the first: all of them are at the
-    /// same place.</summary>
+    /// <summary>
+    /// Returns one cursor for each shard that now has some of the slots. All start at the same resolved timestamp, so the first one can
+    /// take over the whole page.
+    /// </summary>
     public IEnumerable<FeedCursor> SplitBy(ShardMap map)
     {
         bool isFirst = true;
