@@ -7,19 +7,19 @@ namespace ShardForge;
 public interface ITransactionalStore : IKeyValueStore
 {
     /// <summary>
-    /// Runs your code in a transaction and commits it. After a conflict, or another error that can pass, the code runs again in a new
+    /// Runs your code in a transaction and commits it. After a conflict or another transient error, the code is retried in a new
     /// transaction. See <see cref="ShardForgeCluster.RunInTransactionAsync"/>.
     /// </summary>
-    /// <typeparam name="T">What your code returns.</typeparam>
-    /// <param name="work">
-    /// Your code. It gets a transaction, in a cluster a <see cref="ShardForgeTransaction"/>, and does not commit it.</param>
-    /// <param name="options">Isolation, number of attempts, and the time for all of them together; null: the defaults.</param>
-    /// <param name="cancellationToken">Ends the call. Cancelled during the commit: the commit may still happen.</param>
+    /// <typeparam name="T">The type of your code's result.</typeparam>
+    /// <param name="work">Your code. It receives the transaction (a <see cref="ShardForgeTransaction"/> in a cluster) and must not commit
+    /// it.</param>
+    /// <param name="options">The isolation level, number of attempts and total timeout, or null for the defaults.</param>
+    /// <param name="cancellationToken">Cancels the call. If it is cancelled during the commit, the transaction may still commit.</param>
     Task<T> RunInTransactionAsync<T>(Func<IKeyValueStore, CancellationToken, Task<T>> work, TransactionOptions? options = null,
         CancellationToken cancellationToken = default);
 }
 
-/// <summary>Transactions with code that returns nothing.</summary>
+/// <summary>Overloads of <c>RunInTransactionAsync</c> for code that returns no result.</summary>
 public static class TransactionalStoreExtensions
 {
     /// <inheritdoc cref="ShardForgeCluster.RunInTransactionAsync"/>

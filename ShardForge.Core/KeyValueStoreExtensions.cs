@@ -3,20 +3,20 @@ using System.Text;
 
 namespace ShardForge;
 
-/// <summary>Calls with keys and values as strings, which are stored as UTF-8, and short forms of other calls.</summary>
+/// <summary>Overloads that take keys and values as strings, which are stored as UTF-8, and shorter forms of other calls.</summary>
 /// <remarks>
-/// A string with half of a character, say since it was cut there, is refused with an <see cref="ArgumentException"/> before anything is
-/// read or written. Where a stored value is not UTF-8, the bytes that are not are read as U+FFFD: read such values as bytes.
+/// A string with an unpaired surrogate, such as one truncated inside an emoji, is rejected with an <see cref="ArgumentException"/> before
+/// anything is read or written. Stored bytes that are not valid UTF-8 are decoded as U+FFFD, so read binary values as bytes.
 /// </remarks>
-// Overloads that came after the first release have a lower priority: a call that could mean one of them and one of the first (null,
-// default) goes on meaning the first.
+// Overloads added after the first release have a lower priority, so that an ambiguous call (with null or default) still binds to the
+// original overload.
 public static class KeyValueStoreExtensions
 {
-    /// <summary>Reads a value as UTF-8; null where the key is absent.</summary>
+    /// <summary>Reads a value as UTF-8 text, or returns null if the key is absent.</summary>
     public static ValueTask<string?> GetStringAsync(this IKeyValueStore store, string key, CancellationToken cancellationToken = default) =>
         store.GetStringAsync(key, options: null, cancellationToken);
 
-    /// <summary>Reads a value as UTF-8; null where the key is absent.</summary>
+    /// <summary>Reads a value as UTF-8 text, or returns null if the key is absent.</summary>
     [OverloadResolutionPriority(-1)]
     public static async ValueTask<string?> GetStringAsync(this IKeyValueStore store, string key, ReadOptions? options,
         CancellationToken cancellationToken = default)
@@ -26,11 +26,11 @@ public static class KeyValueStoreExtensions
         return value is null ? null : Encoding.UTF8.GetString(value);
     }
 
-    /// <summary>Reads a value; null where the key is absent.</summary>
+    /// <summary>Reads a value, or returns null if the key is absent.</summary>
     public static ValueTask<byte[]?> GetAsync(this IKeyValueStore store, string key, CancellationToken cancellationToken = default) =>
         store.GetAsync(key, options: null, cancellationToken);
 
-    /// <summary>Reads a value; null where the key is absent.</summary>
+    /// <summary>Reads a value, or returns null if the key is absent.</summary>
     [OverloadResolutionPriority(-1)]
     public static ValueTask<byte[]?> GetAsync(this IKeyValueStore store, string key, ReadOptions? options,
         CancellationToken cancellationToken = default)
@@ -83,11 +83,11 @@ public static class KeyValueStoreExtensions
         return store.PutAsync(key, value, null, cancellationToken);
     }
 
-    /// <summary>Removes a key, present or not.</summary>
+    /// <summary>Deletes a key. Deleting an absent key is not an error.</summary>
     public static ValueTask DeleteAsync(this IKeyValueStore store, string key, CancellationToken cancellationToken = default) =>
         store.DeleteAsync(key, options: null, cancellationToken);
 
-    /// <summary>Removes a key, present or not.</summary>
+    /// <summary>Deletes a key. Deleting an absent key is not an error.</summary>
     [OverloadResolutionPriority(-1)]
     public static ValueTask DeleteAsync(this IKeyValueStore store, string key, WriteOptions? options,
         CancellationToken cancellationToken = default)
@@ -104,7 +104,7 @@ public static class KeyValueStoreExtensions
         return store.DeleteAsync(key, null, cancellationToken);
     }
 
-    /// <summary>The entries whose key starts with a prefix. See <see cref="IKeyValueStore.ScanAsync"/>.</summary>
+    /// <summary>Scans the entries whose key starts with a prefix. See <see cref="IKeyValueStore.ScanAsync"/>.</summary>
     [OverloadResolutionPriority(-1)]
     public static IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(this IKeyValueStore store, string prefix,
         ScanOptions? options = null, CancellationToken cancellationToken = default)
@@ -113,12 +113,12 @@ public static class KeyValueStoreExtensions
         return store.ScanAsync(KeyRange.Prefix(Utf8Text.ToBytes(prefix)), options, cancellationToken);
     }
 
-    /// <summary>The entries whose key starts with a prefix, as strings.</summary>
+    /// <summary>Scans the entries whose key starts with a prefix, decoding keys and values as UTF-8.</summary>
     public static IAsyncEnumerable<KeyValuePair<string, string>> ScanStringsAsync(
         this IKeyValueStore store, string prefix = "", ScanOptions? options = null, CancellationToken cancellationToken = default) =>
         store.ScanStringsAsync(KeyRange.Prefix(Utf8Text.ToBytes(prefix)), options, cancellationToken);
 
-    /// <summary>The entries of a range, as strings.</summary>
+    /// <summary>Scans the entries of a range, decoding keys and values as UTF-8.</summary>
     [OverloadResolutionPriority(-1)]
     public static async IAsyncEnumerable<KeyValuePair<string, string>> ScanStringsAsync(
         this IKeyValueStore store, KeyRange range, ScanOptions? options = null,
@@ -130,7 +130,7 @@ public static class KeyValueStoreExtensions
     }
 
     /// <summary>
-    /// Writes a value if the key holds what is expected; null is absent. See
+    /// Writes a value if the key holds the expected value (compare-and-swap). Null stands for an absent key. See
     /// <see cref="ShardForgeCluster.CompareAndSetAsync(ReadOnlyMemory{byte}, byte[], byte[], CancellationToken)"/>.
     /// </summary>
     public static ValueTask<bool> CompareAndSetAsync(this ShardForgeCluster cluster, string key, string? expected, string? value,
@@ -139,7 +139,7 @@ public static class KeyValueStoreExtensions
             : Utf8Text.ToBytes(value), cancellationToken);
 
     /// <summary>
-    /// Writes a value if the key holds what is expected; null is absent. See
+    /// Writes a value if the key holds the expected value (compare-and-swap). Null stands for an absent key. See
     /// <see cref="ShardForgeCluster.CompareAndSetAsync(ReadOnlyMemory{byte}, byte[], byte[], CancellationToken)"/>.
     /// </summary>
     [OverloadResolutionPriority(-1)]
@@ -159,7 +159,7 @@ public static class KeyValueStoreExtensions
         return cluster.GetManyAsync(ToKeys(keys), options, cancellationToken);
     }
 
-    /// <summary>Adds to a number; an absent key counts as 0. See <see cref="ShardForgeCluster.AddAsync"/>.</summary>
+    /// <summary>Atomically increments a counter; an absent key counts as 0. See <see cref="ShardForgeCluster.AddAsync"/>.</summary>
     [OverloadResolutionPriority(-1)]
     public static ValueTask<long> AddAsync(this ShardForgeCluster cluster, string key, long amount,
         CancellationToken cancellationToken = default)
@@ -168,7 +168,9 @@ public static class KeyValueStoreExtensions
         return cluster.AddAsync(Utf8Text.ToBytes(key), amount, cancellationToken);
     }
 
-    /// <summary>Lowers a number to another one. See <see cref="ShardForgeCluster.MinAsync"/>.</summary>
+    /// <summary>
+    /// Atomically stores the smaller of the current number and the given one. See <see cref="ShardForgeCluster.MinAsync"/>.
+    /// </summary>
     [OverloadResolutionPriority(-1)]
     public static ValueTask<long> MinAsync(this ShardForgeCluster cluster, string key, long number,
         CancellationToken cancellationToken = default)
@@ -177,7 +179,9 @@ public static class KeyValueStoreExtensions
         return cluster.MinAsync(Utf8Text.ToBytes(key), number, cancellationToken);
     }
 
-    /// <summary>Raises a number to another one. See <see cref="ShardForgeCluster.MaxAsync"/>.</summary>
+    /// <summary>
+    /// Atomically stores the larger of the current number and the given one. See <see cref="ShardForgeCluster.MaxAsync"/>.
+    /// </summary>
     [OverloadResolutionPriority(-1)]
     public static ValueTask<long> MaxAsync(this ShardForgeCluster cluster, string key, long number,
         CancellationToken cancellationToken = default)
@@ -186,7 +190,7 @@ public static class KeyValueStoreExtensions
         return cluster.MaxAsync(Utf8Text.ToBytes(key), number, cancellationToken);
     }
 
-    /// <summary>Puts bytes behind a value. See <see cref="ShardForgeCluster.AppendAsync"/>.</summary>
+    /// <summary>Atomically appends bytes to a value. See <see cref="ShardForgeCluster.AppendAsync"/>.</summary>
     [OverloadResolutionPriority(-1)]
     public static ValueTask<int> AppendAsync(this ShardForgeCluster cluster, string key, ReadOnlyMemory<byte> suffix,
         CancellationToken cancellationToken = default)
@@ -195,7 +199,7 @@ public static class KeyValueStoreExtensions
         return cluster.AppendAsync(Utf8Text.ToBytes(key), suffix, cancellationToken);
     }
 
-    /// <summary>Puts a text behind a value. See <see cref="ShardForgeCluster.AppendAsync"/>.</summary>
+    /// <summary>Atomically appends UTF-8 text to a value. See <see cref="ShardForgeCluster.AppendAsync"/>.</summary>
     [OverloadResolutionPriority(-1)]
     public static ValueTask<int> AppendAsync(this ShardForgeCluster cluster, string key, string suffix,
         CancellationToken cancellationToken = default) =>
@@ -279,10 +283,10 @@ public static class KeyValueStoreExtensions
         return transaction.GetManyAsync(ToKeys(keys), cancellationToken);
     }
 
-    /// <summary>Adds a write of a key.</summary>
+    /// <summary>Adds a put to the batch.</summary>
     public static WriteBatch Put(this WriteBatch batch, string key, string value) => batch.Put(key, Utf8Text.ToBytes(value));
 
-    /// <summary>Adds a write of a key.</summary>
+    /// <summary>Adds a put to the batch.</summary>
     [OverloadResolutionPriority(-1)]
     public static WriteBatch Put(this WriteBatch batch, string key, ReadOnlyMemory<byte> value)
     {
@@ -290,12 +294,12 @@ public static class KeyValueStoreExtensions
         return batch.Put(Utf8Text.ToBytes(key), value);
     }
 
-    /// <summary>Adds a write of a key whose value expires. See <see cref="WriteOptions.TimeToLive"/>.</summary>
+    /// <summary>Adds a put with an expiry (TTL) to the batch. See <see cref="WriteOptions.TimeToLive"/>.</summary>
     [OverloadResolutionPriority(-1)]
     public static WriteBatch Put(this WriteBatch batch, string key, string value, TimeSpan timeToLive) =>
         batch.Put(key, Utf8Text.ToBytes(value), timeToLive);
 
-    /// <summary>Adds a write of a key whose value expires. See <see cref="WriteOptions.TimeToLive"/>.</summary>
+    /// <summary>Adds a put with an expiry (TTL) to the batch. See <see cref="WriteOptions.TimeToLive"/>.</summary>
     [OverloadResolutionPriority(-1)]
     public static WriteBatch Put(this WriteBatch batch, string key, ReadOnlyMemory<byte> value, TimeSpan timeToLive)
     {
@@ -303,7 +307,7 @@ public static class KeyValueStoreExtensions
         return batch.Put(Utf8Text.ToBytes(key), value, timeToLive);
     }
 
-    /// <summary>Adds the removal of a key.</summary>
+    /// <summary>Adds a delete to the batch.</summary>
     public static WriteBatch Delete(this WriteBatch batch, string key)
     {
         ArgumentNullException.ThrowIfNull(batch);

@@ -9,14 +9,13 @@ using ShardForge.Storage;
 namespace ShardForge;
 
 /// <summary>
-/// Lets <c>configuration.Get&lt;ShardForgeConfig&gt;()</c> and <c>services.Configure&lt;ShardForgeConfig&gt;(section)</c> read what is no
-/// number and no text.
+/// Lets <c>configuration.Get&lt;ShardForgeConfig&gt;()</c> and <c>services.Configure&lt;ShardForgeConfig&gt;(section)</c> bind addresses,
+/// partition rules and storage engines.
 /// </summary>
 /// <remarks>
-/// The binder of Microsoft.Extensions.Configuration leaves out a value for whose type <see cref="TypeDescriptor"/> has no converter,
-/// without a word: a node without its addresses is a database of its own. Types of the runtime get theirs here, for the whole process,
-/// unless the application has given them one. They convert from text alone, so serializers that look for converters to text go on as
-/// before.
+/// The configuration binder silently skips a value whose type has no <see cref="TypeDescriptor"/> converter, and a node that lost its
+/// addresses that way would start as a separate database. So converters for runtime types are registered here, process-wide, unless the
+/// application has its own. They only convert from strings, so serializers that look for a converter to string are not affected.
 /// </remarks>
 internal static class SettingConverters
 {
@@ -24,8 +23,8 @@ internal static class SettingConverters
     private static volatile bool s_isRegistered;
 
     /// <summary>
-    /// Called for each new <see cref="ShardForgeConfig"/>: where the binder made it, the binder is loaded; where it is not, nobody pays for
-    /// the converters.
+    /// Registers the converters if the configuration binder is loaded. Called for each new <see cref="ShardForgeConfig"/>, so an
+    /// application without the binder pays nothing for them.
     /// </summary>
     public static void RegisterForBinder()
     {
@@ -34,14 +33,15 @@ internal static class SettingConverters
             static assembly => assembly.FullName!.StartsWith("Microsoft.Extensions.Configuration.Binder,", StringComparison.Ordinal)))
             return;
 
-        // TypeDescriptor never forgets a type, so a plug-in that registers cannot be unloaded. It does so only if it is binding.
+        // TypeDescriptor never releases a type, so a plug-in that registers converters cannot be unloaded. A plug-in registers them only if
+        // it is binding right now.
         if (LoadContext.IsCollectible && !IsBinding(Environment.StackTrace))
             return;
         lock (s_gate)
         {
             if (s_isRegistered)
                 return;
-            // Before its base, whose converter it would be taken to have.
+            // IPEndPoint goes first; otherwise it would appear to have the converter of its base class already.
             Register(typeof(IPEndPoint), typeof(IPEndPointConverter));
             Register(typeof(EndPoint), typeof(EndPointConverter));
             Register(typeof(IReadOnlyList<EndPoint>), typeof(EndPointsConverter));
@@ -61,7 +61,7 @@ internal static class SettingConverters
             TypeDescriptor.AddAttributes(type, new TypeConverterAttribute(converter));
     }
 
-    /// <summary>From text, and to nothing.</summary>
+    /// <summary>A converter that parses strings and converts to no other type.</summary>
     private abstract class FromText : TypeConverter
     {
         public override bool CanConvertFrom(ITypeDescriptorContext? context, Type sourceType) => sourceType == typeof(string);
@@ -111,7 +111,8 @@ internal static class SettingConverters
 }
 
 /// <summary>
-/// An address in a configuration that was not understood: every use says so, first of all the validation of the settings.
+/// A placeholder for a configured address that could not be parsed. Every use reports the parse error, starting with the validation of the
+/// settings.
 /// </summary>
 internal sealed class UnreadableEndPoint(string fault) : EndPoint
 {

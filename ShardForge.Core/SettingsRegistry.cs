@@ -3,12 +3,12 @@ using ShardForge.Node;
 namespace ShardForge;
 
 /// <summary>
-/// Settings of the whole cluster that can be changed while it runs. A change is kept, with who made it, and counts on every node within a
-/// moment, over what that node was opened with.
+/// The cluster-wide settings that can be changed at run time. A change is stored with its author, reaches every node shortly afterwards,
+/// and overrides that node's own configuration.
 /// </summary>
 /// <remarks>
-/// Names and values can be text, as in <c>SetAsync("history.window", "02:00:00")</c>, or typed:
-/// <c>SetAsync(ClusterSetting.HistoryWindow, TimeSpan.FromHours(2))</c>. Safe for concurrent use.
+/// Names and values can be text, as in <c>SetAsync("history.window", "02:00:00")</c>, or typed: <c>SetAsync(ClusterSetting.HistoryWindow,
+/// TimeSpan.FromHours(2))</c>. Safe for concurrent use.
 /// </remarks>
 public sealed class SettingsRegistry
 {
@@ -16,22 +16,22 @@ public sealed class SettingsRegistry
 
     internal SettingsRegistry(SettingRequests requests) => _requests = requests;
 
-    /// <summary>All settings with what counts now, as this node knows it.</summary>
-    /// <param name="cancellationToken">Ends the wait for the node to be a member.</param>
+    /// <summary>Lists all settings with their effective values, as this node knows them.</summary>
+    /// <param name="cancellationToken">Cancels the wait for the node to be a member.</param>
     public Task<IReadOnlyList<SettingValue>> ListAsync(CancellationToken cancellationToken = default) =>
         _requests.ListAsync(cancellationToken);
 
-    /// <summary>One setting, as this node knows it.</summary>
-    /// <param name="name">As in <c>history.window</c>.</param>
-    /// <param name="cancellationToken">Ends the wait for the node to be a member.</param>
+    /// <summary>Gets one setting, as this node knows it.</summary>
+    /// <param name="name">The setting's name, such as <c>history.window</c>.</param>
+    /// <param name="cancellationToken">Cancels the wait for the node to be a member.</param>
     /// <exception cref="ConfigurationException">There is no such setting.</exception>
     public Task<SettingValue> GetAsync(string name, CancellationToken cancellationToken = default) =>
         _requests.GetAsync(ClusterSetting.Find(name), cancellationToken);
 
-    /// <summary>What counts now of one setting, as this node knows it.</summary>
-    /// <typeparam name="T">Of its values.</typeparam>
+    /// <summary>Gets the effective value of one setting, as this node knows it.</summary>
+    /// <typeparam name="T">The type of the setting's value.</typeparam>
     /// <param name="setting">One of <see cref="ClusterSetting"/>.</param>
-    /// <param name="cancellationToken">Ends the wait for the node to be a member.</param>
+    /// <param name="cancellationToken">Cancels the wait for the node to be a member.</param>
     public async Task<T> GetAsync<T>(ClusterSetting<T> setting, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(setting);
@@ -39,16 +39,15 @@ public sealed class SettingsRegistry
     }
 
     /// <summary>Changes a setting, for the whole cluster.</summary>
-    /// <param name="name">As in <c>history.window</c>.</param>
-    /// <param name="value">As text: <c>02:00:00</c> or <c>2h</c>, <c>64MiB</c>, <c>3</c>, <c>none</c>.</param>
-    /// <param name="cancellationToken">Ends the wait; it may be changed all the same.</param>
-    /// <returns>What counts now.</returns>
+    /// <param name="name">The setting's name, such as <c>history.window</c>.</param>
+    /// <param name="value">The value as text, such as <c>02:00:00</c>, <c>2h</c>, <c>64MiB</c>, <c>3</c> or <c>none</c>.</param>
+    /// <param name="cancellationToken">Cancels the wait; the change may still take effect.</param>
+    /// <returns>The setting with its effective value.</returns>
     /// <exception cref="ConfigurationException">There is no such setting, or it cannot have that value. Nothing was changed.</exception>
     /// <exception cref="FeatureNotReadyException">A node runs an older version, which does not know such settings. Nothing was
     /// changed.</exception>
-    /// <exception cref="ShardUnavailableException">The metadata group has no leader. Nothing was changed. Transient: try
-    /// again.</exception>
-    /// <exception cref="OutcomeUnknownException">It may or may not be changed.</exception>
+    /// <exception cref="ShardUnavailableException">The metadata group has no leader. Nothing was changed. Transient: retry.</exception>
+    /// <exception cref="OutcomeUnknownException">The setting may or may not have been changed.</exception>
     public async Task<SettingValue> SetAsync(string name, string value, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(value);
@@ -58,11 +57,11 @@ public sealed class SettingsRegistry
 
     /// <summary>Changes a setting, for the whole cluster. Errors are those of <see cref="SetAsync(string, string,
     /// CancellationToken)"/>.</summary>
-    /// <typeparam name="T">Of its values.</typeparam>
+    /// <typeparam name="T">The type of the setting's value.</typeparam>
     /// <param name="setting">One of <see cref="ClusterSetting"/>.</param>
-    /// <param name="value">Its new value.</param>
-    /// <param name="cancellationToken">Ends the wait; it may be changed all the same.</param>
-    /// <returns>What counts now.</returns>
+    /// <param name="value">The new value.</param>
+    /// <param name="cancellationToken">Cancels the wait; the change may still take effect.</param>
+    /// <returns>The setting with its effective value.</returns>
     public async Task<SettingValue> SetAsync<T>(ClusterSetting<T> setting, T value, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(setting);
@@ -70,12 +69,12 @@ public sealed class SettingsRegistry
             .ConfigureAwait(false))!;
     }
 
-    /// <summary>Changes a setting only if nobody has changed it since it was read: compare and set.</summary>
-    /// <param name="name">As in <c>history.window</c>.</param>
-    /// <param name="value">The new value; null: its default.</param>
+    /// <summary>Changes a setting only if it has not changed since it was read (compare-and-swap).</summary>
+    /// <param name="name">The setting's name, such as <c>history.window</c>.</param>
+    /// <param name="value">The new value, or null to reset the setting to its default.</param>
     /// <param name="revision">The <see cref="SettingValue.Revision"/> that was read.</param>
-    /// <param name="cancellationToken">Ends the wait; it may be changed all the same.</param>
-    /// <returns>False: somebody has changed it since, and it stays so.</returns>
+    /// <param name="cancellationToken">Cancels the wait; the change may still take effect.</param>
+    /// <returns>True if the setting was changed; false if its revision differs, in which case it is left as it is.</returns>
     public async Task<bool> TrySetAsync(string name, string? value, long revision, CancellationToken cancellationToken = default)
     {
         ArgumentOutOfRangeException.ThrowIfNegative(revision);
@@ -83,17 +82,19 @@ public sealed class SettingsRegistry
             is not null;
     }
 
-    /// <summary>Gives a setting its default again: that of the cluster's formation, or of each node's configuration.</summary>
-    /// <param name="name">As in <c>history.window</c>.</param>
-    /// <param name="cancellationToken">Ends the wait; it may be changed all the same.</param>
-    /// <returns>What counts now.</returns>
+    /// <summary>
+    /// Resets a setting to its default: the value chosen when the cluster was formed, or the one in each node's configuration.
+    /// </summary>
+    /// <param name="name">The setting's name, such as <c>history.window</c>.</param>
+    /// <param name="cancellationToken">Cancels the wait; the change may still take effect.</param>
+    /// <returns>The setting with its effective value.</returns>
     public async Task<SettingValue> ResetAsync(string name, CancellationToken cancellationToken = default) =>
         (await _requests.SetAsync(ClusterSetting.Find(name), text: null, ifRevision: null, by: null, cancellationToken)
             .ConfigureAwait(false))!;
 
-    /// <summary>The last changes, the newest first; 1,000 of them are kept.</summary>
-    /// <param name="name">Of one setting; null: of all.</param>
-    /// <param name="cancellationToken">Ends the wait for the node to be a member.</param>
+    /// <summary>Lists recent changes of settings, newest first. The last 1,000 changes are kept.</summary>
+    /// <param name="name">The name of one setting, or null for all settings.</param>
+    /// <param name="cancellationToken">Cancels the wait for the node to be a member.</param>
     public Task<IReadOnlyList<SettingChange>> GetHistoryAsync(string? name = null, CancellationToken cancellationToken = default) =>
         _requests.GetHistoryAsync(name is null ? null : ClusterSetting.Find(name), cancellationToken);
 }

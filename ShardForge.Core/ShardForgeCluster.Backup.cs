@@ -10,18 +10,23 @@ namespace ShardForge;
 public sealed partial class ShardForgeCluster
 {
     /// <summary>
-    /// Makes a backup of the cluster as of one moment, over all shards, while writes go on. The first of a chain is full; later ones hold
-    /// what changed since the one before.
+    /// Takes a consistent online backup of all shards while writes continue. The first backup of a chain is a full backup; later ones are
+    /// incremental.
     /// </summary>
-    /// <param name="store">Where it goes: <see cref="FolderObjectStore"/>, or one of the packages for S3 and Azure.</param>
-    /// <param name="options">The chain, and how fast.</param>
-    /// <param name="cancellationToken">Ends it. What was written so far is no backup, and is not listed.</param>
-    /// <returns>It holds every write that was acknowledged before the call, and none that began after it returned.</returns>
-    /// <exception cref="ConfigurationException">The chain cannot have that name, or belongs to another cluster or key: see
+    /// <param name="store">The destination: a <see cref="FolderObjectStore"/>, or a store from the S3 or Azure package.</param>
+    /// <param name="options">The backup chain and the rate limit.</param>
+    /// <param name="cancellationToken">Cancels the backup. An incomplete backup is never listed.</param>
+    /// <returns>The new backup, which contains every write acknowledged before the call and none that began after it returned.</returns>
+    /// <exception cref="ConfigurationException">The chain's name is invalid, or the chain belongs to another cluster or encryption key: see
     /// <see cref="BackupOptions.Full"/>. Nothing was written.</exception>
     /// <exception cref="IOException">The store could not be written.</exception>
-    /// <exception cref="ShardUnavailableException">A shard has no leader. Transient: try again.</exception>
+    /// <exception cref="ShardUnavailableException">A shard has no leader. Transient: retry.</exception>
     /// <exception cref="FeatureNotReadyException">A node runs an older version, which cannot be backed up.</exception>
+    /// <example>
+    /// <code>
+    /// await cluster.BackupAsync(new FolderObjectStore("/backups"), new BackupOptions { Chain = "nightly" });
+    /// </code>
+    /// </example>
     public Task<BackupInfo> BackupAsync(IObjectStore store, BackupOptions options, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(store);
@@ -31,15 +36,16 @@ public sealed partial class ShardForgeCluster
     }
 
     /// <summary>
-    /// Sends every change to a store, a few seconds after it was committed, so that any moment since the last full backup can be restored.
-    /// Start it on several nodes: one sends, and another one takes over where that one ends.
+    /// Starts continuous archiving for point-in-time recovery: every change is sent to a store a few seconds after its commit, so that any
+    /// time since the last full backup can be restored. Start it on several nodes: one sends, and another takes over if that one stops.
     /// </summary>
-    /// <param name="store">Where the chain's backups are.</param>
-    /// <param name="options">The chain.</param>
-    /// <param name="cancellationToken">Ends the start.</param>
-    /// <returns>Disposing it sends what is pending, and ends this node's part.</returns>
+    /// <param name="store">The store that holds the chain's backups.</param>
+    /// <param name="options">The backup chain to archive into.</param>
+    /// <param name="cancellationToken">Cancels the start.</param>
+    /// <returns>The running archiver. Disposing it sends pending changes and stops archiving on this node.</returns>
     /// <exception cref="ConfigurationException">The chain belongs to another cluster or key. Nothing was written.</exception>
-    /// <exception cref="CorruptionException">The chain has backups, and all have lost a file. Make a backup first.</exception>
+    /// <exception cref="CorruptionException">The chain has backups, but each of them is missing a file. Take a new backup
+    /// first.</exception>
     public async Task<BackupArchive> StartArchiveAsync(
         IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken = default)
     {
@@ -52,17 +58,21 @@ public sealed partial class ShardForgeCluster
             await ArchiveSender.StartAsync(_client, store, options, cluster, logger, cancellationToken).ConfigureAwait(false));
     }
 
-    /// <summary>Brings back what was at a moment, into a range that is empty: of any number of nodes and shards, and any engine.</summary>
-    /// <param name="store">Where the backups are.</param>
-    /// <param name="options">The chain, the moment, the range or the tables.</param>
-    /// <param name="cancellationToken">Ends it. The same call goes on where it stopped.</param>
-    /// <exception cref="InvalidOperationException">The range is not empty, or a table is in the way. Nothing was changed.</exception>
-    /// <exception cref="HistoryGoneException">The moment cannot be restored; the message names the nearest ones that can. Nothing was
+    /// <summary>
+    /// Restores a backup, or a point in time, into an empty key range. The cluster may have any number of nodes and shards, and any storage
+    /// engine.
+    /// </summary>
+    /// <param name="store">The store that holds the backups.</param>
+    /// <param name="options">The chain, the point in time, and the key range or tables to restore.</param>
+    /// <param name="cancellationToken">Cancels the restore. Repeating the call resumes it.</param>
+    /// <exception cref="InvalidOperationException">The range is not empty, or a table conflicts with an existing one. Nothing was
     /// changed.</exception>
-    /// <exception cref="CorruptionException">An object of the backup is damaged or missing. What was restored before it stays; the same
-    /// call goes on.</exception>
-    /// <exception cref="ConfigurationException"><c>Encryption</c>: the passphrase is missing or another one. <c>Tables</c>: the
-    /// backup has no such table. Nothing was changed.</exception>
+    /// <exception cref="HistoryGoneException">The requested time cannot be restored; the message names the nearest times that can. Nothing
+    /// was changed.</exception>
+    /// <exception cref="CorruptionException">An object of the backup is corrupt or missing. Data restored so far stays, and repeating the
+    /// call resumes the restore.</exception>
+    /// <exception cref="ConfigurationException"><c>Encryption</c>: the passphrase is missing or wrong. <c>Tables</c>: the backup has no
+    /// such table. Nothing was changed.</exception>
     public Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(store);

@@ -12,7 +12,8 @@ public sealed partial class ShardForgeCluster
     private PostgresListener? _postgres;
 
     /// <summary>
-    /// SQL on this node, as PostgreSQL understands it. Every node of the cluster answers for all data. Share it and use it again.
+    /// The ADO.NET data source for PostgreSQL-compatible SQL on this node. Any node can query all data. The data source is thread-safe;
+    /// share and reuse it.
     /// </summary>
     public ShardForgeDataSource Sql
     {
@@ -25,8 +26,8 @@ public sealed partial class ShardForgeCluster
     }
 
     /// <summary>
-    /// The address at which this node listens for PostgreSQL's clients, with the real port where the settings say port 0. Null: it does not
-    /// listen for them.
+    /// The address on which this node accepts PostgreSQL clients, with the actual port if port 0 was configured, or null if there is no
+    /// listener.
     /// </summary>
     public EndPoint? PostgresEndPoint => _postgres?.EndPoint;
 
@@ -39,7 +40,9 @@ public sealed partial class ShardForgeCluster
             _postgres = PostgresListener.Start(new ListenerContext(options, _node.Sql, WaitUntilReadyAsync, logger));
     }
 
-    /// <summary><paramref name="isKill"/>: clients lose their connections without a word, as when the process dies.</summary>
+    /// <summary>
+    /// Stops the PostgreSQL listener. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.
+    /// </summary>
     internal ValueTask StopPostgresAsync(bool isKill)
     {
         if (isKill)
@@ -47,7 +50,7 @@ public sealed partial class ShardForgeCluster
         return _postgres?.DisposeAsync() ?? default;
     }
 
-    /// <summary>Clients go first: they are told why, and their transactions end in order.</summary>
+    /// <summary>Stops the listener before the node, so that clients are told why and their transactions end cleanly.</summary>
     private async Task StopAsync()
     {
         await StopPostgresAsync(isKill: false).ConfigureAwait(false);

@@ -5,7 +5,7 @@ using ShardForge.Storage;
 
 namespace ShardForge;
 
-/// <content>What can be checked before anything is touched.</content>
+/// <summary><content>Validation of the settings before any file or port is opened.</content></summary>
 public sealed partial record ShardForgeConfig
 {
     internal const int NameBytesMax = 128, ShardCountMax = 4_096, MembersMax = 1_000;
@@ -13,14 +13,14 @@ public sealed partial record ShardForgeConfig
     private const long MaxShardBytesMin = 64 * 1024, MoveBytesPerSecondMin = 64 * 1024;
     private static readonly TimeSpan s_operationTimeoutMax = TimeSpan.FromDays(1), s_historyWindowMax = TimeSpan.FromDays(365);
 
-    /// <summary>Throws for what is wrong whatever the directory holds.</summary>
+    /// <summary>Throws if a setting is invalid regardless of what the data directory contains.</summary>
     internal void Validate()
     {
         CheckName(nameof(ClusterName), ClusterName);
         CheckName(nameof(NodeId), NodeId);
         Require(DataDirectory is null || DataDirectory.Trim().Length > 0, nameof(DataDirectory),
             "is blank; give a path, or null to keep the data in memory");
-        Require(Members is not null, nameof(Members), "is null; leave it empty for a node that is alone");
+        Require(Members is not null, nameof(Members), "is null; leave it empty for a single node");
         Require(Join is not null, nameof(Join), "is null; leave it empty for a node that does not join");
         Require(PartitionRule is not null, nameof(PartitionRule), "is null; the default is PartitionRule.WholeKey");
         Require(StorageEngine is not null, nameof(StorageEngine), "is null; the default is StorageEngines.Lsm()");
@@ -62,7 +62,7 @@ public sealed partial record ShardForgeConfig
             && text.All(static sign => char.IsAsciiLetterOrDigit(sign) || sign is '-' or '_' or '.' or '/');
     }
 
-    /// <summary>Throws for what is wrong with a cluster that is about to be formed by these settings.</summary>
+    /// <summary>Throws if these settings cannot form a new cluster.</summary>
     internal void ValidateForming()
     {
         int members = Math.Max(1, Members.Count);
@@ -70,16 +70,16 @@ public sealed partial record ShardForgeConfig
             $"is {ReplicationFactor}, and there are {members} member(s) to hold replicas; allowed are 1 to {members}");
     }
 
-    /// <summary>An engine of the library, with its defaults, by its name.</summary>
-    /// <exception cref="FormatException">There is none of that name.</exception>
+    /// <summary>Returns the built-in storage engine of the given name, with its default options.</summary>
+    /// <exception cref="FormatException">No built-in engine has that name.</exception>
     internal static IStorageEngineFactory ParseEngine(string text) => text.Trim().ToUpperInvariant() switch
     {
         "LSM" => StorageEngines.Lsm(),
         "SQLITE" => StorageEngines.Sqlite(),
         "INMEMORY" => StorageEngines.InMemory(),
         _ => throw new FormatException(
-            $"'{text}' is no storage engine of the library. Write Lsm, Sqlite or InMemory; "
-            + "one with options, or of your own, is set in code."),
+            $"'{text}' is not a built-in storage engine. Use Lsm, Sqlite or InMemory; "
+            + "an engine with options, or a custom one, must be set in code."),
     };
 
     private static void Require(bool holds, string setting, string what)
@@ -130,12 +130,12 @@ public sealed partial record ShardForgeConfig
     }
 
     /// <summary>
-    /// An encoded key may be twice as long as the user's (each zero is escaped) and has a version behind it; it must fit an engine's 64
-    /// KiB.
+    /// The upper bound of the key size limit. Encoding may double a key's length (each zero byte is escaped) and appends a version; the
+    /// result must fit the engine's 64 KiB.
     /// </summary>
     private const int StorageBatchKeyBytes = 32_000;
 
-    /// <summary>What an engine takes as a value, less the header of a version.</summary>
+    /// <summary>The upper bound of the value size limit: the engine's largest value, minus room for the MVCC version header.</summary>
     private const int StorageBatchValueBytes = (64 * 1024 * 1024) - 1024;
 
     private const int TransactionBytesMax = 1024 * 1024 * 1024;
@@ -166,7 +166,7 @@ public sealed partial record ShardForgeConfig
         Require(Members.Count <= 1 || ListenEndPoint is not null, nameof(ListenEndPoint),
             $"is null, and there are {Members.Count} members; the others have to reach this node");
         Require(Members.Count <= 1 || ListenEndPoint!.Port != 0, nameof(ListenEndPoint),
-            $"has port 0, and there are {Members.Count} members; they need a port that is known before");
+            $"has port 0, and there are {Members.Count} members; the other members need a fixed port");
         Require(Join.Count == 0 || ListenEndPoint is not null, nameof(ListenEndPoint), "is null; a node that joins has to be reachable");
     }
 
@@ -182,6 +182,6 @@ public sealed partial record ShardForgeConfig
                 setting, $"{setting}: the address of {whose} is {address?.GetType().Name ?? "null"}; allowed are IPEndPoint and "
                     + $"DnsEndPoint. Nothing was opened or changed."),
         };
-        Require(port != 0, setting, $"gives {whose} the address {address} with port 0; others need one to dial");
+        Require(port != 0, setting, $"gives {whose} the address {address} with port 0; other nodes need a fixed port");
     }
 }

@@ -8,20 +8,20 @@ namespace ShardForge;
 
 /// <summary>The settings with which a node is opened. The defaults give a database of one node, in memory.</summary>
 /// <remarks>
-/// <para>Some settings are <i>initial</i>: they count when a cluster is started for the first time, and the cluster remembers them. A later
-/// open with another value uses the remembered one, and logs a warning.</para>
+/// <para>Some settings are <i>initial</i>: they apply only when a cluster is started for the first time, and the cluster remembers them.
+/// Opening a node later with another value keeps the stored one and logs a warning.</para>
 /// <para>The settings can also come from a file: <c>services.AddShardForge(configuration)</c> reads them, and refuses names that it does
 /// not know. <c>configuration.Get&lt;ShardForgeConfig&gt;()</c> works too, but ignores such names. Addresses are text there, as in
 /// <c>10.0.0.5:7400</c>. See <c>docs/reference/settings.md</c>.</para>
 /// </remarks>
 public sealed partial record ShardForgeConfig
 {
-    /// <summary>The defaults: one node, in memory.</summary>
+    /// <summary>Creates the default settings: one node, in memory.</summary>
     public ShardForgeConfig() => SettingConverters.RegisterForBinder();
 
     /// <summary>
-    /// Initial. The name of the cluster, 1 to 128 bytes of UTF-8. Nodes with different names refuse to talk to each other. Default
-    /// <c>shardforge</c>.
+    /// The name of the cluster, 1 to 128 bytes of UTF-8, fixed when the cluster is formed. Nodes with different names refuse to talk to
+    /// each other. Default <c>shardforge</c>.
     /// </summary>
     public string ClusterName { get; init; } = "shardforge";
 
@@ -32,7 +32,8 @@ public sealed partial record ShardForgeConfig
     public string NodeId { get; init; } = "node-1";
 
     /// <summary>
-    /// The directory in which the node keeps its data. It is created if it is missing. Null: the data is in memory, and lost at the end.
+    /// The directory for the node's data, which is created if it is missing. With null, the default, data is kept in memory and lost when
+    /// the node stops.
     /// </summary>
     public string? DataDirectory { get; init; }
 
@@ -43,102 +44,102 @@ public sealed partial record ShardForgeConfig
     /// </summary>
     public UnixFileMode? DataDirectoryMode { get; init; }
 
-    /// <summary>The address at which this node listens for the other nodes. Null: it is the only node, and does not listen.</summary>
+    /// <summary>
+    /// The address on which this node listens for other nodes. With null, the default, the node runs as a single node and does not listen.
+    /// </summary>
     public IPEndPoint? ListenEndPoint { get; init; }
 
     /// <summary>
-    /// Initial. The nodes that start the cluster together: the id of each, this one included, with the address at which the others reach
-    /// it. Empty: this node is the only one.
+    /// The initial members that form the cluster: the id of each node, including this one, and the address at which the others reach it.
+    /// Used only when the cluster is formed. Leave it empty for a single node.
     /// </summary>
     public IReadOnlyDictionary<string, EndPoint> Members { get; init; } = new Dictionary<string, EndPoint>();
 
     /// <summary>
-    /// Addresses of nodes of a running cluster, which a new, empty node joins. <see cref="Members"/> stays empty then. Empty: the node does
-    /// not join.
+    /// The addresses (seeds) of nodes in a running cluster that this new, empty node joins. If it is set, <see cref="Members"/> must be
+    /// empty. Empty by default.
     /// </summary>
     public IReadOnlyList<EndPoint> Join { get; init; } = [];
 
     /// <summary>
-    /// For a node that joins: the address at which the others reach it, where that is not <see cref="ListenEndPoint"/>, say behind a
-    /// network translation.
+    /// The address at which other nodes reach a joining node, if it differs from <see cref="ListenEndPoint"/>, for example behind NAT.
     /// </summary>
     public EndPoint? AdvertisedEndPoint { get; init; }
 
     /// <summary>
-    /// What is to be known of this node, by name: <c>zone</c> = <c>a</c>. Nodes with the same <c>zone</c> may fail together, so the
-    /// replicas of a shard are spread over zones. At most 16, of letters, digits and <c>-_./</c>. Shown in the status.
+    /// Labels that describe this node, such as <c>zone</c> = <c>a</c>. Nodes in the same <c>zone</c> may fail together, so a shard's
+    /// replicas are spread across zones. At most 16 labels, made of letters, digits and <c>-_./</c>. They appear in the status.
     /// </summary>
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
 
     /// <summary>
-    /// Certificates with which the nodes encrypt their connections and prove to each other who they are. Null: the connections are open.
-    /// Either all nodes of a cluster have it, or none.
+    /// The certificates for mutual TLS, which encrypts and authenticates connections between nodes. With null, the default, connections are
+    /// not encrypted. Set it on all nodes of a cluster or on none.
     /// </summary>
     public PeerTlsOptions? PeerTls { get; init; }
 
     /// <summary>
-    /// A long random text that all nodes share. A node talks only to peers that prove that they know it, so a stranger cannot join. The
-    /// secret itself is never sent, but nothing is encrypted: that takes <see cref="PeerTls"/>. Null, the default: no proof is asked for.
+    /// A long random shared secret that authenticates nodes to each other, so that a stranger cannot join. The secret is never sent, but
+    /// traffic is not encrypted; use <see cref="PeerTls"/> for that. With null, the default, no secret is required.
     /// </summary>
     public string? ClusterSecret { get; init; }
 
     /// <summary>
-    /// Whether this node also talks to peers that do not prove its <see cref="ClusterSecret"/>. Set it while a running cluster takes on a
-    /// secret or changes it, one node after the other; it keeps nobody out meanwhile. Default false.
+    /// Whether this node also accepts peers that do not know its <see cref="ClusterSecret"/>. Set it while you introduce or rotate the
+    /// secret with a rolling restart; the secret keeps nobody out meanwhile. Default false.
     /// </summary>
     public bool AllowPeersWithoutSecret { get; init; }
 
     /// <summary>
-    /// Whether programs of the same user on this machine, such as the command <c>shardforge</c>, may administer the node by its
-    /// <see cref="DataDirectory"/>. The operating system says who they are. Default true; without a data directory nobody can.
+    /// Whether programs of the same user on this machine, such as the <c>shardforge</c> command, may administer the node through its
+    /// <see cref="DataDirectory"/>. The operating system authenticates them. Default true; it has no effect without a data directory.
     /// </summary>
     public bool LocalAdministration { get; init; } = true;
 
     /// <summary>
-    /// Where this node listens for PostgreSQL's clients, such as psql and Npgsql. Null: it does not, and SQL can be used in this process
-    /// alone.
+    /// The listener for PostgreSQL clients, such as psql and Npgsql. With null, the default, SQL is available only inside this process.
     /// </summary>
     public PostgresListenerOptions? Postgres { get; init; }
 
     /// <summary>
-    /// Initial. Into how many shards the data is divided at first, 1 to 4,096. Shards are split later as they grow. Default 8.
+    /// The initial number of shards, 1 to 4,096, used only when the cluster is formed. Shards are split later as they grow. Default 8.
     /// </summary>
     public int ShardCount { get; init; } = 8;
 
     /// <summary>
-    /// A shard that grows larger is split into two by itself. At least 64 KiB; null: never. Set it to the same value on all nodes, since
-    /// the node that leads the shard decides. Default 10 GiB.
+    /// The size in bytes above which a shard is split automatically: at least 64 KiB, or null for never. Set the same value on all nodes,
+    /// since the shard's leader decides. Default 10 GiB.
     /// </summary>
     public long? MaxShardBytes { get; init; } = 10L * 1024 * 1024 * 1024;
 
     /// <summary>
-    /// How many bytes of shard copies this node sends in a second, to nodes that are new or were away for long. The limit keeps copies from
-    /// slowing down the callers. At least 64 KiB; null: no limit. Default 64 MiB.
+    /// The rate limit, in bytes per second, for shard snapshots that this node sends to new or lagging nodes, so that they do not slow down
+    /// clients. At least 64 KiB, or null for no limit. Default 64 MiB.
     /// </summary>
     public long? MoveBytesPerSecond { get; init; } = 64L * 1024 * 1024;
 
     /// <summary>
-    /// Initial. On how many nodes each shard has a replica: 1 up to the number of members. With 3, the data survives the loss of one node.
-    /// Null: 3, or the number of members where that is smaller.
+    /// The number of replicas of each shard, from 1 to the number of members, used only when the cluster is formed. With 3, the data
+    /// survives the loss of one node. Null, the default, means 3, or the number of members if that is smaller.
     /// </summary>
     public int? ReplicationFactor { get; init; }
 
     /// <summary>
-    /// Initial. Which part of a key decides in which shard it is. Keys that share this part are in one shard, where transactions over them
-    /// are fastest. Default: the whole key, so that keys are spread evenly.
+    /// Which part of a key (the partition key) determines its shard, fixed when the cluster is formed. Keys that share this part are in one
+    /// shard, where transactions are fastest. The default is the whole key, which spreads keys evenly.
     /// </summary>
     public PartitionRule PartitionRule { get; init; } = PartitionRule.WholeKey;
 
     /// <summary>
-    /// Initial. For how long overwritten and deleted values are kept, so that reads as of an earlier moment see them
-    /// (<see cref="ReadOptions.At"/>). Values that an open scan or transaction still sees are kept longer. Zero to 365 days. Default 10
-    /// minutes.
+    /// How long overwritten and deleted values are retained for historical (time-travel) reads with <see cref="ReadOptions.At"/>. Values
+    /// that an open scan or transaction can see are kept longer. Zero to 365 days; default 10 minutes. Used only when the cluster is
+    /// formed; afterwards change the setting <c>history.window</c>.
     /// </summary>
     public TimeSpan HistoryWindow { get; init; } = TimeSpan.FromMinutes(10);
 
     /// <summary>
-    /// How long a call may take before it fails; of a scan, how long each step may take. A call ends earlier where its cancellation token
-    /// says so. Above zero, at most a day. Default 5 s.
+    /// The timeout of one call, or of each step of a scan. A cancellation token can end the call earlier. Above zero and at most a day.
+    /// Default 5 s.
     /// </summary>
     public TimeSpan OperationTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
@@ -148,16 +149,14 @@ public sealed partial record ShardForgeConfig
     /// </summary>
     public IStorageEngineFactory StorageEngine { get; init; } = StorageEngines.Lsm();
 
-    /// <summary>Where the node writes its log messages; null: nowhere.</summary>
+    /// <summary>The factory for the node's loggers. With null, the default, nothing is logged.</summary>
     public ILoggerFactory? LoggerFactory { get; init; }
 
-    /// <summary>
-    /// The clock, which a test can replace. How long a node may lead a shard is always counted by the machine's own clock.
-    /// </summary>
+    /// <summary>The clock, which a test can replace. Leader leases are always measured with the machine's own clock.</summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
-    /// <summary>The largest keys, values, transactions and queues.</summary>
-    // Not the shared Limits.Default: a configuration binder writes into the object that it finds.
+    /// <summary>The size limits of keys, values, transactions and queues.</summary>
+    // A new instance instead of the shared Limits.Default, because a configuration binder writes into the object that it finds.
     public Limits Limits { get; init; } = new();
 
     /// <summary>How much memory and how many threads the storage engines of all shards on this node use together.</summary>

@@ -91,7 +91,7 @@ public sealed class StoppedNodeTests
     public async Task A_directory_that_is_none_or_in_use_is_refused()
     {
         using TempFolder folder = new();
-        Assert.That(() => StoppedNode.Open(folder), Throws.InstanceOf<ConfigurationException>().With.Message.Contain("no data directory"));
+        Assert.That(() => StoppedNode.Open(folder), Throws.InstanceOf<ConfigurationException>().With.Message.Contain("not a node's data directory"));
         Assert.That(Directory.GetFiles(folder), Is.Empty, "nothing was left there");
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(ConfigOf(folder));
         Assert.That(() => StoppedNode.Open(folder), Throws.InstanceOf<ConfigurationException>().With.Message.Contain("running node"));

@@ -136,20 +136,20 @@ public sealed class ConfigurationTests
         }
     }
 
-    [TestCase("""{ "ListenEndpont": "10.0.0.1:1" }""", "ShardForge:ListenEndpont is no setting. Did you mean ListenEndPoint?")]
-    [TestCase("""{ "HistoryWindow": "24:00:00" }""", "'24:00:00' is no time.")]
+    [TestCase("""{ "ListenEndpont": "10.0.0.1:1" }""", "ShardForge:ListenEndpont is not a setting. Did you mean ListenEndPoint?")]
+    [TestCase("""{ "HistoryWindow": "24:00:00" }""", "'24:00:00' is not a duration.")]
     [TestCase("""{ "Join": "" }""", "ShardForge:Join is empty.")]
-    [TestCase("""{ "ListenEndPoint": "" }""", "'' is no address")]
-    [TestCase("""{ "Directory": "a" }""", "ShardForge:Directory is no setting.")]
-    [TestCase("""{ "Limits": { "KeyByteMax": 1 } }""", "ShardForge:Limits:KeyByteMax is no setting. Did you mean KeyBytesMax?")]
-    [TestCase("""{ "TimeProvider": "x" }""", "in code alone")]
+    [TestCase("""{ "ListenEndPoint": "" }""", "'' is not a valid node address")]
+    [TestCase("""{ "Directory": "a" }""", "ShardForge:Directory is not a setting.")]
+    [TestCase("""{ "Limits": { "KeyByteMax": 1 } }""", "ShardForge:Limits:KeyByteMax is not a setting. Did you mean KeyBytesMax?")]
+    [TestCase("""{ "TimeProvider": "x" }""", "can only be set in code")]
     [TestCase("""{ "PeerTls": { "Certificate": "a.pem" } }""", "set CertificateFile")]
     [TestCase("""{ "OperationTimeout": "5" }""", "00:00:05")]
-    [TestCase("""{ "ShardCount": "8 KiB" }""", "'8 KiB' is no whole number")]
-    [TestCase("""{ "ShardCount": { "a": 1 } }""", "is one value")]
+    [TestCase("""{ "ShardCount": "8 KiB" }""", "'8 KiB' is not a whole number")]
+    [TestCase("""{ "ShardCount": { "a": 1 } }""", "must be a single value")]
     [TestCase("""{ "Members": "n1" }""", "'n1'")]
-    [TestCase("""{ "StorageEngine": "rocksdb" }""", "'rocksdb' is no storage engine")]
-    [TestCase("""{ "PartitionRule": "FixedLength(0)" }""", "'FixedLength(0)' is no partition rule")]
+    [TestCase("""{ "StorageEngine": "rocksdb" }""", "'rocksdb' is not a built-in storage engine")]
+    [TestCase("""{ "PartitionRule": "FixedLength(0)" }""", "'FixedLength(0)' is not a partition rule")]
     public void What_cannot_be_used_is_refused_with_what_can(string json, string message) =>
         Assert.That(
             Assert.Throws<ConfigurationException>(() => new ServiceCollection().AddShardForge(Json(json)))!.Message,

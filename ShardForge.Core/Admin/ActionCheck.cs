@@ -4,8 +4,8 @@ using ShardForge.Metadata;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// Whether something can be done to the cluster as it is, and what it would mean. Pure functions: the answer of a dry run, and the look
-/// before the deed.
+/// Pure functions that decide whether an administrative action is possible and describe its effect. They answer a dry run, and are the
+/// precondition check of the real action.
 /// </summary>
 internal static class ActionCheck
 {
@@ -56,7 +56,7 @@ internal static class ActionCheck
         if (Members(state).All(other => other == node || other.IsLeaving))
             return No($"Node {nodeId} is the only one of cluster '{state.ClusterName}': there is none to take its data.");
 
-        // One that is down takes nothing away with it.
+        // Removing a node that is already down cannot cost any shard its quorum.
         if (isReachable(nodeId) && RemovalCheck.Find(state, nodeId, isReachable) is { Count: > 0 } stuck)
             return No(PlacementWaits.DescribeRefusal(state, nodeId, stuck, isReachable)
                 .Replace(" Nothing was changed.", "", StringComparison.Ordinal));

@@ -7,10 +7,10 @@ using ShardForge.Backup;
 
 namespace ShardForge.Admin;
 
-/// <summary>Administers a cluster from a process that is no node of it. Safe for concurrent use.</summary>
+/// <summary>A client that administers a cluster from a process that is not one of its nodes. Thread-safe.</summary>
 /// <remarks>
-/// Calls at the same time have connections of their own, which are kept for the next ones. A call that lost its connection is not made
-/// again: a read can be repeated, what changes something may have happened.
+/// Concurrent calls use separate, pooled connections. A call that loses its connection is not retried: you can repeat a read, but a change
+/// may already have taken effect.
 /// </remarks>
 public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
 {
@@ -24,9 +24,10 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
     private AdminConnection(Func<CancellationToken, Task<AdminStream>> connect) => _connect = connect;
 
     /// <summary>Connects to the node that runs on a data directory of this machine, as the same user.</summary>
-    /// <param name="dataDirectory">Its <see cref="P:ShardForge.ShardForgeConfig.DataDirectory"/>, by any path that leads there.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
-    /// <returns>Null: no node answers there. It is stopped, or another user's, or runs without
+    /// <param name="dataDirectory">The node's <see cref="P:ShardForge.ShardForgeConfig.DataDirectory"/>, by any path that resolves to
+    /// it.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <returns>The connection, or null if no node answers because it is stopped, belongs to another user, or runs without
     /// <see cref="P:ShardForge.ShardForgeConfig.LocalAdministration"/>.</returns>
     public static async Task<AdminConnection?> TryOpenAsync(string dataDirectory, CancellationToken cancellationToken = default)
     {
@@ -45,13 +46,13 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         return null;
     }
 
-    /// <summary>Connects to a node by its peer port, under TLS.</summary>
+    /// <summary>Connects to a node through its peer port, over TLS.</summary>
     /// <param name="node">Any node of the cluster.</param>
-    /// <param name="tls">The administrator's certificate, which the node has among its <see cref="PeerTlsOptions.AdminCertificates"/>, and
-    /// whom to trust in return.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
+    /// <param name="tls">The administrator's certificate, which must be listed in the node's
+    /// <see cref="PeerTlsOptions.AdminCertificates"/>, and the certificates that the client trusts.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="ConfigurationException">The certificates cannot be used.</exception>
-    /// <exception cref="ShardForgeException">The node does not answer, or does not let this administrator in; the message says
+    /// <exception cref="ShardForgeException">The node does not answer, or does not authenticate this administrator; the message says
     /// why.</exception>
     public static async Task<AdminConnection> OpenAsync(EndPoint node, PeerTlsOptions tls, CancellationToken cancellationToken = default)
     {
@@ -125,7 +126,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         }
         finally
         {
-            // Left in the middle, its rest would be taken for the answer to the next request.
+            // An abandoned scan closes its connection; otherwise its remaining frames would be read as the reply to the next request.
             await ReturnAsync(stream, isComplete).ConfigureAwait(false);
         }
     }
@@ -146,7 +147,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             AtTimestamp = from.Timestamp.Value,
         };
 
-        // It has no end, so its connection is never left in a state in which another call could use it.
+        // A watch never ends, so its connection is never returned to the pool.
         AdminStream stream = await RentAsync(cancellationToken).ConfigureAwait(false);
         await using (stream.ConfigureAwait(false))
         {
@@ -337,7 +338,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         AskAsync(new() { Command = AdminCommand.SetSetting, Name = name, Text = value, DryRun = dryRun, By = by },
             AdminJson.Default.AdminAction, cancellationToken);
 
-    /// <summary>Closes the connections that are not in use; calls that are under way go on. May be called twice.</summary>
+    /// <summary>Closes the idle connections; calls in progress continue. Safe to call twice.</summary>
     public async ValueTask DisposeAsync()
     {
         _isDisposed = true;
@@ -347,7 +348,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
 
     private static async Task<AdminStream?> TryConnectAsync(string address, CancellationToken cancellationToken)
     {
-        // Where the socket is not there, waiting for it would take the whole limit.
+        // Without this check, connecting to a missing socket would wait for the whole timeout.
         if (!OperatingSystem.IsWindows() && !File.Exists(address))
             return null;
         NamedPipeClientStream pipe = new(".", address, PipeDirection.InOut, PipeOptions.Asynchronous | PipeOptions.CurrentUserOnly);
@@ -359,7 +360,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         catch (Exception error)
         {
             await pipe.DisposeAsync().ConfigureAwait(false);
-            // A killed node leaves its socket; another user's is not for this one.
+            // The socket may be left over from a killed node, or belong to another user.
             if (error is TimeoutException or IOException or UnauthorizedAccessException)
                 return null;
             throw;
@@ -394,7 +395,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         ObjectDisposedException.ThrowIf(_isDisposed, this);
         while (_idle.TryPop(out AdminStream? stream))
         {
-            // The node leaves one that was silent for five minutes.
+            // The node closes a connection that has been idle for five minutes, so old ones are not reused.
             if (stream.IdleFor < s_keptFor)
                 return stream;
             await stream.DisposeAsync().ConfigureAwait(false);

@@ -5,7 +5,7 @@ using ShardForge.Network;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// Comes to a node by its peer port, as an administrator: TLS, the handshake of a peer with the purpose "admin", then
+/// Connects to a node's peer port as an administrator: TLS, then the peer handshake with the purpose "admin", then
 /// <see cref="AdminFrame"/>s.
 /// </summary>
 internal static class AdminDialer
@@ -20,7 +20,7 @@ internal static class AdminDialer
             Security = new TlsConnectionSecurity(tls, TimeProvider.System),
             Seed = RandomNumberGenerator.GetInt32(int.MaxValue),
 
-            // Nodes dial each other again and again. A command dials once, with code that has not run yet.
+            // The timeout is longer than between nodes, which retry: a command dials only once, with code that is not JIT-compiled yet.
             ConnectTimeout = TimeSpan.FromSeconds(10),
         }, CancellationToken.None);
         try
@@ -40,7 +40,7 @@ internal static class AdminDialer
         }
     }
 
-    /// <summary>Whose certificate is trusted is a node of the cluster.</summary>
+    /// <summary>Accepts any peer, since a trusted certificate already proves that it is a node of the cluster.</summary>
     private sealed class AnyNode : IHandshakePolicy
     {
         public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction) => HandshakeVerdict.Accept;

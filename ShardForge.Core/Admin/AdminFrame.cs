@@ -4,18 +4,19 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace ShardForge.Admin;
 
-/// <summary>A message between a program and the node that it administers.</summary>
+/// <summary>A message of the admin protocol, between an admin client and a node.</summary>
 /// <remarks><code>
-/// frame | length 4 | version 1 | kind 1 | JSON, UTF-8 |          length: of what follows it, little-endian
+/// frame | length 4 | version 1 | kind 1 | JSON, UTF-8 |          the length counts the bytes after it, little-endian
 ///
-/// program: request ─→      node: part ... part, then answer; or failure ─→      program: the next request
+/// client: request ─→      node: part ... part, then answer; or failure ─→      client: the next request
 /// </code>
-/// The same over a local pipe and inside TLS, so there is no checksum. A program that sends something before its answer is complete gets
-/// that done afterwards; one that closes its side ends what is under way.
-/// <para>Versions: 1 (this one). Another one, and a kind that is not known, are refused.</para></remarks>
+/// Frames travel over a local pipe or TLS, so they need no checksum. A request sent before the previous answer is complete runs afterwards.
+/// Closing the connection cancels the running request.
+/// <para>The only version is 1. Other versions and unknown kinds are rejected.</para>
+/// </remarks>
 internal readonly record struct AdminFrame(AdminFrameKind Kind, ReadOnlyMemory<byte> Body)
 {
-    /// <summary>Above the largest value in base 64.</summary>
+    /// <summary>The frame size limit, which leaves room for the largest value in Base64.</summary>
     public const int BytesMax = 96 * 1024 * 1024;
 
     private const int LengthBytes = 4, HeadBytes = 2, FirstBytes = 64 * 1024;
@@ -38,11 +39,11 @@ internal readonly record struct AdminFrame(AdminFrameKind Kind, ReadOnlyMemory<b
         await stream.FlushAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>The next frame; null: the other side has closed.</summary>
-    /// <param name="stream">Where it comes from.</param>
-    /// <param name="began">Called when its first bytes are there: from then on the rest has to follow soon.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
-    /// <exception cref="InvalidDataException">It is none.</exception>
+    /// <summary>Reads the next frame, or returns null if the other side has closed the connection.</summary>
+    /// <param name="stream">The stream to read from.</param>
+    /// <param name="began">Called when the first bytes arrive, so that the caller can start a timeout for the rest.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <exception cref="InvalidDataException">The length or version is invalid.</exception>
     public static async ValueTask<AdminFrame?> ReadAsync(Stream stream, Action? began, CancellationToken cancellationToken)
     {
         byte[] head = new byte[LengthBytes + HeadBytes];
@@ -53,11 +54,11 @@ internal readonly record struct AdminFrame(AdminFrameKind Kind, ReadOnlyMemory<b
         await stream.ReadExactlyAsync(head.AsMemory(read), cancellationToken).ConfigureAwait(false);
         int length = BinaryPrimitives.ReadInt32LittleEndian(head) - HeadBytes;
         if (length is < 0 or > BytesMax)
-            throw new InvalidDataException($"A message that says it has {length:N0} bytes; at most {BytesMax:N0} are allowed.");
+            throw new InvalidDataException($"An admin message claims to have {length:N0} bytes; at most {BytesMax:N0} are allowed.");
         if (head[LengthBytes] != Version)
             throw new InvalidDataException($"A message of version {head[LengthBytes]}; this build speaks version {Version}.");
 
-        // Memory grows with what has come, and not with what was announced.
+        // The buffer grows with the bytes received, so that a false length cannot force a large allocation.
         byte[] body = new byte[Math.Min(length, FirstBytes)];
         for (int at = 0; at < length; at = body.Length)
         {
@@ -69,38 +70,40 @@ internal readonly record struct AdminFrame(AdminFrameKind Kind, ReadOnlyMemory<b
         return new AdminFrame((AdminFrameKind)head[LengthBytes + 1], body);
     }
 
-    /// <exception cref="InvalidDataException">It is not what was expected.</exception>
+    /// <exception cref="InvalidDataException">The body is not JSON of the expected type.</exception>
     public T Read<T>(JsonTypeInfo<T> type)
     {
         try
         {
-            return JsonSerializer.Deserialize(Body.Span, type) ?? throw new InvalidDataException("A message without content.");
+            return JsonSerializer.Deserialize(Body.Span, type) ?? throw new InvalidDataException("An admin message is empty.");
         }
         catch (JsonException error)
         {
-            throw new InvalidDataException($"A message is not understood; the two builds may know different ones: {error.Message}", error);
+            throw new InvalidDataException($"An admin message is not understood; client and node may differ in version: {error.Message}", error);
         }
     }
 }
 
-/// <summary>On the wire: never give a number a second meaning.</summary>
+/// <summary>The kinds of admin frame. The numbers are sent on the wire and must never be reused.</summary>
 internal enum AdminFrameKind : byte
 {
     None = 0,
     Request = 1,
 
-    /// <summary>Entries of a scan; more follow.</summary>
+    /// <summary>A partial result, such as scan entries or progress; more frames follow.</summary>
     Part = 2,
 
-    /// <summary>The end of what a request gives.</summary>
+    /// <summary>The last frame of a successful reply.</summary>
     Answer = 3,
     Failure = 4,
 
-    /// <summary>From a program, first on its connection: it lends a store, of this id (<see cref="LentStore"/>).</summary>
+    /// <summary>
+    /// The first frame of a connection over which the client lends an object store; it carries the store's id (<see cref="LentStore"/>).
+    /// </summary>
     Store = 5,
     StoreCall = 6,
 
-    /// <summary>A part of an object, and no JSON.</summary>
+    /// <summary>Raw bytes of an object, instead of JSON.</summary>
     StoreBytes = 7,
     StoreReply = 8,
 }

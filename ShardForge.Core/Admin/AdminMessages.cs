@@ -6,10 +6,8 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Admin;
 
-/// <summary>What a program asks a node to do, over its own connection.</summary>
-/// <remarks>
-/// A field that the node does not know refuses the request: one that says "only if", or "do not really", must not be passed over.
-/// </remarks>
+/// <summary>A request from an admin client to a node.</summary>
+/// <remarks>An unknown field fails the request: an older node must not ignore a field that means "only if" or "dry run".</remarks>
 [JsonUnmappedMemberHandling(JsonUnmappedMemberHandling.Disallow)]
 internal sealed record AdminRequest
 {
@@ -17,10 +15,10 @@ internal sealed record AdminRequest
 
     public byte[]? Key { get; init; }
 
-    /// <summary>Of a scan: first key; null: from the beginning.</summary>
+    /// <summary>The inclusive start of the key range, or null for the first key.</summary>
     public byte[]? Start { get; init; }
 
-    /// <summary>Of a scan: the first key behind it; null: to the last one.</summary>
+    /// <summary>The exclusive end of the key range, or null for no upper bound.</summary>
     public byte[]? End { get; init; }
 
     public bool Reverse { get; init; }
@@ -43,13 +41,13 @@ internal sealed record AdminRequest
 
     public bool Commits { get; init; }
 
-    /// <summary>Of a node that is drained: it may lead again.</summary>
+    /// <summary>Whether a drain request ends the drain, so that the node may lead again.</summary>
     public bool Ends { get; init; }
 
     /// <summary>A folder on the machine of the node.</summary>
     public string? Folder { get; init; }
 
-    /// <summary>In the place of a folder: a store that the program lends, by its id.</summary>
+    /// <summary>The id of a store that the client lends, used instead of a folder.</summary>
     public string? Store { get; init; }
 
     public string? Chain { get; init; }
@@ -58,24 +56,24 @@ internal sealed record AdminRequest
 
     public bool Full { get; init; }
 
-    /// <summary>Of a backup or restore: parts before the answer say how far it is.</summary>
+    /// <summary>Whether a backup or restore sends progress frames before its answer.</summary>
     public bool TellsProgress { get; init; }
 
     public long? BytesPerSecond { get; init; }
 
-    /// <summary>For an encrypted backup. Never logged.</summary>
+    /// <summary>The passphrase of an encrypted backup. It is never logged.</summary>
     public string? Passphrase { get; init; }
 
-    /// <summary>Of a hold, a setting, or the store of an archive.</summary>
+    /// <summary>The name of a hold, a setting, or an archive's store.</summary>
     public string? Name { get; init; }
 
-    /// <summary>Value of a setting, null: its default; or statements of SQL.</summary>
+    /// <summary>The SQL statements to run, or the value of a setting (null for its default).</summary>
     public string? Text { get; init; }
 
     /// <summary>The next data of COPY; null ends the data. The answer to data says whether the statement takes more.</summary>
     public byte[]? Data { get; init; }
 
-    /// <summary>Who asks, as the program says. For people: nothing is decided by it.</summary>
+    /// <summary>The requester, as the client states it. It is informational and never used for authorization.</summary>
     public string? By { get; init; }
 }
 
@@ -110,17 +108,17 @@ internal enum AdminCommand
     CopyFrom,
 }
 
-/// <summary>What a backup is, and what was restored.</summary>
+/// <summary>The result of a backup or restore.</summary>
 internal sealed record AdminBackup(
     string Chain, string Name, bool IsFull, ulong Timestamp, long Keys, long Bytes, IReadOnlyList<string>? Warnings = null)
 {
-    /// <summary>Of a restore; null from an older node.</summary>
+    /// <summary>The total number of keys of a restore. An older node sends null.</summary>
     public long? TotalKeys { get; init; }
 
     public long? TotalBytes { get; init; }
 }
 
-/// <summary>A put, or with a value of null a delete.</summary>
+/// <summary>A put, or a delete if the value is null.</summary>
 internal sealed record AdminWrite(byte[] Key, byte[]? Value, long LifeMilliseconds = 0);
 
 internal sealed record AdminValue(byte[]? Value);
@@ -128,18 +126,18 @@ internal sealed record AdminValue(byte[]? Value);
 /// <summary>An element of the change feed.</summary>
 internal sealed record AdminChanges(ulong Position, IReadOnlyList<AdminChange> Changes);
 
-/// <summary>With a value of null a delete.</summary>
+/// <summary>A change of one key; a null value is a delete.</summary>
 internal sealed record AdminChange(byte[] Key, byte[]? Value, DateTimeOffset? ExpiresAt);
 
 internal sealed record AdminEntry(byte[] Key, byte[] Value, DateTimeOffset? ExpiresAt);
 
-/// <summary>Why a request was not carried out.</summary>
+/// <summary>The error reply to a failed request.</summary>
 /// <param name="Error">Name of the exception's type.</param>
-/// <param name="Message">For people.</param>
-/// <param name="IsTransient">Whether it may go well later.</param>
+/// <param name="Message">The exception's message.</param>
+/// <param name="IsTransient">Whether a retry may succeed.</param>
 internal sealed record AdminFailure(string Error, string Message, bool IsTransient)
 {
-    /// <summary>Of a statement that failed.</summary>
+    /// <summary>The SQL error fields, if a statement failed.</summary>
     public AdminSqlFailure? Sql { get; init; }
 
     public static AdminFailure Of(Exception error) =>
@@ -149,7 +147,7 @@ internal sealed record AdminFailure(string Error, string Message, bool IsTransie
                 ? new AdminSqlFailure(sql.SqlState, sql.Message, sql.Position, sql.Detail, sql.Hint, sql.Where) : null,
         };
 
-    /// <summary>The same error here, as far as a caller tells them apart.</summary>
+    /// <summary>Recreates the exception on the client, with its original type if callers distinguish that type.</summary>
     public Exception ToException() => Error switch
     {
         nameof(ShardForgeSqlException) when Sql is { } sql => new ShardForgeSqlException(
@@ -168,10 +166,10 @@ internal sealed record AdminFailure(string Error, string Message, bool IsTransie
     };
 }
 
-/// <summary>What PostgreSQL's clients are told of an error.</summary>
+/// <summary>The fields of a SQL error, as PostgreSQL's clients receive them.</summary>
 internal sealed record AdminSqlFailure(string State, string Message, int Position, string? Detail, string? Hint, string? Where = null);
 
-/// <summary>How the messages of administration become JSON, without reflection.</summary>
+/// <summary>The source-generated JSON serializer of the admin protocol.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, UseStringEnumConverter = true,
         DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]

@@ -4,20 +4,21 @@ using ShardForge.Network;
 
 namespace ShardForge.Admin;
 
-/// <summary>What a node asks the others for an overview, and how they answer.</summary>
+/// <summary>The peer service through which a node collects reports and lock lists from the other nodes.</summary>
 /// <remarks><code>
 /// question | version 1 | question 1 |
 /// answer   | JSON, UTF-8: <see cref="NodeReport"/>, or a list of <see cref="LockOverview"/> or of <see cref="SessionLockList"/>;
-///            nothing: not known here, or not for the one who asks
+///            empty if the question is unknown or the caller is not a member
 /// </code>
-/// A node of an older build has no handler for the service, and is asked again each time. Versions: 1 (this one).</remarks>
+/// A node of an older build has no handler for the service, and is asked again each time. The only version is 1.
+/// </remarks>
 internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
 {
     private const byte Version = 1;
 
     public static byte[] Encode(AdminQuestion question) => [Version, (byte)question];
 
-    /// <summary>Null: it is no answer.</summary>
+    /// <summary>Parses an answer, or returns null if it is empty or malformed.</summary>
     public static T? TryRead<T>(ReadOnlySpan<byte> answer, JsonTypeInfo<T> type) where T : class
     {
         try
@@ -32,11 +33,11 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
 
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
-        // Members alone: keys are among the answers.
+        // Only members are answered, because the answers contain keys.
         if (request.Peer.Purpose != HandshakePurpose.Link || request.Payload.Length != 2 || request.Payload.Span[0] != Version)
             return PeerReply.Empty;
 
-        // Off the link's thread: the size of a volume may be long in coming.
+        // Yield the connection's thread, because querying the size of a volume can be slow.
         AdminQuestion question = (AdminQuestion)request.Payload.Span[1];
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         return question switch
@@ -52,7 +53,7 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
     }
 }
 
-/// <summary>On the wire: never give a number a second meaning.</summary>
+/// <summary>The questions that one node asks another. The numbers are sent on the wire and must never be reused.</summary>
 internal enum AdminQuestion : byte
 {
     None = 0,

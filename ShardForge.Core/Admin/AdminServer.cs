@@ -3,9 +3,9 @@ using Microsoft.Extensions.Logging;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// Serves programs that are no members of the cluster, whichever way they came: a bounded number of them, and none after the stop.
+/// Serves admin clients that arrive through the local pipe or the peer port. It limits their number and accepts none after shutdown.
 /// </summary>
-/// <remarks>Threads: safe for concurrent use. A session costs the node nothing while its program is silent.</remarks>
+/// <remarks>Thread-safe. An idle session uses no thread.</remarks>
 internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, ILogger logger) : IAsyncDisposable
 {
     private const int SessionsMax = 32;
@@ -17,9 +17,9 @@ internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, IL
     private readonly HashSet<Task> _sessions = [];
     private readonly LentStores _stores = new();
 
-    /// <summary>Serves one program until it leaves. Never fails. The streams stay the caller's.</summary>
-    /// <param name="input">What it sends.</param>
-    /// <param name="output">What it is sent; may be the same.</param>
+    /// <summary>Serves one client until it disconnects. Never throws. The caller keeps ownership of the streams.</summary>
+    /// <param name="input">The stream of requests.</param>
+    /// <param name="output">The stream for replies, which may be the same stream.</param>
     public async Task ServeAsync(Stream input, Stream output)
     {
         TaskCompletionSource ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -41,7 +41,7 @@ internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, IL
         }
         catch (Exception error)
         {
-            // The program's connection is its own affair; the node goes on.
+            // A failed client connection does not affect the node.
             LogBroken(logger, nodeId, error.Message);
         }
         finally
@@ -52,10 +52,10 @@ internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, IL
         }
     }
 
-    /// <summary>Ends what is under way, and waits for it a bounded time. May be called twice.</summary>
+    /// <summary>Cancels all sessions and waits for them for a limited time. Safe to call twice.</summary>
     public async ValueTask DisposeAsync()
     {
-        // First the token, then the list: whoever looks at the token later does not begin.
+        // Cancel before copying the list, so that no session can start after the copy.
         await _stopping.CancelAsync().ConfigureAwait(false);
         Task[] sessions;
         lock (_gate)
@@ -68,7 +68,7 @@ internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, IL
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token);
         limit.CancelAfter(s_refusalLimit);
         OverloadedException error = new(
-            $"{SessionsMax} programs administer node {nodeId} at the moment, and no more are let in. Nothing was done.");
+            $"{SessionsMax} programs administer node {nodeId} at the moment, and no more are accepted. Nothing was done.");
         await AdminFrame.Of(AdminFrameKind.Failure, AdminFailure.Of(error), AdminJson.Default.AdminFailure).WriteAsync(output, limit.Token)
             .ConfigureAwait(false);
     }

@@ -4,12 +4,12 @@ using ShardForge.Backup;
 
 namespace ShardForge.Admin;
 
-/// <summary>One program at one connection: its requests are carried out one after the other.</summary>
+/// <summary>The server side of one admin connection. It executes the client's requests one at a time.</summary>
 /// <remarks>
-/// Whoever says nothing, stops in the middle of a message, or does not read its answer, is left after a bounded time. A program that goes
-/// away ends its request: the next message is read meanwhile, and its end seen.
+/// A client that stays idle, stalls in the middle of a message or does not read its reply is disconnected after a timeout. The next message
+/// is read while a request runs, so a disconnect is noticed and cancels the request.
 /// </remarks>
-[SuppressMessage("Reliability", "CA2025", Justification = "What is read ahead ends with the patience that it has.")]
+[SuppressMessage("Reliability", "CA2025", Justification = "The read-ahead task ends when its token source is cancelled.")]
 internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin admin, LentStores stores, Action<AdminRequest> note)
 {
     private const int PartBytes = 256 * 1024, PartEntriesMax = 2_000;
@@ -21,7 +21,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
     private SentCopy? _copy;
 
     /// <summary>
-    /// Completes when the program has left, or was left. <see cref="IOException"/> and cancellation are ends like any other.
+    /// Completes when either side has closed the connection. An <see cref="IOException"/> or cancellation is a normal end.
     /// </summary>
     public async Task ServeAsync(CancellationToken stopping)
     {
@@ -69,7 +69,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             }
             finally
             {
-                // With the answer not read, nothing more is expected.
+                // If the reply could not be delivered, no further request is awaited.
                 patience.CancelAfter(!answering.IsCompletedSuccessfully ? TimeSpan.Zero : _sql is null ? s_idleLimit : s_sqlIdleLimit);
             }
         }
@@ -158,7 +158,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         };
     }
 
-    // Marks of progress are sent, too: a program that has gone is noticed by them.
+    // Progress elements are sent too, because writing them detects a client that has disconnected.
     private async Task<AdminFrame> WatchAsync(AdminRequest request, CancellationToken cancellationToken)
     {
         FeedPosition from = new(new Timestamp(request.AtTimestamp ?? Timestamp.Max.Value));
@@ -243,7 +243,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         };
     }
 
-    /// <summary>Null: the request names a folder.</summary>
+    /// <summary>Returns the lent store that the request names, or null if it names a folder.</summary>
     private async Task<LentStore?> FindStoreAsync(AdminRequest request, CancellationToken cancellationToken) =>
         request.Store is null ? null : await stores.TakeAsync(request.Store, cancellationToken).ConfigureAwait(false);
 
@@ -341,7 +341,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
     private static AdminFrame Refuse(AdminFrame frame)
     {
         string why = frame.Kind == AdminFrameKind.None ? Encoding.UTF8.GetString(frame.Body.Span)
-            : $"A message of kind {(byte)frame.Kind} came where a request was due.";
+            : $"A message of kind {(byte)frame.Kind} arrived where a request was expected.";
         return AdminFrame.Of(AdminFrameKind.Failure, new AdminFailure(nameof(InvalidDataException), why, IsTransient: false),
             AdminJson.Default.AdminFailure);
     }
@@ -362,6 +362,6 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
 
     private static ArgumentException Missing(string name) => new($"The request has no '{name}'. Nothing was done.");
 
-    /// <summary>The program has gone, or takes nothing: there is nobody to tell.</summary>
+    /// <summary>The client has disconnected or stopped reading, so no error reply can be sent.</summary>
     private sealed class AnswerNotReadException(Exception inner) : IOException("The answer was not taken.", inner);
 }

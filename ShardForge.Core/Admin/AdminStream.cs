@@ -2,10 +2,10 @@ using System.Diagnostics;
 
 namespace ShardForge.Admin;
 
-/// <summary>One connection to a node, as the program has it: one request at a time.</summary>
-/// <param name="input">What the node sends.</param>
-/// <param name="output">What it is sent; may be the same.</param>
-/// <param name="owned">Closed with it.</param>
+/// <summary>The client side of one admin connection, which carries one request at a time.</summary>
+/// <param name="input">The stream of replies.</param>
+/// <param name="output">The stream for requests, which may be the same stream.</param>
+/// <param name="owned">The underlying connection, which is disposed with this object.</param>
 internal sealed class AdminStream(Stream input, Stream output, IAsyncDisposable owned) : IAsyncDisposable
 {
     private long _idleSince = Stopwatch.GetTimestamp();
@@ -28,14 +28,14 @@ internal sealed class AdminStream(Stream input, Stream output, IAsyncDisposable 
         }
     }
 
-    /// <summary>A message of another kind than a request.</summary>
+    /// <summary>Sends a frame that is not a request.</summary>
     public Task WriteAsync(AdminFrame frame, CancellationToken cancellationToken) => frame.WriteAsync(output, cancellationToken).AsTask();
 
-    /// <summary>The next message, whatever it is; null: the node has closed.</summary>
+    /// <summary>Reads the next frame of any kind, or returns null if the node has closed the connection.</summary>
     public ValueTask<AdminFrame?> ReadAsync(CancellationToken cancellationToken) =>
         AdminFrame.ReadAsync(input, began: null, cancellationToken);
 
-    /// <summary>A part, or the answer. What the node could not do is thrown as its error.</summary>
+    /// <summary>Reads a partial result or the final answer. A failure frame is thrown as its exception.</summary>
     public async Task<AdminFrame> ReceiveAsync(CancellationToken cancellationToken)
     {
         AdminFrame? frame;
@@ -61,6 +61,6 @@ internal sealed class AdminStream(Stream input, Stream output, IAsyncDisposable 
     public ValueTask DisposeAsync() => owned.DisposeAsync();
 
     private static OutcomeUnknownException Lost(Exception? error) =>
-        new("The node closed the connection before its answer was complete: it may have stopped. What was to be changed may or may not "
-            + "be.", error);
+        new("The node closed the connection before its answer was complete: it may have stopped. The change may or may not have "
+            + "happened.", error);
 }

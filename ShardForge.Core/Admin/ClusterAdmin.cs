@@ -6,12 +6,13 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Admin;
 
-/// <summary>The administration of a cluster by one of its nodes, in that node's process.</summary>
+/// <summary>The in-process implementation of cluster administration on one node.</summary>
 /// <remarks>
-/// In the order of a request from outside: <see cref="LocalPipe"/> (same machine and user) or the peer port (<c>HandshakePurpose.Admin</c>)
-/// → <see cref="AdminServer"/> → <see cref="AdminSession"/> → here → <see cref="IAdminHost"/>, and other nodes by <see cref="AdminPeers"/>.
-/// The other end is <see cref="AdminConnection"/>.
-/// <para>Stateless but for the host. Threads: safe for concurrent use.</para></remarks>
+/// A request from another process passes through: <see cref="LocalPipe"/> (same machine and user) or the peer port
+/// (<c>HandshakePurpose.Admin</c>) → <see cref="AdminServer"/> → <see cref="AdminSession"/> → here → <see cref="IAdminHost"/>, and other
+/// nodes by <see cref="AdminPeers"/>. The client is <see cref="AdminConnection"/>.
+/// <para>The class has no state of its own. Thread-safe.</para>
+/// </remarks>
 internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 {
     public const int LocksMax = 10_000;
@@ -64,7 +65,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         List<Task<ShardPing>> pings = [];
         foreach (ShardInfo shard in state.Shards)
         {
-            // One after the other, so that none waits for another one's; but a shard without a leader holds up none of them.
+            // Pings run one at a time so that they do not delay each other, but a slow shard holds up the next only briefly.
             Task<ShardPing> ping = PingAsync(shard, state.Settings.PartitionRule, commits, cancellationToken);
             pings.Add(ping);
             await Task.WhenAny(ping, Task.Delay(s_look, cancellationToken)).ConfigureAwait(false);
@@ -172,11 +173,11 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     private static string OneLine(string text) =>
         new([.. text.Take(CallerLengthMax).Select(static letter => char.IsControl(letter) || char.IsSurrogate(letter) ? '?' : letter)]);
 
-    // A relative path means one thing to who types it, and another one to the node.
+    // A relative path is rejected, because the client and the node have different working directories.
     private FolderObjectStore StoreOf(string folder) =>
         Path.IsPathFullyQualified(folder ?? "") ? new FolderObjectStore(folder!) { DirectoryMode = host.DirectoryMode }
             : throw new ArgumentException(
-                $"'{folder}' is no full path of a folder on the machine of the node. Nothing was done.", nameof(folder));
+                $"'{folder}' is not an absolute path of a folder on the node's machine. Nothing was done.", nameof(folder));
 
     public async Task<AdminAction> MoveLeaderAsync(
         int shardId, string nodeId, bool dryRun = false, CancellationToken cancellationToken = default)
@@ -199,7 +200,9 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
             + "moves them, too.");
     }
 
-    /// <summary>False: by now another replica is to lead.</summary>
+    /// <summary>
+    /// Makes a replica the preferred leader and waits until it leads. Returns false if another replica has become the preferred leader.
+    /// </summary>
     private async Task<bool> TryMoveLeaderAsync(ShardId shard, string nodeId, CancellationToken cancellationToken)
     {
         ClusterState state = StateOrThrow();
@@ -207,12 +210,13 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
             return false;
         Task moving = host.PreferLeaderAsync(shard, target.Replica, cancellationToken);
 
-        // Side by side: in between, the cluster would see a node that leads too many, and might give back the wrong shard.
+        // Both changes run in parallel. Between them, the planner would see a node with too many leaders and might move the wrong shard
+        // back.
         if (LeaderExchange.Find(state, shard, target.Replica, host.IsReachable) is { } exchange)
             await host.PreferLeaderAsync(exchange.Shard, exchange.Replica, cancellationToken).ConfigureAwait(false);
         await moving.ConfigureAwait(false);
 
-        // The shard's leader sees the wish, and hands over within a few seconds: leadership is not to go round and round.
+        // The current leader sees the preference and transfers leadership within a few seconds; the delay prevents flapping.
         for (long begun = Stopwatch.GetTimestamp(); ; await Task.Delay(s_look, cancellationToken).ConfigureAwait(false))
         {
             bool isWanted = host.State?.FindShard(shard)?.PreferredLeader == target.Replica;
@@ -270,7 +274,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     {
         byte[]? key = commits ? FindUnusedKey(rule, shard.Slots) : null;
         long begun = Stopwatch.GetTimestamp();
-        string? failure = commits && key is null ? "By the partition rule hardly any key belongs to it: none was found." : null;
+        string? failure = commits && key is null ? "The partition rule maps hardly any key to this shard: none was found." : null;
         try
         {
             if (key is not null)
@@ -303,7 +307,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     private ClusterState StateOrThrow() =>
         host.State ?? throw new ShardUnavailableException(
-            $"The node is no member of a formed cluster yet. {string.Join(' ', host.GetStatus().Problems)} Nothing was changed.");
+            $"The node is not a member of a formed cluster yet. {string.Join(' ', host.GetStatus().Problems)} Nothing was changed.");
 
     private bool Knows(string nodeId, AdminQuestion question) => question != AdminQuestion.SessionLocks
         || StateOrThrow().Nodes.Any(node => node.NodeId == nodeId && node.SupportedFeatureLevel >= FeatureLevels.Locks);
@@ -330,8 +334,8 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     }
 
     /// <summary>
-    /// A key of that shard that nobody has: random bytes. With a thousand shards it takes about as many tries, each a hash. Null: a rule of
-    /// few partition keys gives the shard none.
+    /// Finds a random, unused key in a shard's slots. With a thousand shards this takes about a thousand hashes. Returns null if the
+    /// partition rule has so few partition keys that none falls in the shard.
     /// </summary>
     private static byte[]? FindUnusedKey(PartitionRule rule, SlotRange slots)
     {

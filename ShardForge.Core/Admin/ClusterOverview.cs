@@ -1,18 +1,18 @@
 namespace ShardForge.Admin;
 
-/// <summary>The cluster at one moment, as one node knows it with the help of the others.</summary>
+/// <summary>A snapshot of the cluster's state, which one node assembles from the reports of all nodes.</summary>
 public sealed record ClusterOverview
 {
     /// <summary>Name of the cluster.</summary>
     public required string Cluster { get; init; }
 
-    /// <summary>The node that says so.</summary>
+    /// <summary>The node that produced the overview.</summary>
     public required string Node { get; init; }
 
-    /// <summary>Health of that node.</summary>
+    /// <summary>The cluster's health, as that node sees it.</summary>
     public ClusterHealth Health { get; init; }
 
-    /// <summary>One sentence: health, nodes, shards.</summary>
+    /// <summary>A one-line summary of the health and the numbers of nodes and shards.</summary>
     public string Summary { get; init; } = "";
 
     /// <summary>Feature level that all nodes agreed on.</summary>
@@ -24,122 +24,127 @@ public sealed record ClusterOverview
     /// <summary>The shards, in the order of their slots.</summary>
     public IReadOnlyList<ShardOverview> Shards { get; init; } = [];
 
-    /// <summary>What is wrong and what to do, a sentence or two each.</summary>
+    /// <summary>The current problems, each with advice on what to do.</summary>
     public IReadOnlyList<string> Problems { get; init; } = [];
 
-    /// <summary>Who keeps old values beyond the history window.</summary>
+    /// <summary>The retention holds that keep old versions beyond the history window.</summary>
     public IReadOnlyList<HoldStatus> Holds { get; init; } = [];
 }
 
 /// <summary>A member of the cluster.</summary>
 public sealed record NodeOverview
 {
-    /// <summary>Its id.</summary>
+    /// <summary>The node's id.</summary>
     public required string Id { get; init; }
 
-    /// <summary>Where others dial it; null: it has no listener.</summary>
+    /// <summary>The address at which other nodes reach the node, or null if it does not listen.</summary>
     public string? Address { get; init; }
 
-    /// <summary>Whether there is a link to it.</summary>
+    /// <summary>Whether the reporting node is connected to this node.</summary>
     public bool IsConnected { get; init; }
 
-    /// <summary>What is known of it, such as its <c>zone</c>.</summary>
+    /// <summary>The node's labels, such as its <c>zone</c>.</summary>
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
 
-    /// <summary>Version of the library that it runs; null: it did not say.</summary>
+    /// <summary>The library version that the node runs, or null if it did not answer.</summary>
     public string? Version { get; init; }
 
-    /// <summary>Shards that it leads.</summary>
+    /// <summary>The number of shards that the node leads.</summary>
     public int Leaders { get; init; }
 
-    /// <summary>Replicas of shards on it.</summary>
+    /// <summary>The number of shard replicas on the node.</summary>
     public int Replicas { get; init; }
 
-    /// <summary>How long a message to it and back takes; null: not known, or the node itself.</summary>
+    /// <summary>The round-trip time to the node in milliseconds, or null if it is unknown or this is the reporting node.</summary>
     public double? RoundTripMilliseconds { get; init; }
 
-    /// <summary>What it did and holds; null: it did not say.</summary>
+    /// <summary>The node's counters and disk usage, or null if it did not answer.</summary>
     public NodeStatistics? Statistics { get; init; }
 }
 
-/// <summary>What a node did since its replicas were opened, and what it holds. Rates are the differences between two of them.</summary>
+/// <summary>
+/// A node's disk usage, and its counters since its replicas were opened. Compute rates from the difference between two samples.
+/// </summary>
 public sealed record NodeStatistics
 {
-    /// <summary>When it was asked, by its own clock.</summary>
+    /// <summary>The time of the sample, by the node's own clock.</summary>
     public DateTimeOffset At { get; init; }
 
-    /// <summary>Size of the volume with its data, in bytes; null: in memory, or not known.</summary>
+    /// <summary>The size of the data volume in bytes, or null if it is unknown or the data is in memory.</summary>
     public long? DiskBytes { get; init; }
 
-    /// <summary>What is free of it.</summary>
+    /// <summary>The free space on the data volume in bytes, or null if it is unknown.</summary>
     public long? DiskFreeBytes { get; init; }
 
-    /// <summary>Bytes of the files of its replicas.</summary>
+    /// <summary>The size of the replicas' files, in bytes.</summary>
     public long DataBytes { get; init; }
 
-    /// <summary>Point reads by the engines of its replicas.</summary>
+    /// <summary>The number of point reads by the node's storage engines.</summary>
     public long Reads { get; init; }
 
-    /// <summary>Operations that its replicas have applied: those of shards that others lead, too.</summary>
+    /// <summary>The number of operations that the node's replicas have applied, as leaders or followers.</summary>
     public long Writes { get; init; }
 
-    /// <summary>Bytes that its engines wrote to files.</summary>
+    /// <summary>The bytes that the node's storage engines have written to files.</summary>
     public long DiskBytesWritten { get; init; }
 
-    /// <summary>How long writers were held back because the disk did not follow.</summary>
+    /// <summary>The total duration of write stalls, in milliseconds, during which writers waited for the disk to catch up.</summary>
     public double StallMilliseconds { get; init; }
 }
 
 /// <summary>A shard.</summary>
 public sealed record ShardOverview
 {
-    /// <summary>Its number.</summary>
+    /// <summary>The shard's number.</summary>
     public required int Id { get; init; }
 
-    /// <summary>Its hash slots.</summary>
+    /// <summary>The shard's range of hash slots.</summary>
     public SlotSpan Slots { get; init; }
 
-    /// <summary>The node that leads it; null: none that is known.</summary>
+    /// <summary>The leader's node, or null if no leader is known.</summary>
     public string? Leader { get; init; }
 
-    /// <summary>Its replicas.</summary>
+    /// <summary>The shard's replicas.</summary>
     public IReadOnlyList<ReplicaOverview> Replicas { get; init; } = [];
 
-    /// <summary>About how many bytes its keys and values take on its leader; null: not known.</summary>
+    /// <summary>The approximate size of the shard's data on its leader in bytes, or null if it is unknown.</summary>
     public long? Bytes { get; init; }
 
-    /// <summary>Point reads by its leader's engine since that was opened; null: not known.</summary>
+    /// <summary>The number of point reads since the leader's replica was opened, or null if it is unknown.</summary>
     public long? Reads { get; init; }
 
-    /// <summary>Operations that its leader has applied since it was opened; null: not known.</summary>
+    /// <summary>The number of operations applied since the leader's replica was opened, or null if it is unknown.</summary>
     public long? Writes { get; init; }
 }
 
-/// <summary>Where a key is.</summary>
+/// <summary>The shard and nodes that store a key.</summary>
 /// <param name="Shard">The shard's number.</param>
-/// <param name="Slot">Its hash slot.</param>
-/// <param name="Leader">The node that reads and writes it; null: none that is known.</param>
-/// <param name="Replicas">The nodes that have it.</param>
+/// <param name="Slot">The key's hash slot.</param>
+/// <param name="Leader">The node that serves the key's reads and writes, or null if no leader is known.</param>
+/// <param name="Replicas">The nodes that have a replica of the shard.</param>
 public sealed record KeyLocation(int Shard, int Slot, string? Leader, IReadOnlyList<string> Replicas);
 
-/// <summary>Hash slots of a shard.</summary>
-/// <param name="First">The first one.</param>
-/// <param name="Last">The last one.</param>
+/// <summary>The range of hash slots of a shard.</summary>
+/// <param name="First">The first slot.</param>
+/// <param name="Last">The last slot, inclusive.</param>
 public readonly record struct SlotSpan(int First, int Last);
 
 /// <summary>A replica of a shard.</summary>
 public sealed record ReplicaOverview
 {
-    /// <summary>The node that hosts it.</summary>
+    /// <summary>The node that hosts the replica.</summary>
     public required string Node { get; init; }
 
-    /// <summary>Whether it leads, as far as is known.</summary>
+    /// <summary>Whether the replica is the leader, as far as is known.</summary>
     public bool IsLeader { get; init; }
 
-    /// <summary>Entries of the log that it has yet to apply, about: the two ends are not asked at one moment. Null: not known.</summary>
+    /// <summary>
+    /// The replication lag in log entries, or null if it is unknown. It is approximate, because leader and replica are sampled at different
+    /// times.
+    /// </summary>
     public long? Lag { get; init; }
 
-    /// <summary>Why it has stopped; null: it is well, or does not say.</summary>
+    /// <summary>Why the replica has stopped, or null if it is healthy or did not answer.</summary>
     public string? Fault { get; init; }
 }
 
@@ -177,7 +182,7 @@ public sealed record LockOverview
     /// <summary>When the transaction began, by the cluster's clock. Outside a transaction, when the session first used locks.</summary>
     public DateTimeOffset Since { get; init; }
 
-    /// <summary>Whether somebody waits for it.</summary>
+    /// <summary>Whether another transaction is waiting for the lock.</summary>
     public bool IsAwaited { get; init; }
 
     /// <summary>What the lock is on.</summary>
@@ -215,16 +220,16 @@ public sealed record LockOverview
 /// <summary>A transaction that holds locks or waits for one, or a SQL session that does so outside a transaction.</summary>
 public sealed record TransactionOverview
 {
-    /// <summary>Its id, in hexadecimal digits.</summary>
+    /// <summary>The transaction's id, in hexadecimal.</summary>
     public required string Id { get; init; }
 
-    /// <summary>When it began, by the cluster's clock.</summary>
+    /// <summary>When the transaction began, by the cluster's clock.</summary>
     public DateTimeOffset Since { get; init; }
 
-    /// <summary>Locks that are known of it.</summary>
+    /// <summary>The number of listed locks that the transaction holds.</summary>
     public int Locks { get; init; }
 
-    /// <summary>Those that somebody waits for.</summary>
+    /// <summary>The number of the transaction's locks that others are waiting for.</summary>
     public int Awaited { get; init; }
 
     /// <summary>The process id of the SQL session, as <c>pg_backend_pid()</c> gives it, or null if it uses keys only.</summary>
@@ -240,7 +245,7 @@ public sealed record TransactionOverview
         init;
     }
 
-    /// <summary>The transactions behind some locks, oldest first.</summary>
+    /// <summary>Groups locks by transaction, oldest first.</summary>
     internal static IReadOnlyList<TransactionOverview> Of(IReadOnlyList<LockOverview> locks)
     {
         HashSet<int> blockers = [.. locks.SelectMany(static each => each.WaitsFor)];
@@ -248,7 +253,7 @@ public sealed record TransactionOverview
         {
             LockOverview? ofSession = own.FirstOrDefault(static each => each.ProcessId is not null);
 
-            // The row that somebody waits for may be beyond the bound of the list.
+            // The awaited row may be missing from the truncated list, so the wait-for graph is checked too.
             bool blocks = ofSession is { ProcessId: { } id } && blockers.Contains(id);
             return new TransactionOverview
             {
@@ -270,28 +275,28 @@ public sealed record ShardPing
     /// <summary>The shard.</summary>
     public required int Shard { get; init; }
 
-    /// <summary>The node that led it afterwards, as far as is known.</summary>
+    /// <summary>The shard's leader after the ping, as far as is known.</summary>
     public string? Leader { get; init; }
 
-    /// <summary>The time; null: it did not answer.</summary>
+    /// <summary>The latency in milliseconds, or null if the shard did not answer.</summary>
     public double? Milliseconds { get; init; }
 
-    /// <summary>Why it did not answer.</summary>
+    /// <summary>Why the shard did not answer, or null if it did.</summary>
     public string? Error { get; init; }
 }
 
-/// <summary>What was done, or would be.</summary>
+/// <summary>The result of an administrative action or of its dry run.</summary>
 public sealed record AdminAction
 {
-    /// <summary>False: a dry run, nothing was changed.</summary>
+    /// <summary>Whether the action was carried out. It is false for a dry run, which changes nothing.</summary>
     public bool IsDone { get; init; }
 
-    /// <summary>Whether it can be done as things are.</summary>
+    /// <summary>Whether the action is possible in the cluster's current state.</summary>
     public bool IsPossible { get; init; } = true;
 
-    /// <summary>What was done or would be, or why it cannot be.</summary>
+    /// <summary>A description of what was done, what would be done, or why the action is impossible.</summary>
     public required string Text { get; init; }
 
-    /// <summary>The shard that a split made.</summary>
+    /// <summary>The id of the shard that a split created, or null for other actions.</summary>
     public int? NewShard { get; init; }
 }

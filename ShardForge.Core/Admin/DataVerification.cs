@@ -2,24 +2,24 @@ using ShardForge.Storage;
 
 namespace ShardForge.Admin;
 
-/// <summary>What a look at all files of a node found.</summary>
+/// <summary>The result of verifying the checksums of a node's files.</summary>
 public sealed record DataVerification
 {
-    /// <summary>Whether everything that was looked at is as it was written.</summary>
+    /// <summary>Whether no corruption was found.</summary>
     public bool IsIntact => Damage.Count == 0;
 
-    /// <summary>Everything that is not.</summary>
+    /// <summary>The corruption that was found.</summary>
     public IReadOnlyList<StorageDamage> Damage { get; init; } = [];
 
-    /// <summary>Replicas that were looked at.</summary>
+    /// <summary>The number of replicas checked.</summary>
     public int Replicas { get; init; }
 
-    /// <summary>Their files.</summary>
+    /// <summary>The number of files checked.</summary>
     public int Files { get; init; }
 
-    /// <summary>The bytes of those.</summary>
+    /// <summary>The number of bytes checked.</summary>
     public long Bytes { get; init; }
 
-    /// <summary>What was not looked at, and why; a sentence each.</summary>
+    /// <summary>The data that was not checked, with the reason, one sentence each.</summary>
     public IReadOnlyList<string> Skipped { get; init; } = [];
 }

@@ -7,7 +7,7 @@ using ShardForge.Storage;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// Checks the files of a stopped node, and writes what is whole into a new directory. The one that is looked at stays as it is.
+/// Verifies the files of a stopped node, and repairs them by copying the intact data into a new directory. The source is never modified.
 /// </summary>
 internal static class DirectoryCare
 {
@@ -102,7 +102,7 @@ internal static class DirectoryCare
         return new DataRepair { Damage = damage, ReplicasCopied = copied, ReplicasRepaired = repaired, EntriesSaved = entries };
     }
 
-    /// <summary>What the start of a node would find wrong with its log; null: nothing.</summary>
+    /// <summary>Returns the corruption that startup would find in the write-ahead log, or null if there is none.</summary>
     private static StorageDamage? CheckLog(UnchangedFiles files, string directory)
     {
         string path = Path.Combine(directory, "log");
@@ -133,7 +133,7 @@ internal static class DirectoryCare
         files.ListDirectories(Path.Combine(directory, "shards")).Order(StringComparer.Ordinal).SelectMany(replica =>
             files.ListDirectories(replica).Order(StringComparer.Ordinal));
 
-    /// <summary>What cannot be checked is taken for intact: it is copied as it is.</summary>
+    /// <summary>Verifies a replica's files. Files of an engine that cannot be verified count as intact and are copied unchanged.</summary>
     private static async Task<StorageVerification> TryVerifyAsync(
         UnchangedFiles files, string generation, CancellationToken cancellationToken)
     {

@@ -4,7 +4,7 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Admin;
 
-/// <summary>What administration needs of the node that it runs in; the layer above wires it.</summary>
+/// <summary>The services that administration needs from its node. The node layer above implements them.</summary>
 internal interface IAdminHost
 {
     /// <summary>The permissions of backup folders that the node creates, or null for the default.</summary>
@@ -12,22 +12,23 @@ internal interface IAdminHost
 
     ClusterStatus GetStatus();
 
-    /// <summary>What the node knows of the cluster; null: it is no member yet.</summary>
+    /// <summary>The node's view of the cluster metadata, or null if the node is not a member yet.</summary>
     ClusterState? State { get; }
 
     bool IsReachable(string nodeId);
 
-    /// <summary>Smoothed time of a message to a node and back; null: not known.</summary>
+    /// <summary>The smoothed round-trip time to a node, or null if it is unknown.</summary>
     TimeSpan? RoundTripOf(string nodeId);
 
-    /// <summary>What this node itself knows: of its replicas, its disk.</summary>
+    /// <summary>Reports the state of this node's own replicas and disk.</summary>
     NodeReport GetReport();
 
     /// <summary>Locks in the shards that this node leads.</summary>
     IReadOnlyList<LockOverview> GetLocks(int countMax);
 
     /// <summary>
-    /// Asks another node the question that <see cref="AdminPeers"/> answers there; null: it is not connected, of an older build, or silent.
+    /// Sends a question to <see cref="AdminPeers"/> on another node. Returns null if that node is disconnected, too old, or does not
+    /// answer.
     /// </summary>
     Task<byte[]?> AskAsync(string nodeId, ReadOnlyMemory<byte> question, TimeSpan timeout, CancellationToken cancellationToken);
 
@@ -39,13 +40,13 @@ internal interface IAdminHost
 
     IAsyncEnumerable<ChangeSet> WatchAsync(KeyRange range, FeedPosition from, CancellationToken cancellationToken);
 
-    /// <summary>Merges all that the engines of this node hold.</summary>
+    /// <summary>Runs a full compaction of all storage engines on this node.</summary>
     Task CompactAsync(CancellationToken cancellationToken);
 
-    /// <summary>The leader of a shard answers that it leads.</summary>
+    /// <summary>Asks a shard's leader to confirm its leadership.</summary>
     Task PingAsync(ShardId shard, CancellationToken cancellationToken);
 
-    /// <summary>A shard is to be led by that replica while it can.</summary>
+    /// <summary>Makes a replica the preferred leader of its shard.</summary>
     Task PreferLeaderAsync(ShardId shard, ReplicaId replica, CancellationToken cancellationToken);
 
     Task<int> SplitShardAsync(int shardId, CancellationToken cancellationToken);
@@ -60,12 +61,12 @@ internal interface IAdminHost
 
     NodeArchives Archives { get; }
 
-    /// <summary>Writes entries, of tables too, as fast as it goes; not in one transaction. Gives how many there were.</summary>
+    /// <summary>Bulk-loads entries, including table rows, in several transactions. Returns the number of entries.</summary>
     Task<long> FillAsync(IEnumerable<ScanEntry> entries, CancellationToken cancellationToken);
 
     Task DropHoldAsync(string name, CancellationToken cancellationToken);
 
-    /// <summary>SQL on this node.</summary>
+    /// <summary>The node's SQL engine.</summary>
     SqlEngine Sql { get; }
 
     Task<IReadOnlyList<SettingValue>> GetSettingsAsync(CancellationToken cancellationToken);
@@ -75,7 +76,7 @@ internal interface IAdminHost
     Task<SettingValue> SetSettingAsync(ClusterSetting setting, string? value, string? by, CancellationToken cancellationToken);
 }
 
-/// <summary>What a node says of itself to another one that is asked for an overview. Travels as JSON: fields may be added.</summary>
+/// <summary>A node's report about itself, for a cluster overview. It is sent as JSON, so fields may be added.</summary>
 internal sealed record NodeReport
 {
     public required string Version { get; init; }
@@ -85,7 +86,7 @@ internal sealed record NodeReport
     public IReadOnlyList<ReplicaReport> Replicas { get; init; } = [];
 }
 
-/// <summary>The same of one replica.</summary>
+/// <summary>The part of a node's report that describes one replica.</summary>
 internal sealed record ReplicaReport
 {
     public required int Shard { get; init; }

@@ -1,22 +1,23 @@
 namespace ShardForge.Admin;
 
-/// <summary>A session of SQL for people: every value is text, as PostgreSQL writes it. Disposing it rolls back a transaction that is
-/// open.</summary>
-/// <remarks>One text at a time. Programs that want types have <c>ShardForgeCluster.Sql</c>.</remarks>
+/// <summary>
+/// An interactive SQL session that returns every value as text, in PostgreSQL's format. Disposing it rolls back an open transaction.
+/// </summary>
+/// <remarks>Run one command at a time. For typed values, use <c>ShardForgeCluster.Sql</c>.</remarks>
 public interface IAdminSqlSession : IAsyncDisposable
 {
-    /// <summary>Runs one or more statements. Several in one text are one transaction.</summary>
-    /// <param name="text">Separated by semicolons.</param>
-    /// <param name="cancellationToken">Ends it, and with it a session in another process.</param>
-    /// <returns>What they give, as it comes. Nothing runs before it is read, and all of it has to be read.</returns>
-    /// <exception cref="Sql.ShardForgeSqlException">A statement failed; those behind it did not run.</exception>
+    /// <summary>Runs one or more statements. Several statements in one text run as one transaction.</summary>
+    /// <param name="text">The statements, separated by semicolons.</param>
+    /// <param name="cancellationToken">Cancels the statements. A remote session is then closed.</param>
+    /// <returns>The streamed results. Nothing runs until you enumerate them, and you must enumerate them to the end.</returns>
+    /// <exception cref="Sql.ShardForgeSqlException">A statement failed; those after it did not run.</exception>
     IAsyncEnumerable<SqlPart> RunAsync(string text, CancellationToken cancellationToken = default);
 
     /// <summary>Runs <c>COPY … FROM STDIN</c> while its data is read: all rows are loaded, or none.</summary>
     /// <param name="statement">The one statement.</param>
-    /// <param name="data">Its data, cut anywhere. If the enumeration throws, nothing is loaded, and a session in another process ends.
-    /// </param>
-    /// <param name="cancellationToken">Ends it, and with it a session in another process.</param>
+    /// <param name="data">The data, in chunks that may split anywhere. If the enumeration throws, nothing is loaded and a remote session is
+    /// closed.</param>
+    /// <param name="cancellationToken">Cancels the statement. A remote session is then closed.</param>
     /// <returns>The same as <see cref="RunAsync"/>.</returns>
     /// <exception cref="Sql.ShardForgeSqlException">The statement failed. The rest of the data may not have been read.</exception>
     IAsyncEnumerable<SqlPart> CopyFromAsync(
@@ -24,27 +25,27 @@ public interface IAdminSqlSession : IAsyncDisposable
         throw new NotSupportedException("This session cannot take data for COPY.");
 }
 
-/// <summary>A part of what statements give. For a query: the columns, then rows, then the end.</summary>
+/// <summary>One part of the streamed result of SQL statements. A query yields its columns, then rows, then its command tag.</summary>
 public sealed record SqlPart
 {
-    /// <summary>Not null: a result begins, and has these columns.</summary>
+    /// <summary>The columns of a result that begins with this part, or null.</summary>
     public IReadOnlyList<SqlColumn>? Columns { get; init; }
 
     /// <summary>The next rows, with a value for each column; null for NULL.</summary>
     public IReadOnlyList<IReadOnlyList<string?>> Rows { get; init; } = [];
 
-    /// <summary>Not null: a statement is done, and this is what it was: <c>INSERT 0 1</c>.</summary>
+    /// <summary>The command tag of a statement that has completed, such as <c>INSERT 0 1</c>, or null.</summary>
     public string? Done { get; init; }
 
     /// <summary>The notices and warnings that were raised since the part before, such as <c>NOTICE: table "t" does not exist</c>.
     /// </summary>
     public IReadOnlyList<string> Notices { get; init => field = value ?? []; } = [];
 
-    /// <summary>With <see cref="Done"/>: a transaction is open.</summary>
+    /// <summary>Whether a transaction is open after the statement. It is meaningful together with <see cref="Done"/>.</summary>
     public bool IsInTransaction { get; init; }
 }
 
 /// <summary>A column of a result.</summary>
-/// <param name="Name">Need not be the only one of that name.</param>
-/// <param name="Type">As in <c>integer</c>, <c>character varying(20)</c>.</param>
+/// <param name="Name">The column's name, which need not be unique.</param>
+/// <param name="Type">The SQL type, such as <c>integer</c> or <c>character varying(20)</c>.</param>
 public sealed record SqlColumn(string Name, string Type);

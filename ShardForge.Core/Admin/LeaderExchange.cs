@@ -3,19 +3,19 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Admin;
 
-/// <summary>The shard that a node gives away for one that it is to lead. A pure function.</summary>
+/// <summary>Chooses the shard whose leadership a node gives up in exchange for one that it is asked to lead. A pure function.</summary>
 /// <remarks>
-/// The planner keeps the number of leaders about even. Where a node leads one of three shards, a second one would make it lead two more
-/// than another, and the planner would move one of them: perhaps the one that was asked for. Its own rules are played through here, as in
-/// <see cref="RemovalCheck"/>.
+/// The placement planner balances leaders. With three nodes that lead one shard each, moving a second leader to a node leaves it two ahead
+/// of another, and the planner might move the requested shard straight back. This class simulates the planner's rules, as
+/// <see cref="RemovalCheck"/> does.
 /// </remarks>
 internal static class LeaderExchange
 {
-    /// <param name="state">The state as it is.</param>
-    /// <param name="shard">The shard that is to be led elsewhere.</param>
-    /// <param name="target">Its replica that is to lead.</param>
+    /// <param name="state">The current cluster state.</param>
+    /// <param name="shard">The shard whose leader is moved.</param>
+    /// <param name="target">The replica that should lead the shard.</param>
     /// <param name="isReachable">Whether a node is up.</param>
-    /// <returns>Null: none is needed, or none helps.</returns>
+    /// <returns>The other shard and its new leader, or null if no exchange is needed or none helps.</returns>
     public static (ShardId Shard, ReplicaId Replica)? Find(
         ClusterState state, ShardId shard, ReplicaId target, Func<string, bool> isReachable)
     {

@@ -3,14 +3,17 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Admin;
 
-/// <summary>An object store that a program lends to the node: the program has the credentials and the way there.</summary>
+/// <summary>
+/// The node's proxy for an object store that an admin client lends to it. Only the client has the credentials and network access.
+/// </summary>
 /// <remarks><code>
-/// program: I am a store ─→      node: call ─→      program: bytes ... bytes, then reply      (read)
-///                               node: call, bytes ... bytes, no bytes ─→   program: reply    (put)
-///                               node: call ─→      program: reply                            (list, delete)
+/// client: store id ─→           node: call ─→      client: bytes ... bytes, then reply       (read)
+///                               node: call, bytes ... bytes, no bytes ─→   client: reply     (put)
+///                               node: call ─→      client: reply                             (list, delete)
 /// </code>
-/// One call at a time. An object is read in parts, each a call of its own, so that a restore may read many side by side.
-/// <para>Threads: safe for concurrent use.</para></remarks>
+/// The connection carries one call at a time. An object is read in parts, one call each, so that a restore can interleave many objects.
+/// <para>Thread-safe.</para>
+/// </remarks>
 internal sealed class LentStore(Stream input, Stream output) : IObjectStore, IDisposable
 {
     public const int PartBytes = 4 * 1024 * 1024;
@@ -18,7 +21,7 @@ internal sealed class LentStore(Stream input, Stream output) : IObjectStore, IDi
     private readonly SemaphoreSlim _turn = new(1);
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Nobody needs it any more.</summary>
+    /// <summary>Completes when the store is disposed.</summary>
     public Task Ended => _ended.Task;
 
     public async Task PutAsync(string name, Stream content, bool onlyIfAbsent = false, CancellationToken cancellationToken = default) =>
@@ -88,7 +91,7 @@ internal sealed class LentStore(Stream input, Stream output) : IObjectStore, IDi
         }
         finally
         {
-            // What is left of a call that was given up would be taken for the answer to the next one.
+            // The rest of an abandoned call would be read as the reply to the next one, so the connection is closed.
             if (!isComplete)
                 Dispose();
             _turn.Release();
@@ -108,11 +111,11 @@ internal sealed class LentStore(Stream input, Stream output) : IObjectStore, IDi
         while (read > 0);
     }
 
-    /// <summary>An object, from part to part.</summary>
+    /// <summary>Reads an object by fetching one part at a time.</summary>
     private sealed class PartStream(LentStore store, string name, long offset, long? length, byte[] first) : ReadOnlyStream
     {
         private byte[] _part = first;
-        private long _partOffset;       // of what was asked for
+        private long _partOffset;       // relative to the requested offset
         private int _read;
 
         public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
@@ -143,12 +146,12 @@ internal enum StoreCallKind
     Delete,
 }
 
-/// <summary>What a node asks of a store that it was lent.</summary>
+/// <summary>A request from the node to a lent store.</summary>
 internal sealed record StoreCall
 {
     public required StoreCallKind Kind { get; init; }
 
-    /// <summary>Of the object; of a list the prefix.</summary>
+    /// <summary>The object's name, or the prefix to list.</summary>
     public required string Name { get; init; }
 
     public bool OnlyIfAbsent { get; init; }
@@ -158,15 +161,15 @@ internal sealed record StoreCall
     public int Bytes { get; init; }
 }
 
-/// <summary>How a call ended.</summary>
+/// <summary>A lent store's reply to a call.</summary>
 internal sealed record StoreReply
 {
     public IReadOnlyList<StoredObject> Objects { get; init; } = [];
 
-    /// <summary>Null: it went well.</summary>
+    /// <summary>The error message, or null on success.</summary>
     public string? Error { get; init; }
 
-    /// <summary>There is no such object.</summary>
+    /// <summary>Whether the error is that the object does not exist.</summary>
     public bool IsMissing { get; init; }
 
     public void ThrowIfFailed()

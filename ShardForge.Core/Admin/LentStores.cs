@@ -2,16 +2,17 @@ using System.Collections.Concurrent;
 
 namespace ShardForge.Admin;
 
-/// <summary>Stores that programs lend to this node, by their ids: they come by one connection, and are named by a request of
-/// another.</summary>
+/// <summary>
+/// The object stores that admin clients lend to this node, by id. A store arrives on one connection and is named by a request on another.
+/// </summary>
 internal sealed class LentStores
 {
-    // The program sends one right behind the other.
+    // The client sends the store and the request one right after the other, so a short wait is enough.
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(10);
 
     private readonly ConcurrentDictionary<string, TaskCompletionSource<LentStore>> _stores = new(StringComparer.Ordinal);
 
-    /// <summary>Has the store ready for the request that names it. Completes when it is not needed any more.</summary>
+    /// <summary>Registers a store for the request that names it. Completes when the store is no longer needed.</summary>
     public async Task ServeAsync(string id, Stream input, Stream output, CancellationToken stopping)
     {
         using LentStore store = new(input, output);
@@ -27,7 +28,7 @@ internal sealed class LentStores
         }
     }
 
-    /// <summary>Disposing it lets the program go.</summary>
+    /// <summary>Waits for the store with an id. Disposing the store releases the client's connection.</summary>
     public async Task<LentStore> TakeAsync(string id, CancellationToken cancellationToken)
     {
         try

@@ -3,11 +3,11 @@ using Microsoft.Extensions.Logging;
 
 namespace ShardForge.Admin;
 
-/// <summary>Lets programs of the same user on this machine administer the node: the operating system says who they are.</summary>
-/// <remarks>
-/// One pending accept while nobody comes. What goes wrong here is logged, and is nobody's else concern: a node without it serves all the
-/// same.
-/// </remarks>
+/// <summary>
+/// The named pipe (a Unix socket outside Windows) through which programs of the same user administer the node. The operating system
+/// authenticates them.
+/// </summary>
+/// <remarks>Failures are only logged: a node without the pipe still serves data.</remarks>
 internal sealed partial class LocalPipe : IAsyncDisposable
 {
     private const PipeOptions Options = PipeOptions.Asynchronous | PipeOptions.CurrentUserOnly;
@@ -30,7 +30,7 @@ internal sealed partial class LocalPipe : IAsyncDisposable
         _accepting = AcceptAsync(first);
     }
 
-    /// <summary>Null: it cannot be opened; the log says why.</summary>
+    /// <summary>Starts listening, or logs the reason and returns null if the pipe cannot be opened.</summary>
     public static LocalPipe? TryOpen(AdminServer server, string dataDirectory, string nodeId, ILogger logger)
     {
         List<string> failures = [];
@@ -69,7 +69,7 @@ internal sealed partial class LocalPipe : IAsyncDisposable
             address, PipeDirection.InOut, NamedPipeServerStream.MaxAllowedServerInstances, PipeTransmissionMode.Byte, Options);
         try
         {
-            // The socket is made with whatever the process' mask leaves; who connects is looked at as well, but only after the connect.
+            // The socket is created with the process's umask. The peer's user is checked too, but only after it has connected.
             if (!OperatingSystem.IsWindows())
                 File.SetUnixFileMode(address, UnixFileMode.UserRead | UnixFileMode.UserWrite);
             return pipe;
@@ -98,11 +98,11 @@ internal sealed partial class LocalPipe : IAsyncDisposable
             }
             catch (Exception error)
             {
-                // Another user, or one that left at once.
+                // The client was another user, or disconnected immediately.
                 LogRefused(_logger, _nodeId, error.Message);
             }
 
-            // Before the old one ends: with the last of them the socket would go.
+            // Open the next instance before closing this one, because closing the last instance removes the socket.
             NamedPipeServerStream? next = await ListenAgainAsync().ConfigureAwait(false);
             if (accepted is null)
                 await waiting.DisposeAsync().ConfigureAwait(false);
@@ -124,7 +124,7 @@ internal sealed partial class LocalPipe : IAsyncDisposable
             }
             catch (Exception error)
             {
-                // Out of handles, most likely: others may go.
+                // The process is probably out of file descriptors; retry, since some may be released.
                 LogRefused(_logger, _nodeId, error.Message);
                 await Task.Delay(s_retryDelay, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
@@ -143,6 +143,6 @@ internal sealed partial class LocalPipe : IAsyncDisposable
         Message = "Node {Node}: programs on this machine cannot administer it by its data directory: {Reason}")]
     private static partial void LogNotOpened(ILogger logger, string node, string reason);
 
-    [LoggerMessage(EventId = 1103, Level = LogLevel.Debug, Message = "Node {Node}: a program on this machine was not let in: {Reason}")]
+    [LoggerMessage(EventId = 1103, Level = LogLevel.Debug, Message = "Node {Node}: a program on this machine was rejected: {Reason}")]
     private static partial void LogRefused(ILogger logger, string node, string reason);
 }

@@ -8,7 +8,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Admin;
 
-/// <summary>A session of SQL in the node's process.</summary>
+/// <summary>An admin SQL session that runs in the node's process.</summary>
 internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
 {
     private const int PartRowsMax = 1_000, PartCharactersMax = 256 * 1024, NoticesMax = 10_000;
@@ -157,7 +157,7 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
         return shown;
     }
 
-    // As psql shows it: an insert has a zero where an oid once was.
+    // Builds the command tag as psql shows it. The zero in an INSERT tag is the obsolete OID field.
     private static string Describe(StatementResult result, long rows) => result switch
     {
         { ChangedCount: >= 0, Tag: "INSERT" } => $"INSERT 0 {result.ChangedCount}",

@@ -3,15 +3,15 @@ using ShardForge.Backup.Archive;
 
 namespace ShardForge.Admin;
 
-/// <summary>The archives that administrators have a node keep. They end with the node.</summary>
-/// <remarks>Threads: safe for concurrent use.</remarks>
-/// <param name="start">Starts one.</param>
+/// <summary>The continuous archives that were started on this node through the administration API. They stop with the node.</summary>
+/// <remarks>Thread-safe.</remarks>
+/// <param name="start">Starts the sender of one archive.</param>
 internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, CancellationToken, Task<ArchiveSender>> start) : IAsyncDisposable
 {
     private readonly SemaphoreSlim _turn = new(1);
     private readonly SortedDictionary<string, (string Store, ArchiveSender Sender)> _archives = new(StringComparer.Ordinal);
 
-    /// <summary>Keeps an archive until it is stopped, or the caller cancels.</summary>
+    /// <summary>Runs an archive until it is stopped or the caller cancels.</summary>
     public async Task<ArchiveStatus> RunAsync(string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
     {
         ArchiveSender sender = await StartAsync(name, store, options, cancellationToken).ConfigureAwait(false);
@@ -90,9 +90,10 @@ internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, Cancellati
         new(chain, store, sender.RestorableUntil is { IsZero: false } until ? until.Time : null, sender.Problem);
 }
 
-/// <summary>An archive that a node keeps.</summary>
-/// <param name="Chain">The chain whose backups it belongs to.</param>
-/// <param name="Store">Where it is.</param>
-/// <param name="RestorableUntil">Every moment from the last full backup up to here can be restored; null: none yet.</param>
-/// <param name="Problem">What keeps it from going on; null: nothing does.</param>
+/// <summary>The status of a continuous archive that runs on a node.</summary>
+/// <param name="Chain">The backup chain that the archive belongs to.</param>
+/// <param name="Store">The folder or the name of the store.</param>
+/// <param name="RestorableUntil">The latest restorable time (recovery point), or null if there is none yet. Any time from the last full
+/// backup up to it can be restored.</param>
+/// <param name="Problem">Why archiving is stalled, or null if it is not.</param>
 public sealed record ArchiveStatus(string Chain, string Store, DateTimeOffset? RestorableUntil, string? Problem);

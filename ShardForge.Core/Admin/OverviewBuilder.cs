@@ -2,12 +2,12 @@ using ShardForge.Network;
 
 namespace ShardForge.Admin;
 
-/// <summary>Puts together what one node knows of the cluster and what the others say of themselves. Pure functions.</summary>
+/// <summary>Pure functions that merge one node's cluster status with the reports of all nodes into an overview.</summary>
 internal static class OverviewBuilder
 {
-    /// <param name="status">As one node knows it.</param>
-    /// <param name="reports">By node; those that did not answer are missing.</param>
-    /// <param name="roundTripOf">How long a message to a node and back takes.</param>
+    /// <param name="status">The cluster status on this node.</param>
+    /// <param name="reports">The reports by node id; nodes that did not answer are missing.</param>
+    /// <param name="roundTripOf">Returns the round-trip time to a node.</param>
     public static ClusterOverview Build(
         ClusterStatus status, IReadOnlyDictionary<string, NodeReport> reports, Func<string, TimeSpan?> roundTripOf)
     {

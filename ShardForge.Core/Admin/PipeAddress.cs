@@ -4,16 +4,16 @@ using System.Text;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// Where the node of a data directory and the programs on its machine meet: found by both from the directory's path alone.
+/// Derives the address of a node's admin pipe from the path of its data directory, so that node and client find the same one.
 /// </summary>
 /// <remarks><code>
 /// Windows    the pipe shardforge-HASH
 /// elsewhere  the socket FOLDER/shardforge-HASH; FOLDER: /tmp, the data directory, the temporary one
 ///   HASH     24 hexadecimal digits: SHA-256 of the directory's full path, links followed
 /// </code>
-/// The node takes the first folder in which a socket can be made, and a program tries all. The temporary folder comes last, because a
-/// service often has another TMPDIR than the person who types. A path that is too long for a socket is left out: systems allow 104 bytes,
-/// or a few more.
+/// The node takes the first folder in which a socket can be made, and a client tries all. The temporary folder comes last, because a
+/// service often has another TMPDIR than an interactive user. A path that is too long for a socket is left out: systems allow 104 bytes, or
+/// a few more.
 /// </remarks>
 internal static class PipeAddress
 {
@@ -31,7 +31,7 @@ internal static class PipeAddress
             Encoding.UTF8.GetByteCount(socket) <= SocketPathBytesMax)];
     }
 
-    /// <summary>The path without links, as far as it is there: a directory has one name, however it was come by.</summary>
+    /// <summary>Resolves symbolic links in the existing part of a path, so that every path to a directory gives the same name.</summary>
     private static string Resolve(string path)
     {
         path = Path.TrimEndingDirectorySeparator(path);

@@ -3,7 +3,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Admin;
 
-/// <summary>Carries the progress of a backup or restore to the program that asked for it. Only the latest report waits.</summary>
+/// <summary>Forwards the progress of a backup or restore to the admin client. Only the latest unsent report is kept.</summary>
 internal sealed class ProgressRelay : IProgress<BackupProgress>
 {
     private readonly Channel<BackupProgress> _latest =
@@ -11,7 +11,7 @@ internal sealed class ProgressRelay : IProgress<BackupProgress>
 
     public void Report(BackupProgress value) => _latest.Writer.TryWrite(value);
 
-    /// <summary>Sends reports until the work has ended, and none after this task has.</summary>
+    /// <summary>Sends reports until the work ends. No report is sent after the returned task completes.</summary>
     public async Task<T> RunAsync<T>(Task<T> work, Func<AdminFrame, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
         Task sending = SendAsync(send, cancellationToken);

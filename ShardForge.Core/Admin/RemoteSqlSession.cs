@@ -2,7 +2,9 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Admin;
 
-/// <summary>A session of SQL by a connection of its own, which ends with it: what a session has must not meet another caller.</summary>
+/// <summary>
+/// An admin SQL session over a dedicated connection. The connection is never pooled, so that session state cannot leak to another caller.
+/// </summary>
 internal sealed class RemoteSqlSession(AdminStream stream) : IAdminSqlSession
 {
     private const int DataBytesMax = 1024 * 1024;
@@ -32,9 +34,9 @@ internal sealed class RemoteSqlSession(AdminStream stream) : IAdminSqlSession
     private void Begin()
     {
         if (_isLost)
-            throw new InvalidOperationException("The session ended with a text of which not everything was read. Open another one.");
+            throw new InvalidOperationException("The session ended because a result was not read completely. Open another one.");
 
-        // Until the answer is complete: its rest would be taken for the answer to the next text.
+        // The session is unusable until the reply is read completely; its remainder would be read as the reply to the next command.
         _isLost = true;
     }
 

@@ -37,7 +37,7 @@ internal sealed record SessionLockList(string Node, int ProcessId, string Transa
         if (transaction?.HasRowLocks == true)
             transaction.Rows.Report(SlotRange.All, rows, rowsMax);
 
-        // A transaction whose time is over keeps nobody waiting, although its client may never end it.
+        // A transaction that has timed out blocks nobody, although its client may never end it.
         bool isOverdue = transaction?.IsOverdue == true;
         return new SessionLockList(node, session.ProcessId, (transaction?.Id ?? session.Id).ToString(),
             transaction?.First.Time ?? session.CreatedAt,

@@ -6,17 +6,19 @@ using ShardForge.Storage;
 
 namespace ShardForge.Admin;
 
-/// <summary>The log of a stopped node: opened without being changed, and told in words.</summary>
+/// <summary>Opens the write-ahead log of a stopped node without modifying it, and describes its entries.</summary>
 internal static class StoppedLog
 {
     private const long ReadBytes = 4 * 1024 * 1024;
 
-    /// <summary>It is the caller's to end, by <see cref="NodeLog.KillAsync"/>: a clean end would write.</summary>
+    /// <summary>
+    /// Opens the log. The caller must close it with <see cref="NodeLog.KillAsync"/>, because a clean shutdown would write.
+    /// </summary>
     public static NodeLog Open(UnchangedFiles files, string directory, string nodeId) => NodeLog.Open(files, Path.Combine(directory, "log"),
         new NodeLogOptions { NodeName = nodeId, MustExist = true, PreparesInBackground = false });
 
-    /// <summary>The newest entries of a shard's log, the oldest of them first.</summary>
-    /// <exception cref="InvalidOperationException">The node has no replica of it.</exception>
+    /// <summary>Reads the last entries of a shard's Raft log, oldest first.</summary>
+    /// <exception cref="InvalidOperationException">The node has no replica of the shard.</exception>
     public static async Task<IReadOnlyList<LogEntryOverview>> ReadLastAsync(string directory, string nodeId, ShardId shard, int count)
     {
         NodeLog log = Open(new UnchangedFiles(), directory, nodeId);
@@ -72,7 +74,7 @@ internal static class StoppedLog
         }
         catch (Exception error) when (error is ConfigurationException or InvalidDataException)
         {
-            // This is for whoever looks for just that.
+            // A corrupt entry is shown instead of failing the listing, since it may be what the operator is looking for.
             return overview with { Content = error.Message };
         }
     }

@@ -10,11 +10,13 @@ using ShardForge.Storage;
 
 namespace ShardForge.Admin;
 
-/// <summary>The data directory of a node that does not run: read, checked and saved, and left as it is.</summary>
+/// <summary>
+/// Offline access to the data directory of a stopped node, to inspect, verify and salvage it. The directory is never modified.
+/// </summary>
 /// <remarks>
-/// While it is open, no node can be started there. What is read is what this node knew when it ended: everything that was acknowledged,
-/// where it was alone; in a cluster, others may have gone on, and the last moments of its log may have been undone by them. Safe for
-/// concurrent use.
+/// No node can start in the directory while it is open. Reads return what the node knew when it stopped. On a single node, that is every
+/// acknowledged write. In a cluster, the other nodes may have continued, and may have discarded the last entries of this node's log.
+/// Thread-safe.
 /// </remarks>
 public sealed class StoppedNode : IAsyncDisposable
 {
@@ -35,20 +37,20 @@ public sealed class StoppedNode : IAsyncDisposable
         _state = state;
     }
 
-    /// <summary>Opens a directory.</summary>
+    /// <summary>Opens and locks a data directory.</summary>
     /// <param name="dataDirectory">The node's <see cref="P:ShardForge.ShardForgeConfig.DataDirectory"/>.</param>
-    /// <param name="timeProvider">Says what is the newest; null: the machine's clock.</param>
-    /// <exception cref="ConfigurationException">It is none, or of a newer format, or its node runs.</exception>
-    /// <exception cref="CorruptionException">The file that says whose it is, is damaged.</exception>
+    /// <param name="timeProvider">The clock that defines the latest state, or null for the system clock.</param>
+    /// <exception cref="ConfigurationException">The path is not a data directory, its format is newer, or its node is running.</exception>
+    /// <exception cref="CorruptionException">The node's identity file is corrupt.</exception>
     public static StoppedNode Open(string dataDirectory, TimeProvider? timeProvider = null)
     {
         ArgumentException.ThrowIfNullOrEmpty(dataDirectory);
         IFileSystem files = PhysicalFileSystem.Instance;
         string path = Path.GetFullPath(dataDirectory);
 
-        // Looked at before the lock, since taking that creates a file.
+        // Check the identity before locking, because locking creates a file.
         if (NodeIdentity.Read(files, path) is not { } identity)
-            throw new ConfigurationException("DataDirectory", $"{path} is no data directory of a node: it has no file 'node'.");
+            throw new ConfigurationException("DataDirectory", $"{path} is not a node's data directory: it has no file 'node'.");
         IDisposable held = files.TryLock(Path.Combine(path, "LOCK")) ?? throw new ConfigurationException("DataDirectory",
             $"{path} is in use by a running node that does not answer this program: it is another user's, or runs without "
                 + "LocalAdministration.");
@@ -63,8 +65,8 @@ public sealed class StoppedNode : IAsyncDisposable
         }
     }
 
-    /// <summary>Whose directory it is, and what its replicas hold.</summary>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <summary>Describes the node that owns the directory, and its replicas.</summary>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public async Task<StoppedNodeOverview> InspectAsync(CancellationToken cancellationToken = default)
     {
         StoppedReplicaSet replicas = await OpenReplicasAsync(cancellationToken).ConfigureAwait(false);
@@ -84,10 +86,11 @@ public sealed class StoppedNode : IAsyncDisposable
 
     /// <summary>Reads a key.</summary>
     /// <param name="key">The key.</param>
-    /// <param name="at">As of an earlier moment; null: the newest.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="InvalidOperationException">This node has no replica of the key's shard; names the nodes that have.</exception>
-    /// <exception cref="HistoryGoneException">The moment is before the history that is kept.</exception>
+    /// <param name="at">A past time to read at, or null for the latest state.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <exception cref="InvalidOperationException">This node has no replica of the key's shard; the message names the nodes that
+    /// do.</exception>
+    /// <exception cref="HistoryGoneException">The time is older than the retained history.</exception>
     public async Task<byte[]?> GetAsync(ReadOnlyMemory<byte> key, DateTimeOffset? at = null, CancellationToken cancellationToken = default)
     {
         StoppedReplicaSet replicas = await OpenReplicasAsync(cancellationToken).ConfigureAwait(false);
@@ -96,10 +99,10 @@ public sealed class StoppedNode : IAsyncDisposable
         return MvccReader.Read(replica.Engine, key.Span, moment).ValueAt(moment);
     }
 
-    /// <summary>The entries of a range, of all shards that this node has replicas of, in key order.</summary>
-    /// <param name="range">Which keys.</param>
-    /// <param name="options">Direction, limit and <see cref="ScanOptions.At"/>; the rest is for running nodes.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <summary>Scans a range in key order, across all shards that have a replica on this node.</summary>
+    /// <param name="range">The range of keys.</param>
+    /// <param name="options">Direction, limit and <see cref="ScanOptions.At"/>; the other options are ignored.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public async IAsyncEnumerable<ScanEntry> ScanAsync(
         KeyRange range, ScanOptions? options = null, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
@@ -114,10 +117,11 @@ public sealed class StoppedNode : IAsyncDisposable
         }
     }
 
-    /// <summary>All versions of a key that are kept, newest first.</summary>
+    /// <summary>Lists all retained MVCC versions of a key, newest first.</summary>
     /// <param name="key">The key.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="InvalidOperationException">This node has no replica of the key's shard; names the nodes that have.</exception>
+    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <exception cref="InvalidOperationException">This node has no replica of the key's shard; the message names the nodes that
+    /// do.</exception>
     public async Task<IReadOnlyList<KeyVersion>> GetVersionsAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default)
     {
         StoppedReplicaSet replicas = await OpenReplicasAsync(cancellationToken).ConfigureAwait(false);
@@ -135,9 +139,9 @@ public sealed class StoppedNode : IAsyncDisposable
         return versions;
     }
 
-    /// <summary>The newest entries of a shard's log, the oldest of them first: what a start would apply, or has applied.</summary>
-    /// <param name="shardId">The shard; 0: the cluster's metadata.</param>
-    /// <param name="count">At most so many. Older ones may be gone.</param>
+    /// <summary>Lists the last entries of a shard's Raft log, oldest first, whether or not they have been applied.</summary>
+    /// <param name="shardId">The shard, or 0 for the metadata group.</param>
+    /// <param name="count">The most entries to return. Older entries may have been truncated.</param>
     /// <exception cref="InvalidOperationException">This node has no replica of the shard.</exception>
     public Task<IReadOnlyList<LogEntryOverview>> GetLogAsync(int shardId, int count = 100)
     {
@@ -145,21 +149,21 @@ public sealed class StoppedNode : IAsyncDisposable
         return StoppedLog.ReadLastAsync(_directory, _identity.NodeId, new ShardId(shardId), count);
     }
 
-    /// <summary>What keeps a reader from having everything; whole sentences.</summary>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <summary>Lists the reasons why reads from this directory may be incomplete or stale, one sentence each.</summary>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public async Task<IReadOnlyList<string>> GetWarningsAsync(CancellationToken cancellationToken = default) =>
         (await OpenReplicasAsync(cancellationToken).ConfigureAwait(false)).DescribeGaps(_state, _identity.NodeId);
 
-    /// <summary>Reads every file and compares the checksums. Damage is the result, and no exception.</summary>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <summary>Verifies the checksums of every file. Corruption is reported in the result, not thrown.</summary>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public Task<DataVerification> VerifyAsync(CancellationToken cancellationToken = default) =>
         DirectoryCare.VerifyAsync(_directory, cancellationToken);
 
-    /// <summary>Writes what is whole into a new data directory, which the node can be started on.</summary>
-    /// <param name="targetDirectory">Absent or empty.</param>
-    /// <param name="cancellationToken">Ends it; what was written is removed.</param>
-    /// <exception cref="CorruptionException">The node's log is damaged: what it promised to others is lost, so there is nothing that could
-    /// go on. Let the node join again with an empty directory.</exception>
+    /// <summary>Copies the intact data into a new data directory, on which the node can be started.</summary>
+    /// <param name="targetDirectory">A directory that is empty or does not exist.</param>
+    /// <param name="cancellationToken">Cancels the repair and removes the partial copy.</param>
+    /// <exception cref="CorruptionException">The node's write-ahead log is corrupt, so its votes and acknowledged entries are lost. Let the
+    /// node rejoin with an empty directory.</exception>
     public Task<DataRepair> RepairAsync(string targetDirectory, CancellationToken cancellationToken = default)
     {
         ArgumentException.ThrowIfNullOrEmpty(targetDirectory);
@@ -167,11 +171,11 @@ public sealed class StoppedNode : IAsyncDisposable
     }
 
     /// <summary>
-    /// The last resort where most nodes of a cluster are gone for good: writes the keys and the rows of tables that this node has into
-    /// another cluster. What others had committed without it is not among them.
+    /// Disaster recovery after a majority of nodes is permanently lost: copies this node's keys and table rows into another cluster. Writes
+    /// that other nodes committed without this node are lost.
     /// </summary>
-    /// <param name="cluster">The administration of a node in this process, of a new and empty cluster.</param>
-    /// <param name="cancellationToken">Ends it; what was written stays.</param>
+    /// <param name="cluster">The administration API of a node in this process, in a new and empty cluster.</param>
+    /// <param name="cancellationToken">Cancels the copy; entries written so far stay.</param>
     /// <returns>How many entries were written.</returns>
     public async Task<long> RecoverAsync(IClusterAdmin cluster, CancellationToken cancellationToken = default)
     {
@@ -183,7 +187,7 @@ public sealed class StoppedNode : IAsyncDisposable
         return await admin.FillAsync(everything, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Lets a node be started there again.</summary>
+    /// <summary>Releases the directory, so that a node can start in it again.</summary>
     public async ValueTask DisposeAsync()
     {
         Task<StoppedReplicaSet>? replicas;
@@ -196,7 +200,7 @@ public sealed class StoppedNode : IAsyncDisposable
 
     private static ClusterState? ReadState(IFileSystem files, string path)
     {
-        // The topology is a cache of what came after the formation; where it cannot be read, nothing is lost.
+        // The topology file caches the changes since formation. If it is unreadable, the formation file is used instead.
         foreach ((string name, ulong magic) in new[] { (MetadataFile.TopologyName, MetadataFile.TopologyMagic),
             (MetadataFile.FormationName, MetadataFile.FormationMagic) })
         {

@@ -6,32 +6,32 @@ namespace ShardForge.Admin;
 /// <summary>The data directory of a stopped node.</summary>
 public sealed record StoppedNodeOverview
 {
-    /// <summary>Whose it is.</summary>
+    /// <summary>The id of the node that owns the directory.</summary>
     public required string Node { get; init; }
 
-    /// <summary>Name of its cluster.</summary>
+    /// <summary>The name of the node's cluster.</summary>
     public required string Cluster { get; init; }
 
-    /// <summary>Id of its cluster; null: it was never formed.</summary>
+    /// <summary>The id of the node's cluster, or null if the cluster was never formed.</summary>
     public Guid? ClusterId { get; init; }
 
-    /// <summary>The storage engine that wrote it.</summary>
+    /// <summary>The storage engine that wrote the data.</summary>
     public required string Engine { get; init; }
 
-    /// <summary>How often it was opened.</summary>
+    /// <summary>How many times the node has been started.</summary>
     public long Starts { get; init; }
 
-    /// <summary>Feature level of the cluster, as last heard.</summary>
+    /// <summary>The cluster's feature level, as the node last knew it.</summary>
     public int FeatureLevel { get; init; }
 
-    /// <summary>The members, as last heard.</summary>
+    /// <summary>The cluster's members, as the node last knew them.</summary>
     public IReadOnlyList<string> Nodes { get; init; } = [];
 
-    /// <summary>Which part of a key decides in which shard it is.</summary>
+    /// <summary>The partition rule, which determines the shard of each key.</summary>
     [JsonIgnore]
     public PartitionRule PartitionRule { get; init; } = PartitionRule.WholeKey;
 
-    /// <summary>Replicas of shards in it.</summary>
+    /// <summary>The shard replicas in the directory.</summary>
     public IReadOnlyList<StoppedReplica> Replicas { get; init; } = [];
 }
 
@@ -41,16 +41,16 @@ public sealed record StoppedReplica
     /// <summary>The shard.</summary>
     public int Shard { get; init; }
 
-    /// <summary>Its hash slots.</summary>
+    /// <summary>The shard's range of hash slots.</summary>
     public SlotSpan Slots { get; init; }
 
-    /// <summary>Number of the last entry of its log.</summary>
+    /// <summary>The index of the last entry in the replica's Raft log.</summary>
     public long LastEntry { get; init; }
 
-    /// <summary>Entries that are in the log and not in the engine's files: a start applies them.</summary>
+    /// <summary>The number of log entries that are not yet in the engine's files, which startup would replay.</summary>
     public long EntriesToApply { get; init; }
 
-    /// <summary>Bytes of its files.</summary>
+    /// <summary>The size of the replica's files, in bytes.</summary>
     public long Bytes { get; init; }
 
     /// <summary>Keys that are locked by transactions whose outcome only the running cluster can tell.</summary>
@@ -60,47 +60,47 @@ public sealed record StoppedReplica
 /// <summary>A version of a key.</summary>
 public sealed record KeyVersion
 {
-    /// <summary>When it was committed.</summary>
+    /// <summary>The commit timestamp.</summary>
     public Timestamp Timestamp { get; init; }
 
-    /// <summary>The value; null: the key was deleted.</summary>
+    /// <summary>The value, or null if this version is a tombstone.</summary>
     public byte[]? Value { get; init; }
 
-    /// <summary>When it expires; null: never.</summary>
+    /// <summary>When the value expires, or null if it never does.</summary>
     public DateTimeOffset? ExpiresAt { get; init; }
 }
 
 /// <summary>An entry of a shard's log.</summary>
 public sealed record LogEntryOverview
 {
-    /// <summary>Its number.</summary>
+    /// <summary>The entry's index in the Raft log.</summary>
     public long Index { get; init; }
 
     /// <summary>The term of the leader that wrote it.</summary>
     public long Term { get; init; }
 
-    /// <summary>What it does, in words.</summary>
+    /// <summary>A description of the entry's commands.</summary>
     public required string Content { get; init; }
 
-    /// <summary>Nothing is written at or before this moment by later entries; null: it says nothing of that.</summary>
+    /// <summary>The closed timestamp: later entries write nothing at or before this time. Null if the entry carries none.</summary>
     public DateTimeOffset? ClosedAt { get; init; }
 
-    /// <summary>Its length.</summary>
+    /// <summary>The size of the entry's payload, in bytes.</summary>
     public int Bytes { get; init; }
 }
 
-/// <summary>What a repair saved.</summary>
+/// <summary>The result of repairing a data directory.</summary>
 public sealed record DataRepair
 {
-    /// <summary>What was damaged; everything else was taken over.</summary>
+    /// <summary>The corruption that was found. All other data was copied.</summary>
     public IReadOnlyList<StorageDamage> Damage { get; init; } = [];
 
-    /// <summary>Replicas that were taken over as they are.</summary>
+    /// <summary>The number of intact replicas, which were copied unchanged.</summary>
     public int ReplicasCopied { get; init; }
 
-    /// <summary>Replicas of which only what is whole was taken over.</summary>
+    /// <summary>The number of corrupt replicas, from which the intact data was salvaged.</summary>
     public int ReplicasRepaired { get; init; }
 
-    /// <summary>Entries saved of those, deletes included.</summary>
+    /// <summary>The number of entries salvaged from corrupt replicas, including tombstones.</summary>
     public long EntriesSaved { get; init; }
 }

@@ -8,20 +8,17 @@ using ShardForge.Storage;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// The replicas of a stopped node, opened over <see cref="UnchangedFiles"/> and brought to the end of its log, without a group that could
-/// lead or follow.
+/// The replicas of a stopped node, opened over <see cref="UnchangedFiles"/> and replayed to the end of the log, without Raft.
 /// </summary>
 /// <remarks>
-/// An engine's files end where it was flushed last; what came later is in the node's log alone, and is applied in memory here. Entries that
-/// the cluster had not committed are applied with the others: nobody is there who could tell them apart.
+/// An engine's files end at its last flush. Later writes exist only in the node's log, and are applied in memory here. Uncommitted entries
+/// are applied too, since only the running cluster can tell them from committed ones.
 /// </remarks>
 internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
 {
     private const long ReadBytes = 4 * 1024 * 1024;
 
-    /// <summary>
-    /// How far the cluster's clock may be ahead of this machine's without being a problem of its own: what was written last is to be seen.
-    /// </summary>
+    /// <summary>The allowance for a cluster clock that was ahead of this machine's, so that the last writes are still visible.</summary>
     private static readonly TimeSpan s_clockSlack = TimeSpan.FromSeconds(10);
 
     private readonly List<(ShardReplica Replica, StoppedReplica Overview)> _replicas = [];
@@ -70,7 +67,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
         throw new InvalidOperationException($"The key is in shard {shard.Shard.Value}, of which this node has no replica; {nodes} have.");
     }
 
-    /// <summary>What is read where a moment is asked for, or none.</summary>
+    /// <summary>The timestamp to read at for a requested time, or for the latest state if none is given.</summary>
     public Timestamp MomentOf(ShardReplica replica, DateTimeOffset? at)
     {
         Timestamp moment =
@@ -110,7 +107,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
         {
             while (cursor.MoveNext())
             {
-                // What a split left behind is another shard's.
+                // Skip keys left over from a split, which belong to another shard.
                 if (shape.Hides(cursor.Key))
                     continue;
                 next.Enqueue((cursor, shape), cursor.Key.ToArray());
@@ -211,11 +208,11 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
         }
 
         throw new InvalidOperationException(
-            $"The data is of the storage engine '{name}', which cannot be read without being changed. Start the node, and ask it.");
+            $"The storage engine '{name}' cannot be read without modifying its files. Start the node and query it instead.");
     }
 
     /// <summary>
-    /// A split that is applied again has made its child: that has a log and a directory of its own, and is opened from them.
+    /// A child host that does nothing. A replayed split has already created its child, which is opened from its own log and directory.
     /// </summary>
     private sealed class MadeBefore : IChildHost
     {

@@ -2,7 +2,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Admin;
 
-/// <summary>The program's end of a <see cref="LentStore"/>: does to the store what the node asks.</summary>
+/// <summary>The client side of a <see cref="LentStore"/>: it executes the node's calls against the real store.</summary>
 internal sealed class StoreLender : IAsyncDisposable
 {
     private readonly IObjectStore _store;
@@ -12,12 +12,12 @@ internal sealed class StoreLender : IAsyncDisposable
 
     private StoreLender(IObjectStore store, AdminStream stream) => (_store, _stream) = (store, stream);
 
-    /// <summary>By which a request names the store.</summary>
+    /// <summary>The id by which a request names the store.</summary>
     public string Id { get; } = Guid.NewGuid().ToString("N");
 
-    /// <param name="store">Stays the caller's.</param>
-    /// <param name="stream">A connection of its own; taken over.</param>
-    /// <param name="cancellationToken">Ends the start.</param>
+    /// <param name="store">The store, which the caller still owns.</param>
+    /// <param name="stream">A dedicated connection, which the lender takes over.</param>
+    /// <param name="cancellationToken">Cancels the start.</param>
     public static async Task<StoreLender> StartAsync(IObjectStore store, AdminStream stream, CancellationToken cancellationToken)
     {
         StoreLender lender = new(store, stream);
@@ -44,7 +44,7 @@ internal sealed class StoreLender : IAsyncDisposable
         _stop.Dispose();
     }
 
-    // Ends with the connection; the node's request says what became of it.
+    // The loop ends with the connection. Errors are reported through the request that uses the store.
     private async Task ServeAsync(CancellationToken cancellationToken)
     {
         while (await _stream.ReadAsync(cancellationToken).ConfigureAwait(false) is { } frame)
@@ -101,7 +101,7 @@ internal sealed class StoreLender : IAsyncDisposable
         return new StoreReply();
     }
 
-    // As a whole, since some stores read what they are given more than once, or without waiting. A table has 64 MiB.
+    // The object is buffered whole, since some stores read their input more than once or synchronously. An SSTable is 64 MiB.
     private async Task<MemoryStream> ReadContentAsync(CancellationToken cancellationToken)
     {
         MemoryStream content = new();

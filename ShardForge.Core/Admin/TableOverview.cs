@@ -5,25 +5,25 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Admin;
 
-/// <summary>A table of the SQL layer, as it is defined.</summary>
+/// <summary>The definition of a SQL table.</summary>
 public sealed record TableOverview
 {
-    /// <summary>As in <c>public</c>.</summary>
+    /// <summary>The table's schema, such as <c>public</c>.</summary>
     public required string Schema { get; init; }
 
-    /// <summary>Its name, within the schema.</summary>
+    /// <summary>The table's name within its schema.</summary>
     public required string Name { get; init; }
 
-    /// <summary>In the order in which <c>select *</c> has them.</summary>
+    /// <summary>The columns, in the order of <c>select *</c>.</summary>
     public IReadOnlyList<ColumnOverview> Columns { get; init; } = [];
 
-    /// <summary>The primary key first.</summary>
+    /// <summary>The indexes, with the primary key first.</summary>
     public IReadOnlyList<IndexOverview> Indexes { get; init; } = [];
 
-    /// <summary>Conditions that every row fulfils, by their names.</summary>
+    /// <summary>The conditions of the CHECK constraints, by name.</summary>
     public IReadOnlyDictionary<string, string> Checks { get; init; } = new Dictionary<string, string>();
 
-    /// <summary>All tables, as they are committed.</summary>
+    /// <summary>Reads all tables from the committed catalog.</summary>
     internal static async Task<IReadOnlyList<TableOverview>> ReadAllAsync(SqlEngine engine, CancellationToken cancellationToken)
     {
         ClientTransaction reading = await engine.Client.BeginTransactionAsync(new TransactionOptions(), cancellationToken)
@@ -66,15 +66,15 @@ public sealed record TableOverview
 }
 
 /// <summary>A column of a table.</summary>
-/// <param name="Name">Its name.</param>
-/// <param name="Type">As in <c>character varying(20)</c>.</param>
+/// <param name="Name">The column's name.</param>
+/// <param name="Type">The SQL type, such as <c>character varying(20)</c>.</param>
 /// <param name="IsNullable">Whether it may hold NULL.</param>
-/// <param name="Default">What it gets where a statement gives nothing; null: NULL.</param>
+/// <param name="Default">The default expression, or null if there is none.</param>
 public sealed record ColumnOverview(string Name, string Type, bool IsNullable, string? Default);
 
 /// <summary>An index of a table.</summary>
-/// <param name="Name">Its name.</param>
-/// <param name="IsPrimary">It is the primary key.</param>
-/// <param name="IsUnique">No two rows have the same values.</param>
-/// <param name="Columns">With <c>desc</c> behind those in falling order.</param>
+/// <param name="Name">The index's name.</param>
+/// <param name="IsPrimary">Whether the index is the primary key.</param>
+/// <param name="IsUnique">Whether the index is unique.</param>
+/// <param name="Columns">The column names, with <c>desc</c> after those in descending order.</param>
 public sealed record IndexOverview(string Name, bool IsPrimary, bool IsUnique, IReadOnlyList<string> Columns);

@@ -3,12 +3,12 @@ using ShardForge.Common;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// The machine's files as they are, with everything that is written kept in memory: a stopped node can be opened in it, and its directory
-/// stays as it was.
+/// A copy-on-write overlay over the real file system. All writes stay in memory, so a stopped node can be opened without modifying its
+/// directory.
 /// </summary>
 /// <remarks>
-/// A file that is opened for writing is copied at its first write, whole. What was removed, or has moved, is noted by its path. Threads:
-/// safe for concurrent use, as far as its user creates and removes a name from one thread at a time, which all do.
+/// A file is copied whole at its first write. Deleted and renamed paths are recorded in a set. The class is thread-safe as long as each
+/// name is created and removed by one thread at a time, which holds for all callers.
 /// </remarks>
 internal sealed class UnchangedFiles : IFileSystem, IVolumes
 {
@@ -96,7 +96,7 @@ internal sealed class UnchangedFiles : IFileSystem, IVolumes
             _gone.Add(Path.GetFullPath(path));
     }
 
-    /// <summary>Neither it nor a directory above it was removed.</summary>
+    /// <summary>Whether the real path is still visible, because neither it nor a parent directory was deleted in the overlay.</summary>
     private bool IsReal(string path)
     {
         lock (_gate)
@@ -122,13 +122,13 @@ internal sealed class UnchangedFiles : IFileSystem, IVolumes
         target.SetLength(source.Length);
         for (long offset = 0; source.Read(buffer, offset) is > 0 and int count; offset += count)
         {
-            // Zeros take no memory as long as nobody writes them.
+            // Blocks of zeros are skipped, since unwritten regions take no memory.
             if (buffer.AsSpan(0, count).ContainsAnyExcept((byte)0))
                 target.Write(buffer.AsSpan(0, count), offset);
         }
     }
 
-    /// <summary>Reads the real file until somebody writes.</summary>
+    /// <summary>Reads the real file until the first write, and the in-memory copy afterwards.</summary>
     private sealed class CopiedFile(UnchangedFiles files, string path) : IFile
     {
         private readonly Lock _gate = new();

@@ -2,7 +2,7 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 
 namespace ShardForge.Hosting;
 
-/// <summary>Translates the node's own view of its health.</summary>
+/// <summary>The readiness check: reports the node's view of the cluster's health as a health check result.</summary>
 internal sealed class NodeHealthCheck(ShardForgeCluster cluster) : IHealthCheck
 {
     private readonly ShardForgeCluster _cluster = cluster;

@@ -5,9 +5,8 @@ namespace ShardForge.Hosting;
 
 /// <summary>Opens the node before any hosted service of the application starts, and stops it after all of them have stopped.</summary>
 /// <remarks>
-/// Where the host knows only <see cref="IHostedService"/>, the start does the same in its turn, and the container's disposal stops the
-/// node: stopping it in its turn could take it from a service that was registered before it and still runs.
-/// Threads: the host calls one method at a time.
+/// If the host knows only <see cref="IHostedService"/>, the node opens in registration order and stops when the container is disposed.
+/// Stopping it in registration order could take it away from an earlier service that is still running. The host calls one method at a time.
 /// </remarks>
 internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHostingOptions options) : IHostedLifecycleService
 {
@@ -35,7 +34,7 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     {
         if (_cluster is not null)
             return;
-        // The container opens it where a constructor has not asked for it before.
+        // Resolving the service opens the node, unless a constructor has already asked for it.
         _cluster = _provider.GetRequiredService<ShardForgeCluster>();
         if (_options.WaitUntilReady)
             await _cluster.WaitUntilReadyAsync(cancellationToken).ConfigureAwait(false);

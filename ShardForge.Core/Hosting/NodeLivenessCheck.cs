@@ -3,7 +3,8 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 namespace ShardForge.Hosting;
 
 /// <summary>
-/// Whether a restart of the process would help: the node was stopped, or its log has failed. Never a matter of other nodes.
+/// The liveness check: fails only if restarting the process would help, because the node was stopped or its write-ahead log has failed.
+/// Other nodes do not affect it.
 /// </summary>
 internal sealed class NodeLivenessCheck(ShardForgeCluster cluster) : IHealthCheck
 {
@@ -22,7 +23,7 @@ internal sealed class NodeLivenessCheck(ShardForgeCluster cluster) : IHealthChec
         {
             cluster.GetStatus();
             return cluster.Node.LogFailure is { } failure
-                ? $"The log of {cluster.NodeId} takes no more until the next start: {failure.Message}"
+                ? $"The log of {cluster.NodeId} accepts no writes until a restart: {failure.Message}"
                 : null;
         }
         catch (ObjectDisposedException)

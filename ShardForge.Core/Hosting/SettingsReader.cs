@@ -8,12 +8,10 @@ using ShardForge.Storage;
 
 namespace ShardForge.Hosting;
 
-/// <summary>
-/// Reads a section of a configuration as <see cref="ShardForgeConfig"/>: a key that is no setting, or a value that is not understood, is an
-/// error.
-/// </summary>
-/// <remarks>Without reflection, so it works ahead of time compiled. A test holds the tables against the properties of the
-/// records.</remarks>
+/// <summary>Reads a configuration section into a <see cref="ShardForgeConfig"/>. An unknown key or an invalid value is an error.</summary>
+/// <remarks>
+/// The reader uses no reflection, so it works with Native AOT. A test checks its tables against the properties of the records.
+/// </remarks>
 internal static class SettingsReader
 {
     internal delegate T Setter<T>(T settings, Setting value);
@@ -62,7 +60,7 @@ internal static class SettingsReader
         [nameof(PeerTlsOptions.Revocation)] = static (tls, value) => tls with
         {
             Revocation = value.Parse(static text => Enum.TryParse(text, ignoreCase: true, out X509RevocationMode mode) && Enum.IsDefined(mode) ? mode
-                : throw new FormatException($"'{text}' is none of {string.Join(", ", Enum.GetNames<X509RevocationMode>())}.")),
+                : throw new FormatException($"'{text}' is not one of {string.Join(", ", Enum.GetNames<X509RevocationMode>())}.")),
         },
         [nameof(PeerTlsOptions.Certificate)] = static (_, value) => throw value.OnlyInCode(nameof(PeerTlsOptions.CertificateFile)),
         [nameof(PeerTlsOptions.TrustedRoots)] = static (_, value) => throw value.OnlyInCode(nameof(PeerTlsOptions.TrustedRootsFile)),
@@ -94,7 +92,7 @@ internal static class SettingsReader
             throw value.OnlyInCode(nameof(PostgresListenerOptions.CertificateFile)),
     };
 
-    // Last: it names the others.
+    // This table is declared last, because it refers to the others.
     internal static readonly Dictionary<string, Setter<ShardForgeConfig>> Node = new(StringComparer.OrdinalIgnoreCase)
     {
         [nameof(ShardForgeConfig.ClusterName)] = static (config, value) => config with { ClusterName = value.Text() },
@@ -154,27 +152,27 @@ internal static class SettingsReader
         return () => thumbprints;
     }
 
-    /// <exception cref="ConfigurationException">Names the setting, where it stands, and the text.</exception>
+    /// <exception cref="ConfigurationException">A setting is invalid; the message gives its path and its text.</exception>
     public static ShardForgeConfig Read(IConfigurationSection section)
     {
         if (!section.Exists())
         {
             throw new ConfigurationException(section.Path,
-                $"The configuration has no section '{section.Path}', and a node without settings would keep its data in memory alone. Add "
+                $"The configuration has no section '{section.Path}', and a node without settings would keep its data only in memory. Add "
                     + $"the section, with DataDirectory at least. Nothing was opened or changed.");
         }
 
         return new Setting(section).Read(Node, new ShardForgeConfig());
     }
 
-    /// <summary>A value of the configuration, with its place for the error.</summary>
+    /// <summary>A configuration value, with its path for error messages.</summary>
     internal readonly struct Setting(IConfigurationSection section)
     {
         public string Key => section.Key;
 
         /// <summary>
-        /// An empty text is none: it is what an environment variable holds that was set from one that is not there, and not a wish for a
-        /// node without a directory or peers.
+        /// Whether the value is null. An empty string is not: it usually comes from an unset environment variable, and must not silently
+        /// give a node without a directory or peers.
         /// </summary>
         public bool IsNull => section.Value is null && !section.GetChildren().Any();
 
@@ -182,17 +180,17 @@ internal static class SettingsReader
 
         public T Number<T>() where T : struct, IBinaryInteger<T> =>
             Parse(static text => T.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out T number) ? number
-            : throw new FormatException($"'{text}' is no whole number, in digits alone, in the range of the setting."));
+            : throw new FormatException($"'{text}' is not a whole number in the range of the setting."));
 
         public bool Flag() => Parse(
             static text => bool.TryParse(text, out bool flag) ? flag : throw new FormatException($"'{text}' is neither true nor false."));
 
-        // TimeSpan.Parse takes 10 for ten days, and 24:00:00 for 24 days. Its form with four numbers, 1:00:00:00, has one meaning.
+        // TimeSpan.Parse reads 10 as ten days and 24:00:00 as 24 days. Only its four-number form, 1:00:00:00, is unambiguous.
         public TimeSpan Time() => Parse(static text =>
             text.Contains(':') && TimeSpan.TryParse(text, CultureInfo.InvariantCulture, out TimeSpan time)
             && (text.AsSpan().Count(':') == 3 || TimeSpan.TryParseExact(text, "c", CultureInfo.InvariantCulture, out _)) ? time
             : throw new FormatException(
-                $"'{text}' is no time. Write hours, minutes and seconds, as 00:00:05 or 00:10:00; days come before, as 1.00:00:00."));
+                $"'{text}' is not a duration. Write hours, minutes and seconds, as 00:00:05 or 00:10:00; days come before, as 1.00:00:00."));
 
         public T Parse<T>(Func<string, T> parse)
         {
@@ -207,20 +205,20 @@ internal static class SettingsReader
             }
         }
 
-        /// <summary>From an array, or from one text with commas, which an environment variable can hold.</summary>
+        /// <summary>Reads a list from an array, or from a comma-separated string such as an environment variable.</summary>
         public T[] List<T>(Func<string, T> parse, Func<string, T[]> parseAll)
         {
             Setting[] items = [.. section.GetChildren().Select(static item => new Setting(item))];
             if (items.Length > 0)
                 return Array.ConvertAll(items, item => item.Parse(parse));
             return IsNull ? [] : !string.IsNullOrWhiteSpace(section.Value) ? Parse(parseAll) : throw Refused(
-                "is empty. Leave it out where there is nothing to name.");
+                "is empty. Omit the setting if the list has no entries.");
         }
 
         public IEnumerable<Setting> Children() => section.Value is null ? section.GetChildren().Select(static child => new Setting(child))
-            : throw Refused($"is '{section.Value}', and has settings of its own below it.");
+            : throw Refused($"is '{section.Value}', but must be a section with nested settings.");
 
-        /// <summary>Every key below it by its entry in the table.</summary>
+        /// <summary>Applies each child key to the settings, using its setter in the table.</summary>
         public T Read<T>(Dictionary<string, Setter<T>> table, T settings)
         {
             foreach (Setting child in Children())
@@ -230,23 +228,23 @@ internal static class SettingsReader
 
         public ConfigurationException OnlyInCode(string? instead = null) =>
             Refused(
-                instead is null ? "can be set in code alone: AddShardForge(provider => …)."
-                : $"is a function, and can be set in code alone; in a file, set {instead}.");
+                instead is null ? "can only be set in code: AddShardForge(provider => …)."
+                : $"is a function, and can only be set in code; in a file, set {instead}.");
 
         private ConfigurationException Unknown(IReadOnlyCollection<string> known)
         {
             string key = Key, nearest = known.MinBy(name => Distance(name, key))!;
             return Refused(
-                Distance(nearest, key) <= Math.Max(2, key.Length / 3) ? $"is no setting. Did you mean {nearest}?"
-                : $"is no setting. There are {string.Join(", ", known)}.");
+                Distance(nearest, key) <= Math.Max(2, key.Length / 3) ? $"is not a setting. Did you mean {nearest}?"
+                : $"is not a setting. The settings are {string.Join(", ", known)}.");
         }
 
-        private string? Value() => section.GetChildren().Any() ? throw Refused("is one value, and has settings below it.") : section.Value;
+        private string? Value() => section.GetChildren().Any() ? throw Refused("must be a single value, but has nested settings.") : section.Value;
 
         private ConfigurationException Refused(string what, Exception? inner = null) =>
             new(section.Key, $"{section.Path} {what} Nothing was opened or changed.", inner);
 
-        /// <summary>Letters to insert, delete or replace (Levenshtein), whatever their case.</summary>
+        /// <summary>The case-insensitive Levenshtein distance between two names.</summary>
         private static int Distance(string left, string right)
         {
             int[] row = [.. Enumerable.Range(0, right.Length + 1)];

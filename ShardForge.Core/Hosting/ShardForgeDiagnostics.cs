@@ -2,24 +2,28 @@ using ShardForge.Common;
 
 namespace ShardForge.Hosting;
 
-/// <summary>Names to listen to: of the meter and the source of spans, and of some instruments. None carries a key.</summary>
-/// <remarks>Every node records there, hosted or not; all instruments are in the reference, on the page about monitoring.</remarks>
+/// <summary>
+/// The names of the meter, the activity source and some instruments, for OpenTelemetry or other listeners. No metric or span contains a
+/// key.
+/// </summary>
+/// <remarks>Every node records telemetry, with or without a host. The monitoring reference lists all instruments.</remarks>
 public static class ShardForgeDiagnostics
 {
-    /// <summary>The meter to listen to.</summary>
+    /// <summary>The name of the meter that publishes the metrics.</summary>
     public const string MeterName = Instruments.MeterName;
 
-    /// <summary>The source of spans: one a call, with one for each shard that a commit writes in.</summary>
+    /// <summary>The name of the activity source for tracing: one span per call, and one for each shard that a commit writes to.</summary>
     public const string ActivitySourceName = CallTracing.SourceName;
 
-    /// <summary>Tag: id of the node that records.</summary>
+    /// <summary>The tag that holds the id of the recording node.</summary>
     public const string NodeTag = Instruments.NodeTag;
 
     /// <summary>Gauge, <c>{shard}</c>: shards that this node leads.</summary>
     public const string ShardsLed = Instruments.ShardsLed;
 
     /// <summary>
-    /// Gauge, <c>{shard}</c>: shards without a leader that this node knows of. Above 0 for longer than an election: writes there fail.
+    /// Gauge, <c>{shard}</c>: shards without a leader that this node knows of. If it stays above 0 for longer than an election, writes to
+    /// those shards fail.
     /// </summary>
     public const string ShardsLeaderless = Instruments.ShardsLeaderless;
 

@@ -3,7 +3,7 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 
 namespace ShardForge.Hosting;
 
-/// <summary>The node's health among the application's health checks.</summary>
+/// <summary>Adds readiness and liveness checks for the node to the application's health checks.</summary>
 public static class ShardForgeHealthChecksBuilderExtensions
 {
     /// <summary>
@@ -11,12 +11,14 @@ public static class ShardForgeHealthChecksBuilderExtensions
     /// </summary>
     /// <param name="builder">The application's health checks.</param>
     /// <param name="name">Name of the check.</param>
-    /// <param name="failureStatus">What an unhealthy node is reported as; null: unhealthy. A degraded one is always reported as
+    /// <param name="failureStatus">The status to report for an unhealthy node, or null for unhealthy. A degraded node is always reported as
     /// degraded.</param>
     /// <param name="tags">Tags of the check.</param>
     /// <returns><paramref name="builder"/>.</returns>
-    /// <remarks>Asks no other node and reads no disk: it may be called often. For readiness: a probe that restarts the process takes
-    /// <see cref="AddShardForgeLiveness"/>.</remarks>
+    /// <remarks>
+    /// Use this for a readiness probe. It contacts no other node and reads no disk, so it may be called often. For a probe that restarts
+    /// the process, use <see cref="AddShardForgeLiveness"/>.
+    /// </remarks>
     public static IHealthChecksBuilder AddShardForge(
         this IHealthChecksBuilder builder, string name = "shardforge", HealthStatus? failureStatus = null, IEnumerable<string>? tags = null)
     {
@@ -26,16 +28,18 @@ public static class ShardForgeHealthChecksBuilderExtensions
     }
 
     /// <summary>
-    /// Adds a check that fails where a restart of the process helps: the node was stopped, or its log has failed. Other nodes, and whether
-    /// there is a majority of them, do not matter.
+    /// Adds a check that fails only if restarting the process would help: the node was stopped, or its write-ahead log has failed. Other
+    /// nodes and their quorum do not affect it.
     /// </summary>
     /// <param name="builder">The application's health checks.</param>
     /// <param name="name">Name of the check.</param>
-    /// <param name="failureStatus">What it reports then; null: unhealthy.</param>
+    /// <param name="failureStatus">The status to report on failure, or null for unhealthy.</param>
     /// <param name="tags">Tags of the check.</param>
     /// <returns><paramref name="builder"/>.</returns>
-    /// <remarks>For a liveness probe. A web host answers probes only once it has started: let it start while the node waits
-    /// (<see cref="ShardForgeHostingOptions.WaitUntilReady"/>).</remarks>
+    /// <remarks>
+    /// For a liveness probe. A web host answers probes only once it has started: let it start while the node waits
+    /// (<see cref="ShardForgeHostingOptions.WaitUntilReady"/>).
+    /// </remarks>
     public static IHealthChecksBuilder AddShardForgeLiveness(
         this IHealthChecksBuilder builder, string name = "shardforge-live", HealthStatus? failureStatus = null, IEnumerable<string>? tags = null)
     {

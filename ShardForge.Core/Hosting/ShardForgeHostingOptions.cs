@@ -1,12 +1,12 @@
 namespace ShardForge.Hosting;
 
-/// <summary>How a host treats its node.</summary>
+/// <summary>Options for how the host starts its node.</summary>
 public sealed record ShardForgeHostingOptions
 {
     /// <summary>
-    /// True (default): the host goes on starting only when every shard has a leader that the node can reach, bounded by the host's own
-    /// start timeout. False: it goes on once the local data is recovered; operations wait for their shards, each within its deadline. Right
-    /// for a web application, which opens its port last and is to answer probes while the node waits for others.
+    /// Whether host startup waits, up to the host's startup timeout, until every shard has a reachable leader. Default true. If false,
+    /// startup continues once local data is recovered, and each operation waits for its shard up to its own timeout. Use false in a web
+    /// application, which opens its port last and must answer probes while the node waits for its peers.
     /// </summary>
     public bool WaitUntilReady { get; init; } = true;
 }

@@ -7,7 +7,7 @@ using ShardForge.Node;
 
 namespace ShardForge.Hosting;
 
-/// <summary>Puts a node into an application built on <c>Microsoft.Extensions.Hosting</c>.</summary>
+/// <summary>Registers a node for dependency injection in an application built on <c>Microsoft.Extensions.Hosting</c>.</summary>
 public static class ShardForgeServiceCollectionExtensions
 {
     /// <summary>
@@ -16,14 +16,13 @@ public static class ShardForgeServiceCollectionExtensions
     /// </summary>
     /// <param name="services">The application's services.</param>
     /// <param name="config">The node's settings. Without a <see cref="ShardForgeConfig.LoggerFactory"/> it gets the application's.</param>
-    /// <param name="options">How the host treats the node; null: the defaults.</param>
+    /// <param name="options">The hosting options, or null for the defaults.</param>
     /// <returns><paramref name="services"/>.</returns>
-    /// <exception cref="InvalidOperationException">A node is registered already: there is one a process and directory, shared by all who
-    /// ask.</exception>
+    /// <exception cref="InvalidOperationException">A node is registered already: the container holds one shared node.</exception>
     /// <remarks>
     /// The node is open and ready before any hosted service starts, and is stopped after all of them have stopped, whatever the order of
-    /// registration. Who asks the container for it earlier (a constructor of a hosted service) gets it opened, not yet ready; its
-    /// operations wait for that. A setting that cannot be used fails the start of the host with <see cref="ConfigurationException"/>.
+    /// registration. Code that resolves it earlier, such as a hosted service's constructor, gets an open node whose operations wait until
+    /// it is ready. A setting that cannot be used fails the start of the host with <see cref="ConfigurationException"/>.
     /// </remarks>
     public static IServiceCollection AddShardForge(
         this IServiceCollection services, ShardForgeConfig config, ShardForgeHostingOptions? options = null)
@@ -37,21 +36,26 @@ public static class ShardForgeServiceCollectionExtensions
     /// <see cref="AddShardForge(IServiceCollection, ShardForgeConfig, ShardForgeHostingOptions?)"/>.
     /// </summary>
     /// <param name="services">The application's services.</param>
-    /// <param name="configuration">The section with the settings, or the whole configuration: then its section <c>ShardForge</c>. Read at
-    /// the call.</param>
-    /// <param name="options">How the host treats the node; null: the defaults.</param>
+    /// <param name="configuration">The section with the settings, or the root configuration, in which case the section <c>ShardForge</c> is
+    /// read. It is read during this call.</param>
+    /// <param name="options">The hosting options, or null for the defaults.</param>
     /// <returns><paramref name="services"/>.</returns>
-    /// <exception cref="ConfigurationException">There is no such section, a key is no setting (the message has the nearest name), or a
-    /// value is not understood.</exception>
+    /// <exception cref="ConfigurationException">There is no such section, a key is unknown (the message has the nearest name), or a value
+    /// is invalid.</exception>
     /// <exception cref="InvalidOperationException">A node is registered already.</exception>
+    /// <example>
+    /// <code>
+    /// builder.Services.AddShardForge(builder.Configuration);
+    /// </code>
+    /// </example>
     public static IServiceCollection AddShardForge(
         this IServiceCollection services, IConfiguration configuration, ShardForgeHostingOptions? options = null) =>
         services.AddShardForge(configuration.GetShardForgeConfig(), options);
 
     /// <inheritdoc cref="AddShardForge(IServiceCollection, ShardForgeConfig, ShardForgeHostingOptions?)"/>
     /// <param name="services">The application's services.</param>
-    /// <param name="configure">Makes the settings, once, from what the container holds (configuration, options, other services).</param>
-    /// <param name="options">How the host treats the node; null: the defaults.</param>
+    /// <param name="configure">Creates the settings, once, from the container's services (configuration, options, other services).</param>
+    /// <param name="options">The hosting options, or null for the defaults.</param>
     public static IServiceCollection AddShardForge(
         this IServiceCollection services, Func<IServiceProvider, ShardForgeConfig> configure, ShardForgeHostingOptions? options = null)
     {

@@ -3,12 +3,14 @@ using System.Net;
 
 namespace ShardForge;
 
-/// <summary>Addresses as people write them: <c>10.0.0.5:7400</c>, <c>[::1]:7400</c>, <c>node-1.example:7400</c>.</summary>
-/// <remarks>Stricter than <see cref="IPEndPoint.Parse(string)"/>, which takes <c>7400</c> for the address 0.0.28.232 and an address without
-/// a port for one with port 0.</remarks>
+/// <summary>Parses node addresses in settings: <c>10.0.0.5:7400</c>, <c>[::1]:7400</c>, <c>node-1.example:7400</c>.</summary>
+/// <remarks>
+/// Stricter than <see cref="IPEndPoint.Parse(string)"/>, which takes <c>7400</c> for the address 0.0.28.232 and an address without a port
+/// for one with port 0.
+/// </remarks>
 internal static class AddressSetting
 {
-    /// <exception cref="FormatException">It is none; the message has the text and what is allowed.</exception>
+    /// <exception cref="FormatException">The text is not a valid address; the message shows the allowed forms.</exception>
     public static EndPoint Parse(string text)
     {
         text = text.Trim();
@@ -19,30 +21,32 @@ internal static class AddressSetting
             throw Refused(text, "an address and a port are expected");
         if (host.StartsWith('['))
             return host.EndsWith(']') && IPAddress.TryParse(host[1..^1], out IPAddress? six) ? new IPEndPoint(six, port)
-                : throw Refused(text, "what is in brackets is no IPv6 address");
+                : throw Refused(text, "the part in brackets is not an IPv6 address");
         if (IPAddress.TryParse(host, out IPAddress? four))
             return four.ToString() == host ? new IPEndPoint(four, port)
                 : throw Refused(text, "the IPv4 address does not have four decimal numbers");
-        // 10.0.0.256 would pass as a name.
+        // The check for a digit rejects 10.0.0.256, which would otherwise pass as a host name.
         return Uri.CheckHostName(host) == UriHostNameType.Dns && !char.IsAsciiDigit(host[host.LastIndexOf('.') + 1])
             ? new DnsEndPoint(host, port)
             : throw Refused(text, $"'{host}' is neither an address nor a name");
     }
 
-    /// <summary>An address of this machine, to be bound: no name but <c>localhost</c>, since a name can have several.</summary>
-    /// <exception cref="FormatException">It is none.</exception>
+    /// <summary>
+    /// Parses a local address to bind. The only host name allowed is <c>localhost</c>, since a name can resolve to several addresses.
+    /// </summary>
+    /// <exception cref="FormatException">The text is not such an address.</exception>
     public static IPEndPoint ParseIP(string text) => Parse(text) switch
     {
         IPEndPoint address => address,
         DnsEndPoint { Host: "localhost" } name => new IPEndPoint(IPAddress.Loopback, name.Port),
-        _ => throw Refused(text, "what is bound is an address of this machine, 0.0.0.0 for all of them, and not a name"),
+        _ => throw Refused(text, "a listener needs a local IP address (0.0.0.0 for all), not a host name"),
     };
 
-    /// <summary>Several, with commas between them; none in an empty text.</summary>
-    /// <exception cref="FormatException">One is none.</exception>
+    /// <summary>Parses a comma-separated list of addresses, which may be empty.</summary>
+    /// <exception cref="FormatException">An entry is not a valid address.</exception>
     public static EndPoint[] ParseList(string text) =>
         Array.ConvertAll(text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries), Parse);
 
     private static FormatException Refused(string text, string why) =>
-        new($"'{text}' is no address of a node: {why}. Write 10.0.0.5:7400, [::1]:7400 or node-1.example:7400.");
+        new($"'{text}' is not a valid node address: {why}. Write 10.0.0.5:7400, [::1]:7400 or node-1.example:7400.");
 }

@@ -1,6 +1,6 @@
 namespace ShardForge;
 
-/// <summary>Keys as unsigned bytes: order, equality, and how messages show them.</summary>
+/// <summary>Compares keys as unsigned bytes, and formats them for messages.</summary>
 internal sealed class ByteOrder : IComparer<byte[]>, IEqualityComparer<byte[]>
 {
     private const int ShownBytesMax = 16;

@@ -12,29 +12,35 @@ public sealed class ChangeSet
         Changes = changes;
     }
 
-    /// <summary>Everything up to this position was delivered. Store it together with the effect of the changes, to go on from it after a
-    /// restart.</summary>
+    /// <summary>
+    /// The position up to which all changes have been delivered. Store it together with the effect of the changes, to resume from it after
+    /// a restart.
+    /// </summary>
     public FeedPosition Position { get; }
 
-    /// <summary>When it was committed, by the cluster's clock.</summary>
+    /// <summary>The commit time, by the cluster's clock.</summary>
     public DateTimeOffset CommittedAt => DateTimeOffset.FromUnixTimeMilliseconds(Position.Timestamp.Milliseconds);
 
-    /// <summary>The changes, in the order of their keys, each key once; empty in a mark.</summary>
+    /// <summary>The changes in key order, each key once. The list is empty in a progress element.</summary>
     public IReadOnlyList<KeyChange> Changes { get; }
 
-    /// <summary>True: nothing was changed up to <see cref="Position"/> since the element before.</summary>
+    /// <summary>
+    /// Whether this element only reports progress: nothing changed between the previous element and <see cref="Position"/>.
+    /// </summary>
     public bool IsProgress => Changes.Count == 0;
 }
 
-/// <summary>What a commit made of a key.</summary>
-/// <param name="Key">The key. Belongs to the consumer.</param>
-/// <param name="Value">Its new value; null: it was deleted. Belongs to the consumer.</param>
+/// <summary>A change of one key in the change feed.</summary>
+/// <param name="Key">The key. The array belongs to the consumer.</param>
+/// <param name="Value">The new value, or null if the key was deleted. The array belongs to the consumer.</param>
 public readonly record struct KeyChange(byte[] Key, byte[]? Value)
 {
-    /// <summary>When the value expires (<see cref="WriteOptions.TimeToLive"/>), by the cluster's clock; null: never. A delete of the key
-    /// follows in the feed then, unless it was written again before.</summary>
+    /// <summary>
+    /// When the value expires (<see cref="WriteOptions.TimeToLive"/>) by the cluster's clock, or null if it never does. At that time the
+    /// feed delivers a delete, unless the key was overwritten first.
+    /// </summary>
     public DateTimeOffset? ExpiresAt { get; init; }
 
-    /// <summary>The key was deleted; it need not have been there before.</summary>
+    /// <summary>Whether the key was deleted. The key need not have existed before.</summary>
     public bool IsDelete => Value is null;
 }

@@ -3,28 +3,30 @@ using System.Globalization;
 namespace ShardForge;
 
 /// <summary>
-/// A read names a moment by time (<see cref="ReadOptions.At"/>), and the cluster's clock is so far ahead of this node's that it would show
-/// a state from long before it. Nothing was read; not transient. Read without a moment, or by a timestamp
+/// A read by time (<see cref="ReadOptions.At"/>) was refused because of clock skew: the cluster's clock is so far ahead of this node's that
+/// the read would return a much older state. Nothing was read; not transient. Read the latest state, or read by timestamp
 /// (<see cref="ReadOptions.AtTimestamp"/>).
 /// </summary>
-/// <remarks>A clock ran ahead while the cluster followed it. Timestamps never go back, so they go at half speed until the clocks have
-/// caught up.</remarks>
+/// <remarks>
+/// This happens after the cluster followed a clock that ran ahead. Timestamps never go back, so they advance at half speed until the nodes'
+/// clocks catch up.
+/// </remarks>
 public sealed class ClockOffsetException : ShardForgeException
 {
-    // Far above what clocks set by a network differ by, and what a change of leader skips.
+    // Far more than the skew of clocks synchronised by NTP, or the jump at a leader change.
     private static readonly TimeSpan s_offsetMax = TimeSpan.FromSeconds(10);
 
-    /// <summary>Creates the error.</summary>
-    /// <param name="message">The moment, and how far the clocks are apart.</param>
+    /// <summary>Creates the exception.</summary>
+    /// <param name="message">The requested time, and how far the clocks are apart.</param>
     /// <param name="offset">The cluster's clock minus this node's.</param>
-    /// <param name="innerException">The cause, if another error is it.</param>
+    /// <param name="innerException">The exception that caused this one, if any.</param>
     public ClockOffsetException(string message, TimeSpan offset, Exception? innerException = null)
         : base(message, isTransient: false, innerException) => Offset = offset;
 
     /// <summary>The cluster's clock minus this node's: how far the cluster is ahead.</summary>
     public TimeSpan Offset { get; }
 
-    /// <summary>More than clocks that are well differ by.</summary>
+    /// <summary>Whether the offset is larger than healthy clocks would show.</summary>
     internal static bool IsOff(TimeSpan offset) => offset.Duration() > s_offsetMax;
 
     internal static string Describe(TimeSpan offset, string nodeId)

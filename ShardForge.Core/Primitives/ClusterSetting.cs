@@ -1,7 +1,8 @@
 namespace ShardForge;
 
-/// <summary>A setting of the whole cluster, which can be changed while it runs: what <see cref="P:ShardForge.ShardForgeCluster.Settings"/>
-/// takes.</summary>
+/// <summary>
+/// Identifies a cluster-wide setting that can be changed at run time through <see cref="P:ShardForge.ShardForgeCluster.Settings"/>.
+/// </summary>
 public abstract class ClusterSetting
 {
     private static readonly TimeSpan s_year = TimeSpan.FromDays(365), s_day = TimeSpan.FromDays(1);
@@ -15,66 +16,76 @@ public abstract class ClusterSetting
         Description = description;
     }
 
-    /// <summary><c>history.window</c>: as <see cref="P:ShardForge.ShardForgeConfig.HistoryWindow"/>. A longer one fills up from the change
-    /// on.</summary>
+    /// <summary>
+    /// <c>history.window</c>: overrides <see cref="P:ShardForge.ShardForgeConfig.HistoryWindow"/>. A longer window does not bring back
+    /// history that is already gone.
+    /// </summary>
     public static ClusterSetting<TimeSpan> HistoryWindow { get; } = new("history.window", "0 to 365 days",
         "For how long overwritten and deleted values can still be read.",
         SettingText.ParseTime, SettingText.Show, static time => time >= TimeSpan.Zero && time <= s_year);
 
-    /// <summary><c>history.hold-age</c>: for how long old values are kept, beyond the history window, for an archive of changes that cannot
-    /// send. Then it has a gap, and the disks have room again.</summary>
+    /// <summary>
+    /// <c>history.hold-age</c>: how long old versions are retained beyond the history window for a change archive that cannot reach its
+    /// store. After that the space is reclaimed and the archive has a gap.
+    /// </summary>
     public static ClusterSetting<TimeSpan> HoldAge { get; } = new("history.hold-age", "1 minute to 365 days",
         "For how long old values are kept for an archive that cannot send.",
         SettingText.ParseTime, SettingText.Show, static time => time >= TimeSpan.FromMinutes(1) && time <= s_year);
 
-    /// <summary><c>operation.timeout</c>: as <see cref="P:ShardForge.ShardForgeConfig.OperationTimeout"/>, on all nodes.</summary>
+    /// <summary><c>operation.timeout</c>: overrides <see cref="P:ShardForge.ShardForgeConfig.OperationTimeout"/>, on all nodes.</summary>
     public static ClusterSetting<TimeSpan> OperationTimeout { get; } = new("operation.timeout", "above 0, up to 1 day",
         "How long a call may take before it fails.",
         SettingText.ParseTime, SettingText.Show, static time => time > TimeSpan.Zero && time <= s_day);
 
-    /// <summary><c>replication.factor</c>: as <see cref="P:ShardForge.ShardForgeConfig.ReplicationFactor"/>. Replicas come and go one after
-    /// the other.</summary>
+    /// <summary>
+    /// <c>replication.factor</c>: overrides <see cref="P:ShardForge.ShardForgeConfig.ReplicationFactor"/>. Replicas are added or removed
+    /// one at a time.
+    /// </summary>
     public static ClusterSetting<int> ReplicationFactor { get; } = new("replication.factor", "1 to 9",
         "On how many nodes each shard has a replica, as far as there are nodes.",
         SettingText.ParseCount, SettingText.Show, static count => count is >= 1 and <= ReplicasMax);
 
-    /// <summary><c>shard.max-bytes</c>: as <see cref="P:ShardForge.ShardForgeConfig.MaxShardBytes"/>, on all nodes.</summary>
+    /// <summary><c>shard.max-bytes</c>: overrides <see cref="P:ShardForge.ShardForgeConfig.MaxShardBytes"/>, on all nodes.</summary>
     public static ClusterSetting<long?> MaxShardBytes { get; } = new("shard.max-bytes", "64 KiB or more, or none",
         "A shard that grows larger is split by itself.", SettingText.ParseSize, SettingText.Show,
         static size => size is null or >= BytesMin);
 
-    /// <summary><c>move.bytes-per-second</c>: as <see cref="P:ShardForge.ShardForgeConfig.MoveBytesPerSecond"/>, on all nodes.</summary>
+    /// <summary>
+    /// <c>move.bytes-per-second</c>: overrides <see cref="P:ShardForge.ShardForgeConfig.MoveBytesPerSecond"/>, on all nodes.
+    /// </summary>
     public static ClusterSetting<long?> MoveBytesPerSecond { get; } = new("move.bytes-per-second", "64 KiB or more, or none",
         "How much each node sends of shard copies in a second.",
         SettingText.ParseSize, SettingText.Show, static size => size is null or >= BytesMin);
 
-    /// <summary><c>leader.preference</c>: labels of nodes (<see cref="P:ShardForge.ShardForgeConfig.Labels"/>), the dearest first, as in
-    /// <c>zone=a,zone=b</c>.</summary>
+    /// <summary>
+    /// <c>leader.preference</c>: the labels of the nodes that should lead shards (<see cref="P:ShardForge.ShardForgeConfig.Labels"/>), most
+    /// preferred first, as in <c>zone=a,zone=b</c>.
+    /// </summary>
     public static ClusterSetting<string> LeaderPreference { get; } = new("leader.preference", "labels such as zone=a,zone=b, or none",
         "Which nodes lead where they can.", SettingText.NormalizeList, static text => text,
         static text => text.Length <= TextLengthMax && SettingText.ParseList(text).All(static label => label.IndexOf('=') > 0));
 
-    /// <summary><c>node.drained</c>: ids of nodes that lead nothing, as long as others can.</summary>
+    /// <summary><c>node.drained</c>: the ids of drained nodes, which lead no shard as long as another node can.</summary>
     public static ClusterSetting<string> DrainedNodes { get; } = new("node.drained", "ids of nodes, or none",
         "Which nodes lead nothing, as before maintenance.", SettingText.NormalizeList, static text => text,
         static text => text.Length <= TextLengthMax);
 
-    /// <summary>All that this version knows, by name.</summary>
+    /// <summary>All settings that this version knows, sorted by name.</summary>
     public static IReadOnlyList<ClusterSetting> All { get; } =
         [HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, OperationTimeout, ReplicationFactor, MaxShardBytes];
 
-    /// <summary>Its name, as in <c>history.window</c>.</summary>
+    /// <summary>The setting's name, such as <c>history.window</c>.</summary>
     public string Name { get; }
 
     /// <summary>Which values are allowed, in words.</summary>
     public string Range { get; }
 
-    /// <summary>What it is for.</summary>
+    /// <summary>A description of the setting's purpose.</summary>
     public string Description { get; }
 
-    /// <summary>The setting of that name.</summary>
-    /// <param name="name">In lower case.</param>
-    /// <exception cref="ConfigurationException">There is none.</exception>
+    /// <summary>Finds a setting by name.</summary>
+    /// <param name="name">The name, in lower case.</param>
+    /// <exception cref="ConfigurationException">There is no such setting.</exception>
     public static ClusterSetting Find(string name)
     {
         ArgumentNullException.ThrowIfNull(name);
@@ -89,16 +100,16 @@ public abstract class ClusterSetting
             + $"{string.Join(", ", All.Select(static setting => setting.Name))}. Nothing was changed.");
     }
 
-    /// <summary>The value as it is kept, whichever way it was written.</summary>
-    /// <exception cref="ConfigurationException">It is none, or not allowed.</exception>
+    /// <summary>Converts a value to the canonical text in which it is stored.</summary>
+    /// <exception cref="ConfigurationException">The value is malformed or out of range.</exception>
     internal abstract string Normalize(string text);
 
-    /// <summary>Its name.</summary>
+    /// <summary>Returns the setting's name.</summary>
     public override string ToString() => Name;
 }
 
-/// <summary>A setting of the whole cluster, with the type of its values.</summary>
-/// <typeparam name="T">Of its values.</typeparam>
+/// <summary>A cluster-wide setting with a typed value.</summary>
+/// <typeparam name="T">The type of the setting's value.</typeparam>
 public sealed class ClusterSetting<T> : ClusterSetting
 {
     private readonly Func<string, T> _parse;
@@ -109,10 +120,10 @@ public sealed class ClusterSetting<T> : ClusterSetting
         string name, string range, string description, Func<string, T> parse, Func<T, string> show, Func<T, bool> isAllowed)
         : base(name, range, description) => (_parse, _show, _isAllowed) = (parse, show, isAllowed);
 
-    /// <summary>A value as text.</summary>
+    /// <summary>Formats a value as text.</summary>
     internal string Show(T value) => _show(value);
 
-    /// <exception cref="ConfigurationException">It is no value, or not allowed.</exception>
+    /// <exception cref="ConfigurationException">The value is malformed or out of range.</exception>
     internal T Parse(string text)
     {
         try

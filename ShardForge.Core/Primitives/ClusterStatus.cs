@@ -2,7 +2,7 @@ using System.Net;
 
 namespace ShardForge;
 
-/// <summary>The state of the cluster, as one node knows it at one moment. It does not change afterwards.</summary>
+/// <summary>An immutable snapshot of the cluster's state, as one node knows it.</summary>
 public sealed record ClusterStatus
 {
     /// <summary>The node that was asked.</summary>
@@ -11,24 +11,28 @@ public sealed record ClusterStatus
     /// <summary>The name of the cluster.</summary>
     public required string ClusterName { get; init; }
 
-    /// <summary>The id of the cluster. Null: the cluster does not exist yet, since its first nodes have not all met.</summary>
+    /// <summary>
+    /// The id of the cluster, or null if the cluster is not formed yet because its initial members have not all connected.
+    /// </summary>
     public Guid? ClusterId { get; init; }
 
     /// <summary>Whether this node knows a leader for every shard, so that all keys can be read and written.</summary>
     public bool IsReady { get; init; }
 
-    /// <summary>How well it goes, in one word.</summary>
+    /// <summary>The overall health of the cluster.</summary>
     public ClusterHealth Health { get; init; }
 
-    /// <summary>What is wrong, in a sentence each. Empty while <see cref="Health"/> is <see cref="ClusterHealth.Healthy"/>.</summary>
+    /// <summary>The current problems, one sentence each. Empty while <see cref="Health"/> is <see cref="ClusterHealth.Healthy"/>.</summary>
     public IReadOnlyList<string> Problems { get; init; } = [];
 
-    /// <summary>Rises with every change of nodes, shards or replicas. Of two answers, the one with the higher version is newer.</summary>
+    /// <summary>
+    /// The metadata version, which increases with every change of nodes, shards or replicas. The status with the higher version is newer.
+    /// </summary>
     public long Version { get; init; }
 
     /// <summary>
-    /// Which features the cluster uses. It rises when a feature is used that older versions of the library do not know; such versions can
-    /// then not join any more.
+    /// The cluster's feature level. It increases when a feature unknown to older library versions is first used; those versions can then no
+    /// longer join.
     /// </summary>
     public int FeatureLevel { get; init; }
 
@@ -38,50 +42,51 @@ public sealed record ClusterStatus
     /// <summary>The shards, in the order of their hash slots.</summary>
     public IReadOnlyList<ShardGroupStatus> Shards { get; init; } = [];
 
-    /// <summary>The group of replicas that keeps the cluster's metadata: nodes, shards and settings. Null: not known yet.</summary>
+    /// <summary>The Raft group that stores the cluster's metadata (nodes, shards and settings), or null if it is not known yet.</summary>
     public ShardGroupStatus? Metadata { get; init; }
 
     /// <summary>
-    /// How far the clock of the cluster, which gives out all timestamps, is ahead of the clock of this node; negative: behind. Measured
-    /// every few seconds. More than 10 seconds are reported in <see cref="Problems"/>.
+    /// The clock skew: how far the cluster's clock, which issues all timestamps, is ahead of this node's (negative if behind). It is
+    /// measured every few seconds, and more than 10 seconds is reported in <see cref="Problems"/>.
     /// </summary>
     public TimeSpan ClockOffset { get; init; }
 
     /// <summary>
-    /// For how long the oldest scan or transaction on this node has been open. As long as it is, no node can delete old values that it may
-    /// still read. Null: none is open.
+    /// The age of the oldest open scan or transaction on this node, or null if none is open. While it is open, no node can garbage-collect
+    /// the old versions that it may read.
     /// </summary>
     public TimeSpan? OldestSnapshotAge { get; init; }
 
-    /// <summary>Who keeps old values beyond the history window: backups and archives. Empty: nobody does.</summary>
+    /// <summary>The retention holds of backups and archives, which keep old versions beyond the history window.</summary>
     public IReadOnlyList<HoldStatus> Holds { get; init; } = [];
 }
 
-/// <summary>Old values are kept for somebody who reads them over hours, or comes back for them tomorrow.</summary>
-/// <param name="Name">Its name, e.g. <c>backup/nightly</c>.</param>
-/// <param name="Reason">For whom it is, in words.</param>
-/// <param name="KeepsValues">True: every value since <paramref name="Since"/>, which takes disk space on every node. False: only which keys
-/// were deleted, which takes next to none.</param>
-/// <param name="Since">From when on.</param>
-/// <param name="Expires">It ends then, unless it is renewed.</param>
-/// <param name="NodeId">The node that took it.</param>
+/// <summary>A retention hold: old versions are kept for a long-running or recurring reader, such as a backup.</summary>
+/// <param name="Name">The hold's name, such as <c>backup/nightly</c>.</param>
+/// <param name="Reason">A description of who needs the hold.</param>
+/// <param name="KeepsValues">True if every version since <paramref name="Since"/> is kept, which takes disk space on every node; false if
+/// only tombstones are kept, which takes very little.</param>
+/// <param name="Since">The time from which history is retained.</param>
+/// <param name="Expires">When the hold expires unless it is renewed.</param>
+/// <param name="NodeId">The node that took the hold.</param>
 public sealed record HoldStatus(string Name, string Reason, bool KeepsValues, DateTimeOffset Since, DateTimeOffset Expires, string NodeId)
 {
     /// <summary>
-    /// An estimate of what it costs the node that tells this: the bytes written there since <see cref="Since"/>, or since the node started,
-    /// up to some seconds ago. Zero for a hold that keeps no values.
+    /// An estimate of the hold's disk space on the reporting node: the bytes written there since <see cref="Since"/> or since the node
+    /// started, updated every few seconds. Zero for a hold that keeps no values.
     /// </summary>
     public long Bytes { get; init; }
 }
 
-/// <summary>How well it goes, from best to worst.</summary>
+/// <summary>The health of a cluster, from best to worst.</summary>
 public enum ClusterHealth
 {
     /// <summary>Every shard has a leader, and all nodes are connected.</summary>
     Healthy,
 
     /// <summary>
-    /// All keys can be read and written, but nodes are missing, or something else needs a look: see <see cref="ClusterStatus.Problems"/>.
+    /// All keys can be read and written, but nodes are missing, or something else needs attention: see
+    /// <see cref="ClusterStatus.Problems"/>.
     /// </summary>
     Degraded,
 
@@ -93,37 +98,37 @@ public enum ClusterHealth
 }
 
 /// <summary>A node of the cluster.</summary>
-/// <param name="NodeId">Its id.</param>
-/// <param name="EndPoint">The address at which other nodes reach it. Null: it is the only node, and does not listen.</param>
+/// <param name="NodeId">The node's id.</param>
+/// <param name="EndPoint">The address at which other nodes reach the node, or null for a single node that does not listen.</param>
 /// <param name="IsLocal">Whether it is the node that was asked.</param>
 /// <param name="IsConnected">Whether the node that was asked is connected to it. True for that node itself.</param>
 public sealed record NodeStatus(string NodeId, EndPoint? EndPoint, bool IsLocal, bool IsConnected)
 {
-    /// <summary>What is known of the node, such as its <c>zone</c>.</summary>
+    /// <summary>The node's labels, such as its <c>zone</c>.</summary>
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
 }
 
-/// <summary>A shard: a part of the data, with replicas on several nodes. It has the keys whose hash is in its range of slots.</summary>
-/// <param name="ShardId">Its number. 0 is the group that keeps the cluster's metadata.</param>
-/// <param name="FirstSlot">The first of its hash slots, of 0 to 65,535.</param>
-/// <param name="LastSlot">The last of its hash slots.</param>
-/// <param name="Epoch">Rises with each change of its slots or replicas.</param>
-/// <param name="LeaderNodeId">The node that leads it, and so takes its reads and writes. Null: not known.</param>
-/// <param name="Term">Rises with each election of a leader. 0: not known, since this node has no replica of the shard.</param>
-/// <param name="Replicas">Its replicas.</param>
+/// <summary>A shard: the keys whose hash falls in one range of slots, replicated on several nodes by a Raft group.</summary>
+/// <param name="ShardId">The shard's number. 0 is the metadata group.</param>
+/// <param name="FirstSlot">The shard's first hash slot, 0 to 65,535.</param>
+/// <param name="LastSlot">The shard's last hash slot, inclusive.</param>
+/// <param name="Epoch">A version that increases with each change of the shard's slots or replicas.</param>
+/// <param name="LeaderNodeId">The leader, which serves the shard's reads and writes, or null if it is not known.</param>
+/// <param name="Term">The Raft term, which increases with each election, or 0 if this node has no replica of the shard.</param>
+/// <param name="Replicas">The shard's replicas.</param>
 public sealed record ShardGroupStatus(
     int ShardId, int FirstSlot, int LastSlot, long Epoch, string? LeaderNodeId, long Term, IReadOnlyList<ReplicaStatus> Replicas);
 
 /// <summary>A copy of a shard on one node.</summary>
-/// <param name="ReplicaId">Its id, which no other replica ever gets.</param>
-/// <param name="NodeId">The node that has it.</param>
-/// <param name="IsLeader">Whether it leads, as far as is known.</param>
-/// <param name="Fault">Why it has stopped, where that is known here; null while it is well.</param>
+/// <param name="ReplicaId">The replica's id, which is never reused.</param>
+/// <param name="NodeId">The node that hosts the replica.</param>
+/// <param name="IsLeader">Whether the replica is the leader, as far as the reporting node knows.</param>
+/// <param name="Fault">Why the replica has stopped, or null if no fault is known on the reporting node.</param>
 public sealed record ReplicaStatus(long ReplicaId, string NodeId, bool IsLeader, string? Fault)
 {
     /// <summary>
-    /// About how many transactions it remembers the outcome of, so that a message that comes late cannot change it: those of the last ten
-    /// minutes, or of the history window where that is longer. Null: the replica is on another node.
+    /// The approximate number of transaction outcomes that the replica remembers, so that a late message cannot change them. They are kept
+    /// for ten minutes, or for the history window if that is longer. Null if the replica is on another node.
     /// </summary>
     public long? TransactionRecords { get; init; }
 }

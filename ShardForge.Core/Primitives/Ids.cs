@@ -8,7 +8,7 @@ internal readonly record struct ShardId(int Value) : IComparable<ShardId>
     public override string ToString() => $"{Value:D4}";
 }
 
-/// <summary>A replica of a group on a node. Unique in the cluster, never used again (R29), 0 is none.</summary>
+/// <summary>The id of one replica of a Raft group. It is unique in the cluster and never reused (R29); 0 means no replica.</summary>
 internal readonly record struct ReplicaId(ulong Value) : IComparable<ReplicaId>
 {
     public bool IsNone => Value == 0;
@@ -40,7 +40,7 @@ internal readonly record struct LogIndex(long Value) : IComparable<LogIndex>
     public override string ToString() => $"{Value}";
 }
 
-/// <summary>Version of the shard map; a shard's epoch rises with every change of its range or replicas.</summary>
+/// <summary>Version of the shard map; a shard's epoch increases with every change of its range or replicas.</summary>
 internal readonly record struct Epoch(ulong Value) : IComparable<Epoch>
 {
     public int CompareTo(Epoch other) => Value.CompareTo(other.Value);
@@ -51,7 +51,7 @@ internal readonly record struct Epoch(ulong Value) : IComparable<Epoch>
     public override string ToString() => $"{Value}";
 }
 
-/// <summary>Id of a transaction or of a request (R14, R22): random, 128 bits, 0 is none.</summary>
+/// <summary>The random 128-bit id of a transaction or request (R14, R22); 0 means no id.</summary>
 internal readonly record struct OperationId(ulong High, ulong Low)
 {
     public const int Bytes = 16;

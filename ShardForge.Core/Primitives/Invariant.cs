@@ -4,11 +4,11 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge;
 
-/// <summary>What must hold, whatever comes from outside. A broken one is a bug of ours, never bad input.</summary>
+/// <summary>Assertions about conditions that must hold for any input. A violation is a bug in ShardForge, never bad input.</summary>
 /// <remarks><see cref="Check"/> is compiled away unless the build has SHARDFORGE_INVARIANTS (Debug, tests, CI).</remarks>
 internal static class Invariant
 {
-    /// <summary>Whether this build checks; for checks that walk a whole structure.</summary>
+    /// <summary>Whether this build checks invariants. Use it to guard expensive checks that walk a whole structure.</summary>
 #if SHARDFORGE_INVARIANTS
     public const bool Enabled = true;
 #else
@@ -23,7 +23,10 @@ internal static class Invariant
             Fail(condition, file, line);
     }
 
-    /// <summary>Always on: cheap to see and fatal to miss. Whoever catches it poisons the replica, never the process.</summary>
+    /// <summary>
+    /// An assertion that is enabled in every build, for conditions that are cheap to check and fatal to miss. A violation stops the
+    /// replica, never the process.
+    /// </summary>
     public static void Require([DoesNotReturnIf(false)] bool holds, [CallerArgumentExpression(nameof(holds))] string condition = "",
         [CallerFilePath] string file = "", [CallerLineNumber] int line = 0)
     {
@@ -40,5 +43,5 @@ internal static class Invariant
         throw new InvariantViolatedException($"Invariant does not hold: {condition} ({Path.GetFileName(file)}:{line}).");
 }
 
-/// <summary>A bug of ours was noticed. Poisons its owner; never ends the process.</summary>
+/// <summary>An assertion failed, which is a bug in ShardForge. It stops the component that owns the state, never the process.</summary>
 internal sealed class InvariantViolatedException(string message) : Exception(message);

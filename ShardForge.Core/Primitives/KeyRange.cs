@@ -13,23 +13,23 @@ public readonly struct KeyRange : IEquatable<KeyRange>
         _bounded = bounded;
     }
 
-    /// <summary>Every key.</summary>
+    /// <summary>The range of all keys.</summary>
     public static KeyRange All => default;
 
-    /// <summary>First key of the range; the empty key where it starts at the beginning.</summary>
+    /// <summary>The inclusive lower bound. It is the empty key for a range that starts at the beginning.</summary>
     public ReadOnlyMemory<byte> Start { get; }
 
-    /// <summary>First key behind the range. Means something only where <see cref="HasEnd"/>.</summary>
+    /// <summary>The exclusive upper bound, which is meaningful only if <see cref="HasEnd"/> is true.</summary>
     public ReadOnlyMemory<byte> End { get; }
 
-    /// <summary>False: the range goes on to the last key.</summary>
+    /// <summary>Whether the range has an upper bound.</summary>
     public bool HasEnd => _bounded;
 
-    /// <summary>True: no key can be in the range.</summary>
+    /// <summary>Whether the bounds leave no room for any key.</summary>
     public bool IsEmpty => _bounded && Start.Span.SequenceCompareTo(End.Span) >= 0;
 
-    /// <summary>Every key that starts with <paramref name="prefix"/>; with the empty prefix: <see cref="All"/>.</summary>
-    /// <param name="prefix">Left unchanged while the range is in use.</param>
+    /// <summary>Every key that starts with <paramref name="prefix"/>. The empty prefix gives <see cref="All"/>.</summary>
+    /// <param name="prefix">Not copied: do not modify the bytes while the range is in use.</param>
     public static KeyRange Prefix(ReadOnlyMemory<byte> prefix)
     {
         ReadOnlySpan<byte> bytes = prefix.Span;
@@ -43,15 +43,17 @@ public readonly struct KeyRange : IEquatable<KeyRange>
         return new(prefix, end, bounded: true);
     }
 
-    /// <summary>Keys at or above <paramref name="startInclusive"/> and below <paramref name="endExclusive"/>; an end at or below the start
-    /// is an empty range.</summary>
-    /// <param name="startInclusive">Left unchanged while the range is in use.</param>
-    /// <param name="endExclusive">Left unchanged while the range is in use.</param>
+    /// <summary>
+    /// Keys at or above <paramref name="startInclusive"/> and below <paramref name="endExclusive"/>; an end at or below the start is an
+    /// empty range.
+    /// </summary>
+    /// <param name="startInclusive">Not copied: do not modify the bytes while the range is in use.</param>
+    /// <param name="endExclusive">Not copied: do not modify the bytes while the range is in use.</param>
     public static KeyRange Between(ReadOnlyMemory<byte> startInclusive, ReadOnlyMemory<byte> endExclusive) =>
         new(startInclusive, endExclusive, bounded: true);
 
     /// <summary>Keys at or above <paramref name="startInclusive"/>.</summary>
-    /// <param name="startInclusive">Left unchanged while the range is in use.</param>
+    /// <param name="startInclusive">Not copied: do not modify the bytes while the range is in use.</param>
     public static KeyRange From(ReadOnlyMemory<byte> startInclusive) => new(startInclusive, default, bounded: false);
 
     /// <summary>Whether <paramref name="key"/> is in the range.</summary>
@@ -61,7 +63,7 @@ public readonly struct KeyRange : IEquatable<KeyRange>
     /// <summary>The range with another start and the same end.</summary>
     internal KeyRange BeginningAt(ReadOnlyMemory<byte> startInclusive) => new(startInclusive, End, _bounded);
 
-    /// <summary>As <see cref="Contains"/>, for keys of all name spaces: the range holds only those of the one in which it starts.</summary>
+    /// <summary>Like <see cref="Contains"/>, but also requires the key to be in the namespace in which the range starts.</summary>
     internal bool ContainsOfNamespace(ReadOnlySpan<byte> key) =>
         Contains(key) && NamespaceKey.NamespaceOf(key) == NamespaceKey.NamespaceOf(Start.Span);
 

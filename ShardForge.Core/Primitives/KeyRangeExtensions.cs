@@ -1,13 +1,13 @@
 namespace ShardForge;
 
-/// <summary>Ranges of keys that are strings, in UTF-8: <c>KeyRange.Prefix("user/")</c>.</summary>
+/// <summary>Creates key ranges from strings, encoded as UTF-8: <c>KeyRange.Prefix("user/")</c>.</summary>
 /// <remarks>Keys are ordered as bytes, which for UTF-8 is the order of the code points.</remarks>
-// Extensions, not overloads: Between(default, end) goes on meaning bytes.
+// These are extensions instead of overloads, so that Between(default, end) still binds to the byte version.
 public static class KeyRangeExtensions
 {
     extension(KeyRange range)
     {
-        /// <summary>Every key that starts with <paramref name="prefix"/>; with the empty prefix: all.</summary>
+        /// <summary>Every key that starts with <paramref name="prefix"/>. The empty prefix matches all keys.</summary>
         public static KeyRange Prefix(string prefix) => KeyRange.Prefix(Utf8Text.ToBytes(prefix));
 
         /// <summary>Keys at or above <paramref name="startInclusive"/> and below <paramref name="endExclusive"/>.</summary>

@@ -2,8 +2,10 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge;
 
-/// <summary>Upper bounds of everything that callers can make grow: sizes, queues, locks. Each is a setting. What is too large is refused
-/// with <see cref="LimitExceededException"/>, what finds a full queue with <see cref="OverloadedException"/>.</summary>
+/// <summary>
+/// The configurable limits on sizes, queues and locks. An oversized request is rejected with <see cref="LimitExceededException"/>, and a
+/// request that finds a queue full with <see cref="OverloadedException"/>.
+/// </summary>
 public sealed record Limits
 {
     /// <summary>The defaults.</summary>
@@ -18,33 +20,45 @@ public sealed record Limits
     /// <summary>Largest transaction or batch: keys and values of its writes together, in bytes. Default 64 MiB.</summary>
     public int TransactionBytesMax { get; init; } = 64 * 1024 * 1024;
 
-    /// <summary>Largest page of a scan that travels at once, in bytes (one entry may be larger). Default 256 KiB.</summary>
+    /// <summary>The largest page of a scan sent in one message, in bytes; a single entry may be larger. Default 256 KiB.</summary>
     public int ScanPageBytesMax { get; init; } = 256 * 1024;
 
-    /// <summary>Newest changes of one replica that are kept in memory while its shard is watched, in bytes; a consumer that is further
-    /// behind is served from the engine. Default 4 MiB.</summary>
+    /// <summary>
+    /// The size in bytes of each replica's buffer of recent changes, kept while its shard is watched. A consumer that lags further behind
+    /// is served from the storage engine. Default 4 MiB.
+    /// </summary>
     public int FeedBufferBytesMax { get; init; } = 4 * 1024 * 1024;
 
-    /// <summary>Writes of one shard that are proposed and not yet applied, in bytes. Over it: <see cref="OverloadedException"/>; one write
-    /// that is larger is taken when it is alone. Default 128 MiB.</summary>
+    /// <summary>
+    /// The most bytes of writes that one shard may have proposed and not yet applied. Further writes fail with
+    /// <see cref="OverloadedException"/>; a single larger write is accepted when the queue is empty. Default 128 MiB.
+    /// </summary>
     public long ProposalBytesMax { get; init; } = 128L * 1024 * 1024;
 
-    /// <summary>Pessimistic locks that are held or waited for in one shard. Over it: <see cref="OverloadedException"/>. Default
-    /// 65,536.</summary>
+    /// <summary>
+    /// The most pessimistic locks held or awaited in one shard. Further requests fail with <see cref="OverloadedException"/>. Default
+    /// 65,536.
+    /// </summary>
     public int ShardLocksMax { get; init; } = 65_536;
 
-    /// <summary>Pessimistic locks of one transaction. Default 16,384.</summary>
+    /// <summary>The most pessimistic locks that one transaction may hold. Default 16,384.</summary>
     public int TransactionLocksMax { get; init; } = 16_384;
 
-    /// <summary>Requests to one peer that wait for their answer. Over it: <see cref="OverloadedException"/>. Default 65,536.</summary>
+    /// <summary>
+    /// The most outstanding requests to one peer. Further requests fail with <see cref="OverloadedException"/>. Default 65,536.
+    /// </summary>
     public int PeerRequestsMax { get; init; } = 65_536;
 
-    /// <summary>Bytes queued to one peer and not yet handed to the operating system. Over it: <see cref="OverloadedException"/>. Default
-    /// 256 MiB.</summary>
+    /// <summary>
+    /// The most bytes queued for one peer and not yet passed to the operating system. Further requests fail with
+    /// <see cref="OverloadedException"/>. Default 256 MiB.
+    /// </summary>
     public long PeerQueueBytesMax { get; init; } = 256L * 1024 * 1024;
 
-    /// <summary>Rows that the SQL statements and cursors of one session keep in memory, in bytes, as an estimate. Sorts, joins and groups
-    /// move rows to temporary files well before. Over it: SQLSTATE 53200. Default 1 GiB.</summary>
+    /// <summary>
+    /// The most memory, in estimated bytes, for the rows held by one session's SQL statements and cursors. Sorts, joins and aggregations
+    /// spill to temporary files well before it. A statement that exceeds it fails with SQLSTATE 53200. Default 1 GiB.
+    /// </summary>
     public long StatementBytesMax { get; init; } = 1024L * 1024 * 1024;
 
     /// <summary>The same as <see cref="StatementBytesMax"/> for all sessions of a node together. Default 2 GiB.</summary>
@@ -68,7 +82,9 @@ public sealed record Limits
             ThrowValueTooLong(valueBytes);
     }
 
-    /// <summary>A bound may be one byte longer than a key: the key itself with a zero behind it is the first one after that key.</summary>
+    /// <summary>
+    /// Checks the bounds of a range. A bound may be one byte longer than a key, because a key's successor is the key plus a zero byte.
+    /// </summary>
     /// <exception cref="LimitExceededException">A bound is longer than that.</exception>
     internal void CheckRange(KeyRange range)
     {

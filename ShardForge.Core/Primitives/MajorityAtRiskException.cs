@@ -1,13 +1,16 @@
 namespace ShardForge;
 
-/// <summary>A node cannot be removed now: of the replicas that would be left of some shard, no majority answers. Nothing was changed;
-/// transient.</summary>
-/// <remarks>It passes when the nodes that do not answer are back, or were removed themselves: the removal of a node that is down is not
-/// refused.</remarks>
+/// <summary>
+/// A node cannot be removed now, because some shard would lose its majority (quorum) of responding replicas. Nothing was changed;
+/// transient.
+/// </summary>
+/// <remarks>
+/// Retry when the unresponsive nodes are back or have been removed. Removing a node that is down is never refused for this reason.
+/// </remarks>
 public sealed class MajorityAtRiskException : ShardForgeException
 {
-    /// <summary>Creates the error.</summary>
+    /// <summary>Creates the exception.</summary>
     /// <param name="message">The shards, the nodes that do not answer, and what to do.</param>
-    /// <param name="innerException">The cause, if another error is it.</param>
+    /// <param name="innerException">The exception that caused this one, if any.</param>
     public MajorityAtRiskException(string message, Exception? innerException = null) : base(message, isTransient: true, innerException) { }
 }

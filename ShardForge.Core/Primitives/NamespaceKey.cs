@@ -3,7 +3,7 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge;
 
-/// <summary>The name spaces of a cluster's keys: the user's, and those of the library beside it. The numbers are for ever.</summary>
+/// <summary>The key namespaces of a cluster: the user's and the library's own. The numbers are stored and must never change.</summary>
 internal enum KeyNamespace : byte
 {
     User = 0,
@@ -11,41 +11,43 @@ internal enum KeyNamespace : byte
     /// <summary>Rows of tables and their indexes.</summary>
     Tables = 1,
 
-    /// <summary>What the library notes about itself: a restore that is under way, who writes an archive.</summary>
+    /// <summary>The library's own records, such as a restore in progress or the lease of an archive's writer.</summary>
     System = 2,
 }
 
 /// <summary>
-/// Keys of the library's own name spaces. Above the engine such a key is a byte string as any other, so requests, locks and transactions
-/// carry both kinds.
+/// Builds and parses keys in the library's own namespaces. Above the storage engine they are ordinary byte strings, so requests, locks and
+/// transactions treat them like user keys.
 /// </summary>
 /// <remarks><code>
-/// key | 99 41 31 BC 1E 1A 33 | name space 1 | bytes | slot 2, big-endian |
+/// key | 99 41 31 BC 1E 1A 33 | namespace 1 | bytes | slot 2, big-endian |
 /// </code>
-/// The seven bytes were drawn at random, once and for ever; no text in UTF-8 begins with the first of them. A user's key that begins with
-/// them is refused. An engine does not store them: <c>MvccKey</c> has a place of its own for each name space.
-/// <para>Such a key names its slot, so neither the partition rule nor a hash is asked where it lives. The slot must not disturb the order:
-/// the bytes of no key are the beginning of another's.</para>
-/// <para>A range belongs to the name space in which it starts, and ends with it at the latest
-/// (<see cref="KeyRange.ContainsOfNamespace"/>).</para></remarks>
+/// The seven bytes were chosen at random and must never change; no UTF-8 text begins with the first of them. A user's key that begins with
+/// them is refused. An engine does not store them: <c>MvccKey</c> gives each namespace its own prefix.
+/// <para>Such a key contains its slot, so routing needs neither the partition rule nor a hash. The slot must not affect the order, so no
+/// key's bytes may be a prefix of another's.</para>
+/// <para>A range belongs to the namespace in which it starts, and never extends beyond it
+/// (<see cref="KeyRange.ContainsOfNamespace"/>).</para>
+/// </remarks>
 internal static class NamespaceKey
 {
-    /// <summary>What is before the bytes.</summary>
+    /// <summary>The length of the header: the reserved prefix and the namespace.</summary>
     public const int HeadBytes = ReservedBytes + 1;
 
-    /// <summary>What is behind them.</summary>
+    /// <summary>The length of the slot at the end of the key.</summary>
     public const int SlotBytes = sizeof(ushort);
 
     private const int ReservedBytes = 7;
 
-    /// <summary>All keys of all name spaces but the user's: where they would lie among the user's keys.</summary>
+    /// <summary>The range of the user's key space that is reserved for the library's namespaces.</summary>
     public static KeyRange Reserved { get; } = KeyRange.Prefix(ReservedHead.ToArray());
 
     private static ReadOnlySpan<byte> ReservedHead => [0x99, 0x41, 0x31, 0xBC, 0x1E, 0x1A, 0x33];
 
-    /// <param name="space">Not the user's.</param>
-    /// <param name="bytes">Not the beginning of another key's.</param>
-    /// <param name="slot">Where it lives.</param>
+    /// <summary>Builds a key in one of the library's namespaces.</summary>
+    /// <param name="space">Any namespace except the user's.</param>
+    /// <param name="bytes">The key within the namespace, which must not be a prefix of another key.</param>
+    /// <param name="slot">The hash slot that stores the key.</param>
     public static byte[] Create(KeyNamespace space, ReadOnlySpan<byte> bytes, Slot slot)
     {
         byte[] key = new byte[HeadBytes + bytes.Length + SlotBytes];
@@ -55,35 +57,35 @@ internal static class NamespaceKey
         return key;
     }
 
-    /// <summary>Keys whose bytes start with a prefix; with an empty one: the whole name space.</summary>
+    /// <summary>The range of keys whose bytes start with a prefix. An empty prefix gives the whole namespace.</summary>
     public static KeyRange Prefix(KeyNamespace space, ReadOnlySpan<byte> prefix) => KeyRange.Prefix(Bound(space, prefix));
 
-    /// <summary>Keys whose bytes are at or above one bound and below another. Neither has a slot.</summary>
+    /// <summary>The range between two bounds in a namespace. The bounds do not include a slot.</summary>
     public static KeyRange Between(KeyNamespace space, ReadOnlySpan<byte> startInclusive, ReadOnlySpan<byte> endExclusive) =>
         KeyRange.Between(Bound(space, startInclusive), Bound(space, endExclusive));
 
-    /// <summary>Where a key, or a range that starts with it, belongs.</summary>
+    /// <summary>The namespace of a key, or of a range that starts with it.</summary>
     public static KeyNamespace NamespaceOf(ReadOnlySpan<byte> key) =>
         key.Length >= HeadBytes && key.StartsWith(ReservedHead) ? (KeyNamespace)key[ReservedBytes] : KeyNamespace.User;
 
-    /// <summary>Whether no user may have it: a key, or a bound of a range.</summary>
+    /// <summary>Whether a key or range bound starts with the reserved prefix, which users may not use.</summary>
     public static bool IsReserved(ReadOnlySpan<byte> key) => key.StartsWith(ReservedHead);
 
-    /// <summary>Where a user's keys and bounds come in.</summary>
-    /// <exception cref="ArgumentException">It is reserved.</exception>
+    /// <summary>Rejects a reserved key or bound at the public API.</summary>
+    /// <exception cref="ArgumentException">The key is reserved.</exception>
     public static void RefuseReserved(ReadOnlySpan<byte> key)
     {
         if (IsReserved(key))
             ThrowReserved(key);
     }
 
-    /// <summary>The slot that a key of a name space names.</summary>
+    /// <summary>The slot stored at the end of a key in one of the library's namespaces.</summary>
     public static Slot SlotOf(ReadOnlySpan<byte> key) => new(BinaryPrimitives.ReadUInt16BigEndian(key[^SlotBytes..]));
 
-    /// <summary>What <see cref="Create"/> was given.</summary>
+    /// <summary>The key without its header and slot, as it was passed to <see cref="Create"/>.</summary>
     public static ReadOnlySpan<byte> BytesOf(ReadOnlySpan<byte> key) => key[HeadBytes..^SlotBytes];
 
-    /// <summary>Writes what all keys of a name space begin with.</summary>
+    /// <summary>Writes the header that all keys of a namespace share.</summary>
     public static void WriteHead(Span<byte> target, KeyNamespace space)
     {
         ReservedHead.CopyTo(target);

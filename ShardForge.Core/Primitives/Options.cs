@@ -1,49 +1,50 @@
 namespace ShardForge;
 
-/// <summary>How a key is read.</summary>
+/// <summary>Options for a read.</summary>
 public sealed record ReadOptions
 {
     /// <summary>
-    /// Reads the state at an earlier moment, within the history window (<see cref="P:ShardForge.ShardForgeConfig.HistoryWindow"/>); null,
-    /// the default: reads now. The read sees everything that was acknowledged before that moment by the cluster's clock, and reads of the
-    /// same moment always see the same. Not inside a transaction, which reads its snapshot: <see cref="ArgumentException"/>.
+    /// A past time to read at (a time-travel read) within the history window (<see cref="P:ShardForge.ShardForgeConfig.HistoryWindow"/>),
+    /// or null, the default, for the latest state. The read sees everything acknowledged before that time by the cluster's clock, and is
+    /// repeatable. Inside a transaction it causes an <see cref="ArgumentException"/>.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">Later than now by the cluster's clock; thrown by the read.</exception>
-    /// <exception cref="HistoryGoneException">Before the history that is kept; thrown by the read.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">Thrown by the read if the time is in the future by the cluster's clock.</exception>
+    /// <exception cref="HistoryGoneException">Thrown by the read if the time is older than the retained history.</exception>
     public DateTimeOffset? At { get; init; }
 
-    /// <summary>As <see cref="At"/>, by a timestamp of the cluster: everything committed at or below it is seen. Null: now. One of the two
-    /// at most, else <see cref="ArgumentException"/> from the read.</summary>
+    /// <summary>
+    /// Like <see cref="At"/>, but by cluster timestamp: the read sees everything committed at or before it. Null, the default, reads the
+    /// latest state. If both are set, the read throws <see cref="ArgumentException"/>.
+    /// </summary>
     public Timestamp? AtTimestamp { get; init; }
 
     /// <summary>
-    /// How stale the answer may be; null, the default: not at all. Within this bound a replica on this node answers without asking another
-    /// node, where it can; else the leader answers with the present state. The read sees one consistent snapshot with everything that was
-    /// acknowledged anywhere in the cluster at least this long before the call. A later read may see an older snapshot than an earlier one,
-    /// within the bound. Not together with <see cref="At"/> or <see cref="AtTimestamp"/>, and not inside a transaction, which reads its
-    /// snapshot: <see cref="ArgumentException"/>.
+    /// Allows a follower read with bounded staleness; null, the default, requires the latest state. A replica on this node answers locally
+    /// if it is fresh enough; otherwise the leader answers. The read sees one consistent snapshot with everything acknowledged in the
+    /// cluster at least this long before the call. Within the bound, a later read may see an older snapshot than an earlier one. Using it
+    /// with <see cref="At"/> or <see cref="AtTimestamp"/>, or inside a transaction, causes an <see cref="ArgumentException"/>.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">Not above zero, or above 5 minutes; thrown by the read.</exception>
-    /// <exception cref="ArgumentException">A moment is given as well; thrown by the read.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">Thrown by the read unless the value is above zero and at most 5 minutes.</exception>
+    /// <exception cref="ArgumentException">Thrown by the read if a time or timestamp is also set.</exception>
     public TimeSpan? MaxStaleness { get; init; }
 }
 
-/// <summary>How a key is written.</summary>
+/// <summary>Options for a write.</summary>
 public sealed record WriteOptions
 {
     internal static readonly TimeSpan TimeToLiveMax = TimeSpan.FromDays(36_500);
 
     /// <summary>
-    /// How long the value lives, counted from its commit by the cluster's clock and rounded up to milliseconds; null, the default: until it
-    /// is deleted or written again. After that time every read sees the key as absent; a read of an earlier moment still sees the value. A
-    /// later put without a time to live never expires; a change of the value (<c>AddAsync</c> and the like) keeps the time at which it
-    /// expires. For puts only: a delete with it is refused with <see cref="ArgumentException"/>.
+    /// The time to live (TTL) of the value, counted from its commit by the cluster's clock and rounded up to milliseconds, or null, the
+    /// default, for no expiry. Once it expires, reads see the key as absent; a historical read still sees the value. A later put without a
+    /// TTL never expires, while <c>AddAsync</c> and similar updates keep the expiry time. A delete with a TTL is rejected with
+    /// <see cref="ArgumentException"/>.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">Not above zero, or above 36,500 days; thrown by the write. Nothing was
-    /// written.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">Thrown by the write unless the value is above zero and at most 36,500 days. Nothing
+    /// was written.</exception>
     public TimeSpan? TimeToLive { get; init; }
 
-    /// <summary>The time in milliseconds; 0: none is given.</summary>
+    /// <summary>Validates a TTL and converts it to milliseconds, or returns 0 if there is none.</summary>
     internal static long LifeOf(TimeSpan? timeToLive)
     {
         if (timeToLive is not { } life)
@@ -55,34 +56,36 @@ public sealed record WriteOptions
     }
 }
 
-/// <summary>How a range is scanned.</summary>
+/// <summary>Options for a scan.</summary>
 public sealed record ScanOptions
 {
-    /// <summary>From the last key to the first. Default false.</summary>
+    /// <summary>Whether to scan in descending key order. Default false.</summary>
     public bool Reverse { get; init; }
 
-    /// <summary>At most so many entries; 0 gives none; null: all.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">Negative; thrown by the scan.</exception>
+    /// <summary>The most entries to return, which may be 0, or null, the default, for all.</summary>
+    /// <exception cref="ArgumentOutOfRangeException">Thrown by the scan if the value is negative.</exception>
     public int? Limit { get; init; }
 
-    /// <summary>As of an earlier moment: see <see cref="ReadOptions.At"/>.</summary>
+    /// <summary>A past time to scan at. See <see cref="ReadOptions.At"/>.</summary>
     public DateTimeOffset? At { get; init; }
 
-    /// <summary>As of a timestamp: see <see cref="ReadOptions.AtTimestamp"/>.</summary>
+    /// <summary>A cluster timestamp to scan at. See <see cref="ReadOptions.AtTimestamp"/>.</summary>
     public Timestamp? AtTimestamp { get; init; }
 
-    /// <summary>How old the snapshot may be at the first move: see <see cref="ReadOptions.MaxStaleness"/>.</summary>
+    /// <summary>How stale the snapshot may be when enumeration starts. See <see cref="ReadOptions.MaxStaleness"/>.</summary>
     public TimeSpan? MaxStaleness { get; init; }
 }
 
-/// <summary>How a range is watched.</summary>
+/// <summary>Options for watching the change feed.</summary>
 public sealed record WatchOptions
 {
     internal static WatchOptions Default { get; } = new();
 
-    /// <summary>Longest time between two elements of the feed: after so long without a change comes an element that only reports progress.
-    /// Default 1 s; 1 ms to 1 hour.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">Outside of that; thrown by the call.</exception>
+    /// <summary>
+    /// The heartbeat interval: after this long without a change, the feed delivers an element that only reports progress. From 1 ms to 1
+    /// hour; default 1 s.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">Thrown by the watch if the value is out of range.</exception>
     public TimeSpan ProgressInterval { get; init; } = TimeSpan.FromSeconds(1);
 
     internal void Validate()
@@ -93,58 +96,74 @@ public sealed record WatchOptions
     }
 }
 
-/// <summary>How far a transaction is isolated from others. Both levels are strict: a transaction sees every one that was committed before
-/// it began.</summary>
+/// <summary>
+/// The isolation level of a key-value transaction. Both levels are strict: a transaction sees every transaction that committed before it
+/// began.
+/// </summary>
 public enum IsolationLevel
 {
     /// <summary>Snapshot isolation: all reads see one snapshot, and of two transactions that write one key the first to commit
     /// wins.</summary>
     Snapshot,
 
-    /// <summary>Serializable: the outcome is as if transactions ran one after the other. What was read is checked at the commit,
-    /// too.</summary>
+    /// <summary>
+    /// Serializable: the outcome is as if transactions ran one after the other. Reads are validated at commit as well as writes.
+    /// </summary>
     Serializable,
 }
 
-/// <summary>How a transaction runs.</summary>
+/// <summary>Options for a transaction.</summary>
 public sealed record TransactionOptions
 {
     internal static TransactionOptions Default { get; } = new();
 
-    /// <summary>Default <see cref="IsolationLevel.Snapshot"/>.</summary>
+    /// <summary>The isolation level. Default <see cref="IsolationLevel.Snapshot"/>.</summary>
     public IsolationLevel Isolation { get; init; } = IsolationLevel.Snapshot;
 
-    /// <summary>How often <c>RunInTransactionAsync</c> runs the work at most. Default 10; below 1:
-    /// <see cref="ArgumentOutOfRangeException"/> at the call.</summary>
+    /// <summary>
+    /// The most attempts that <c>RunInTransactionAsync</c> makes, including the first. Default 10. A value below 1 causes an
+    /// <see cref="ArgumentOutOfRangeException"/>.
+    /// </summary>
     public int MaxAttempts { get; init; } = 10;
 
-    /// <summary>Time from the begin (of the first attempt) to the commit. Default 10 s; not above zero:
-    /// <see cref="ArgumentOutOfRangeException"/> at the call; at most 5 minutes.</summary>
+    /// <summary>
+    /// The time allowed from the start of the first attempt to the commit. Default 10 s. It must be above zero and at most 5 minutes, or
+    /// the call throws <see cref="ArgumentOutOfRangeException"/>.
+    /// </summary>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>Reads an earlier moment (see <see cref="ReadOptions.At"/>) instead of now, and may not write:
-    /// <see cref="InvalidOperationException"/> from what would. Null: now.</summary>
+    /// <summary>
+    /// A past time to read at (see <see cref="ReadOptions.At"/>), or null, the default, for the latest state. Such a transaction is
+    /// read-only: a write throws <see cref="InvalidOperationException"/>.
+    /// </summary>
     public DateTimeOffset? At { get; init; }
 
-    /// <summary>As <see cref="At"/>, by a timestamp: see <see cref="ReadOptions.AtTimestamp"/>. One of the two at most, else
-    /// <see cref="ArgumentException"/> at the begin.</summary>
+    /// <summary>
+    /// Like <see cref="At"/>, but by timestamp (see <see cref="ReadOptions.AtTimestamp"/>). If both are set, beginning the transaction
+    /// throws <see cref="ArgumentException"/>.
+    /// </summary>
     public Timestamp? AtTimestamp { get; init; }
 
     /// <summary>
-    /// Its calls may take several times as long as others of the node: it waits for rows that somebody keeps locked, and writes thousands at
-    /// once.
+    /// Whether the transaction's calls get several times the usual operation timeout. SQL needs this, because it waits for row locks and
+    /// writes thousands of rows at once.
     /// </summary>
     internal bool IsPatient { get; init; }
 
-    /// <summary>A full disk ends the call at once. It does not pass by itself, and SQL would go on trying for minutes.</summary>
+    /// <summary>
+    /// Whether a full disk fails the call immediately. The condition does not clear by itself, and SQL would otherwise retry for minutes.
+    /// </summary>
     internal bool FailsOnFullDisk { get => field || IsPatient; init; }
 
     internal bool IsReadOnly => At is not null || AtTimestamp is not null;
 
-    /// <summary>Longest <see cref="Timeout"/>: well below the horizon for which a commit's result is kept (R18).</summary>
+    /// <summary>The longest <see cref="Timeout"/>, which is well below the time for which a commit's outcome is remembered (R18).</summary>
     internal static readonly TimeSpan TimeoutMax = TimeSpan.FromMinutes(5);
 
-    /// <summary>Of those of SQL. One that is older than <see cref="TimeoutMax"/> moves to a new snapshot before it commits (R18).</summary>
+    /// <summary>
+    /// The longest timeout of a SQL transaction. If it is older than <see cref="TimeoutMax"/>, it moves to a new snapshot before it commits
+    /// (R18).
+    /// </summary>
     internal static readonly TimeSpan PatientTimeoutMax = TimeSpan.FromHours(24);
 
     internal void Validate()

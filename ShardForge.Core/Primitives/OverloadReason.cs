@@ -3,25 +3,26 @@ namespace ShardForge;
 /// <summary>Which queue or limit refused a call with <see cref="OverloadedException"/>.</summary>
 public enum OverloadReason : byte
 {
-    /// <summary>Not known: a node of an earlier version said so, or the error was made by hand.</summary>
+    /// <summary>The reason is unknown, because the error came from an older node or was created by application code.</summary>
     Unspecified = 0,
 
-    /// <summary>Too many calls are made on this node at once, and this one did not get its turn. Make fewer at a time.</summary>
+    /// <summary>This node has too many concurrent calls, and the call was not admitted in time. Reduce the concurrency.</summary>
     NodeCalls = 1,
 
-    /// <summary>Writes of one shard wait to be committed: <see cref="Limits.ProposalBytesMax"/>.</summary>
+    /// <summary>Too many writes of one shard are waiting to be committed: <see cref="Limits.ProposalBytesMax"/>.</summary>
     ShardWrites = 2,
 
-    /// <summary>Pessimistic locks of one shard: <see cref="Limits.ShardLocksMax"/>.</summary>
+    /// <summary>One shard has too many pessimistic locks: <see cref="Limits.ShardLocksMax"/>.</summary>
     ShardLocks = 3,
 
-    /// <summary>Requests or bytes on their way to one node: <see cref="Limits.PeerRequestsMax"/>,
-    /// <see cref="Limits.PeerQueueBytesMax"/>.</summary>
+    /// <summary>
+    /// Too many requests or bytes are queued for one node: <see cref="Limits.PeerRequestsMax"/>, <see cref="Limits.PeerQueueBytesMax"/>.
+    /// </summary>
     PeerQueue = 4,
 
-    /// <summary>The disk of a node is full. Deletes are still taken for a while.</summary>
+    /// <summary>A node's disk is full. Deletes are still accepted for a while.</summary>
     DiskFull = 5,
 
-    /// <summary>The queue, or the readers, of a storage engine.</summary>
+    /// <summary>A storage engine has a full queue or too many readers.</summary>
     StorageEngine = 6,
 }

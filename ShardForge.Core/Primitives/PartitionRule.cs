@@ -3,10 +3,14 @@ using System.IO.Hashing;
 
 namespace ShardForge;
 
-/// <summary>Which part of a key decides where it lives: the partition key, whose hash is the slot. Chosen when the cluster is
-/// formed.</summary>
-/// <remarks>Keys with the same partition key live in one shard, so related keys can be written in one single-shard transaction and scanned
-/// from one shard. Immutable.</remarks>
+/// <summary>
+/// Defines the partition key (shard key): the part of a key whose hash determines its slot, and so its shard. The rule is fixed when the
+/// cluster is formed.
+/// </summary>
+/// <remarks>
+/// Keys with the same partition key live in one shard, so related keys can be written in one single-shard transaction and scanned from one
+/// shard. Immutable.
+/// </remarks>
 public sealed record PartitionRule
 {
     private PartitionRule(PartitionRuleKind kind, int bytes, byte delimiter)
@@ -25,7 +29,7 @@ public sealed record PartitionRule
 
     internal byte Delimiter { get; }
 
-    /// <summary>The first <paramref name="bytes"/> bytes are the partition key; of a shorter key the whole.</summary>
+    /// <summary>The first <paramref name="bytes"/> bytes are the partition key. A shorter key is used whole.</summary>
     /// <param name="bytes">1 to 8,192.</param>
     public static PartitionRule FixedLength(int bytes)
     {
@@ -34,7 +38,9 @@ public sealed record PartitionRule
         return new(PartitionRuleKind.FixedLength, bytes, 0);
     }
 
-    /// <summary>Everything before the first <paramref name="delimiter"/> is the partition key; of a key without one the whole.</summary>
+    /// <summary>
+    /// Everything before the first <paramref name="delimiter"/> is the partition key. A key without the delimiter is used whole.
+    /// </summary>
     public static PartitionRule UpTo(byte delimiter) => new(PartitionRuleKind.UpTo, 0, delimiter);
 
     /// <inheritdoc/>
@@ -45,9 +51,11 @@ public sealed record PartitionRule
         _ => "WholeKey",
     };
 
-    /// <summary>Reads what <see cref="ToString"/> gives, and a delimiter as itself: <c>WholeKey</c>, <c>FixedLength(8)</c>, <c>UpTo(/)</c>,
-    /// <c>UpTo(0x2F)</c>.</summary>
-    /// <exception cref="FormatException">It is something else.</exception>
+    /// <summary>
+    /// Parses the output of <see cref="ToString"/>; a delimiter may also be a literal character: <c>WholeKey</c>, <c>FixedLength(8)</c>,
+    /// <c>UpTo(/)</c>, <c>UpTo(0x2F)</c>.
+    /// </summary>
+    /// <exception cref="FormatException">The text is not a partition rule.</exception>
     internal static PartitionRule Parse(string text)
     {
         string trimmed = text.Trim();
@@ -73,7 +81,7 @@ public sealed record PartitionRule
         }
 
         throw new FormatException(
-            $"'{text}' is no partition rule. Write WholeKey, FixedLength(8), with 1 to {Limits.Default.KeyBytesMax:N0} bytes, or UpTo(/), "
+            $"'{text}' is not a partition rule. Use WholeKey, FixedLength(8), with 1 to {Limits.Default.KeyBytesMax:N0} bytes, or UpTo(/), "
             + "with an ASCII character or a byte as 0x2F.");
     }
 
@@ -94,7 +102,7 @@ public sealed record PartitionRule
     internal Slot SlotOf(ReadOnlySpan<byte> key) =>
         NamespaceKey.NamespaceOf(key) == KeyNamespace.User ? Slot.OfPartitionKey(PartitionKeyOf(key)) : NamespaceKey.SlotOf(key);
 
-    /// <summary>The one slot of every key in a range; null where its keys can have different ones.</summary>
+    /// <summary>The slot that all keys of a range share, or null if they can be in different slots.</summary>
     internal Slot? SlotOf(KeyRange range)
     {
         ReadOnlySpan<byte> start = range.Start.Span;
@@ -113,7 +121,7 @@ public sealed record PartitionRule
                 prefixBytes = Bytes;
                 break;
             case PartitionRuleKind.UpTo:
-                // With the delimiter: "a/" and on; "a" itself would let "ab/" in.
+                // The prefix includes the delimiter: "a/" selects one partition, while "a" would also match "ab/".
                 prefixBytes = start.IndexOf(Delimiter) + 1;
                 if (prefixBytes == 0)
                     return null;
@@ -135,8 +143,10 @@ internal enum PartitionRuleKind : byte
     UpTo = 2,
 }
 
-/// <summary>One of 65,536 hash slots: the top 16 bits of XxHash3 (seed 0) of the partition key. For ever: golden vectors are in the
-/// tests.</summary>
+/// <summary>
+/// One of 65,536 hash slots: the top 16 bits of XxHash3 (seed 0) of the partition key. The hash must never change; tests pin it with golden
+/// vectors.
+/// </summary>
 internal readonly record struct Slot(ushort Value) : IComparable<Slot>
 {
     public const int Count = 65_536;

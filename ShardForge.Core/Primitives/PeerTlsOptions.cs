@@ -2,48 +2,53 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace ShardForge;
 
-/// <summary>Mutual TLS on the links between nodes: each side shows a certificate and checks the other's.</summary>
+/// <summary>Mutual TLS (mTLS) between nodes: each side presents a certificate and verifies the other's.</summary>
 /// <remarks>
-/// <para>A peer is let in if its certificate chains to one of <see cref="TrustedRoots"/>, or is pinned by <see cref="PinnedThumbprints"/>,
-/// and is valid now. The name in it does not matter: whoever holds such a certificate can be any node, so use an authority that signs for
-/// this cluster only. All nodes need it: one without does not talk to one with.</para>
-/// <para>The functions are called for each new connection, from any thread, so a certificate is changed without a restart: return the new
-/// one. Connections that are open stay. Keep what is returned undisposed while the node runs.</para></remarks>
+/// <para>A peer is authenticated if its certificate chains to one of <see cref="TrustedRoots"/>, or is pinned by
+/// <see cref="PinnedThumbprints"/>, and is valid now. The subject name is not checked: whoever holds such a certificate can be any node, so
+/// use an authority that signs for this cluster only. All nodes must use TLS; a node without it cannot connect to a node with it.</para>
+/// <para>The functions are called for each new connection, from any thread, so a certificate can be rotated without a restart by returning
+/// the new one. Open connections are not affected. Do not dispose returned certificates while the node runs.</para>
+/// </remarks>
 public sealed record PeerTlsOptions
 {
-    /// <summary>This node's certificate, with its private key; used for both roles, so its extended key usages, if it has any, name server
-    /// and client authentication.</summary>
+    /// <summary>
+    /// This node's certificate, with its private key. It is used as both server and client, so any extended key usages must include both.
+    /// </summary>
     /// <remarks>Either this or <see cref="CertificateFile"/> is set.</remarks>
     public Func<X509Certificate2> Certificate { get; init; } = null!;
 
-    /// <summary>Instead of <see cref="Certificate"/>: a PEM file with it. Read again when it has changed, so a renewal needs no
-    /// restart.</summary>
+    /// <summary>
+    /// A PEM file to use instead of <see cref="Certificate"/>. It is reloaded when it changes, so a renewal needs no restart.
+    /// </summary>
     public string? CertificateFile { get; init; }
 
-    /// <summary>The PEM file with the private key of <see cref="CertificateFile"/>; null: the key is in that.</summary>
+    /// <summary>
+    /// The PEM file with the private key of <see cref="CertificateFile"/>, or null if the key is in the certificate file.
+    /// </summary>
     public string? KeyFile { get; init; }
 
-    /// <summary>Certificates of the authorities whose signature is trusted; those of the machine are not. Null: none.</summary>
+    /// <summary>The trusted certificate authorities (CAs), or null for none. The machine's trust store is not used.</summary>
     public Func<X509Certificate2Collection>? TrustedRoots { get; init; }
 
-    /// <summary>Instead of <see cref="TrustedRoots"/>: a PEM file with them. Read for each new connection.</summary>
+    /// <summary>A PEM file to use instead of <see cref="TrustedRoots"/>. It is read for each new connection.</summary>
     public string? TrustedRootsFile { get; init; }
 
-    /// <summary>SHA-256 thumbprints, in hex, of certificates that are trusted whoever signed them. Null: none.</summary>
+    /// <summary>The SHA-256 thumbprints, in hex, of certificates that are trusted regardless of their issuer, or null for none.</summary>
     public Func<IReadOnlyCollection<string>>? PinnedThumbprints { get; init; }
 
     /// <summary>
-    /// SHA-256 thumbprints, in hex, of the certificates whose holders may administer the cluster by this node's port (<c>shardforge
-    /// --node</c>). Null: nobody may. Such a certificate needs no trusted authority, and does not make its holder a node; a node's own does
+    /// The SHA-256 thumbprints, in hex, of the certificates that may administer the cluster through this node's port (<c>shardforge
+    /// --node</c>), or null for none. Such a certificate needs no trusted CA and does not make its holder a node. A node's certificate does
     /// not make it an administrator.
     /// </summary>
     public Func<IReadOnlyCollection<string>>? AdminCertificates { get; init; }
 
-    /// <summary>Whether revocation is looked up, which asks the authority over the network. Default: no.</summary>
+    /// <summary>Whether certificate revocation is checked, which may contact the CA over the network. By default it is not.</summary>
     public X509RevocationMode Revocation { get; init; } = X509RevocationMode.NoCheck;
 
-    /// <summary>The same with functions that read the files.</summary>
-    /// <exception cref="ConfigurationException">A function and its file are both given, or a certificate by neither.</exception>
+    /// <summary>Returns equivalent options in which the file settings are replaced by functions that read the files.</summary>
+    /// <exception cref="ConfigurationException">Both a function and its file are set, or no certificate is set.</exception>
     internal PeerTlsOptions WithFilesAsFunctions()
     {
         if (Certificate is null == CertificateFile is null)
@@ -62,7 +67,7 @@ public sealed record PeerTlsOptions
         };
     }
 
-    /// <exception cref="ConfigurationException">It cannot work.</exception>
+    /// <exception cref="ConfigurationException">No peer is trusted, or the certificates cannot be loaded.</exception>
     internal void Validate()
     {
         if (TrustedRoots is null && PinnedThumbprints is null)

@@ -3,9 +3,10 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace ShardForge;
 
-/// <summary>A certificate from files that somebody renews: read again when one of them has changed.</summary>
-/// <remarks>The files are the operator's, outside of the data directory, so they are read directly. Threads: safe for concurrent
-/// use.</remarks>
+/// <summary>Loads a certificate from PEM files, and reloads it when a renewal changes either file.</summary>
+/// <remarks>
+/// The files belong to the operator and are outside the data directory, so they are read without the file system seam. Thread-safe.
+/// </remarks>
 internal sealed class PemFiles(string certificatePath, string? keyPath)
 {
     private readonly Lock _gate = new();
@@ -13,10 +14,12 @@ internal sealed class PemFiles(string certificatePath, string? keyPath)
     private X509Certificate2? _certificate;
     private X509Certificate2Collection _chain = [];
 
-    /// <summary>The certificate with its key. While a renewal has written only one of two files: the one before.</summary>
+    /// <summary>
+    /// Returns the certificate with its key. While a renewal has written only one of the two files, it returns the previous certificate.
+    /// </summary>
     public X509Certificate2 Read() => ReadWithChain().Certificate;
 
-    /// <summary>The same with the certificates that follow it in its file, which are those of its issuers.</summary>
+    /// <summary>Returns the certificate and the issuer chain that follows it in the file.</summary>
     public (X509Certificate2 Certificate, X509Certificate2Collection Chain) ReadWithChain()
     {
         lock (_gate)
@@ -49,7 +52,7 @@ internal sealed class PemFiles(string certificatePath, string? keyPath)
         X509Certificate2 read = X509Certificate2.CreateFromPemFile(certificatePath, keyPath);
         if (!OperatingSystem.IsWindows())
             return read;
-        // There, TLS does not take a key that lives in memory alone.
+        // TLS on Windows does not accept an ephemeral (in-memory) private key.
         using (read)
             return X509CertificateLoader.LoadPkcs12(read.Export(X509ContentType.Pkcs12), password: null);
     }

@@ -1,11 +1,9 @@
 namespace ShardForge;
 
-/// <summary>A range of keys, and in which slots they are wanted.</summary>
-/// <param name="Keys">Which keys, of one name space.</param>
-/// <param name="Slots">
-/// Keys of other slots are left out, and shards that have none of these are not asked. Only for rows of tables, whose keys name their slots
-/// (<see cref="NamespaceKey"/>); null: the partition rule tells where the keys are.
-/// </param>
+/// <summary>A key range, optionally restricted to a range of hash slots.</summary>
+/// <param name="Keys">The keys, all in one namespace.</param>
+/// <param name="Slots">The slots to read; other keys and shards are skipped. Only for table rows, whose keys contain their slot
+/// (<see cref="NamespaceKey"/>). If null, the partition rule determines the slots.</param>
 internal readonly record struct PlacedRange(KeyRange Keys, SlotRange? Slots = null)
 {
     public static implicit operator PlacedRange(KeyRange keys) => new(keys);
@@ -15,7 +13,7 @@ internal readonly record struct PlacedRange(KeyRange Keys, SlotRange? Slots = nu
     /// <summary>Whether a key of the range is in one of the slots.</summary>
     public bool IsWanted(ReadOnlySpan<byte> key) => Slots is not { } slots || slots.Contains(NamespaceKey.SlotOf(key));
 
-    /// <summary>Where its keys can be.</summary>
+    /// <summary>The slots in which the range can have keys.</summary>
     public SlotRange SlotsBy(PartitionRule rule) =>
         Slots ?? (rule.SlotOf(Keys) is { } slot ? new SlotRange(slot.Value, slot.Value) : SlotRange.All);
 }

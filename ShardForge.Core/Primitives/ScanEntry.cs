@@ -6,6 +6,6 @@ namespace ShardForge;
 /// <param name="Value">The value.</param>
 public readonly record struct ScanEntry(byte[] Key, byte[] Value)
 {
-    /// <summary>When the value expires (<see cref="WriteOptions.TimeToLive"/>), by the cluster's clock; null: never.</summary>
+    /// <summary>When the value expires (<see cref="WriteOptions.TimeToLive"/>) by the cluster's clock, or null if it never does.</summary>
     public DateTimeOffset? ExpiresAt { get; init; }
 }

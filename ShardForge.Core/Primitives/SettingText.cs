@@ -2,8 +2,8 @@ using System.Globalization;
 
 namespace ShardForge;
 
-/// <summary>Times and sizes in settings, as people write them and as they are kept.</summary>
-/// <remarks>What is not understood is a <see cref="FormatException"/> with a sentence for people.</remarks>
+/// <summary>Parses and formats the durations, sizes and lists in cluster settings.</summary>
+/// <remarks>Invalid text causes a <see cref="FormatException"/> whose message is meant for the user.</remarks>
 internal static class SettingText
 {
     public const string None = "none";
@@ -12,10 +12,12 @@ internal static class SettingText
     private static readonly (string Unit, long Bytes)[] s_sizes =
         [("KiB", 1L << 10), ("MiB", 1L << 20), ("GiB", 1L << 30), ("TiB", 1L << 40), ("B", 1)];
 
-    /// <summary><c>02:00:00</c>, with days <c>1.02:00:00</c>; or <c>90s</c>, <c>10m</c>, <c>25h</c>, <c>7d</c>.</summary>
+    /// <summary>
+    /// Parses a duration such as <c>02:00:00</c>, <c>1.02:00:00</c> (with days), <c>90s</c>, <c>10m</c>, <c>25h</c>, <c>7d</c>.
+    /// </summary>
     public static TimeSpan ParseTime(string text)
     {
-        // "c" alone: other forms take 25:00:00 for 25 days.
+        // Only the "c" format is accepted, because other formats read 25:00:00 as 25 days.
         if (TimeSpan.TryParseExact(text, "c", CultureInfo.InvariantCulture, out TimeSpan time) && text.Contains(':'))
             return time;
         foreach ((string unit, double seconds) in s_times)
@@ -27,12 +29,12 @@ internal static class SettingText
                 return TimeSpan.FromSeconds(count * seconds);
         }
 
-        throw new FormatException($"'{text}' is no time. Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d.");
+        throw new FormatException($"'{text}' is not a duration. Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d.");
     }
 
     public static string Show(TimeSpan time) => time.ToString("c", CultureInfo.InvariantCulture);
 
-    /// <summary>Digits, or with a unit: <c>64MiB</c>. <c>none</c> is null.</summary>
+    /// <summary>Parses a size in bytes or with a unit, such as <c>64MiB</c>. Returns null for <c>none</c>.</summary>
     public static long? ParseSize(string text)
     {
         if (text == None)
@@ -47,21 +49,21 @@ internal static class SettingText
                 return count * size;
         }
 
-        throw new FormatException($"'{text}' is no size. Write bytes in digits, or 512KiB, 64MiB, 10GiB; '{None}' for no limit.");
+        throw new FormatException($"'{text}' is not a size. Write bytes in digits, or 512KiB, 64MiB, 10GiB; '{None}' for no limit.");
     }
 
     public static string Show(long? size) => size?.ToString(CultureInfo.InvariantCulture) ?? None;
 
-    /// <summary>Parts between commas; <c>none</c> has none.</summary>
+    /// <summary>Splits a comma-separated list; <c>none</c> is the empty list.</summary>
     public static string[] ParseList(string text) =>
         text == None ? [] : text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
 
-    /// <summary>As it is kept: without blanks and doublets.</summary>
+    /// <summary>The stored form of a list, without spaces or duplicates.</summary>
     public static string NormalizeList(string text) =>
         ParseList(text).Distinct(StringComparer.Ordinal).ToArray() is { Length: > 0 } parts ? string.Join(',', parts) : None;
 
     public static int ParseCount(string text) => int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
-        ? count : throw new FormatException($"'{text}' is no whole number.");
+        ? count : throw new FormatException($"'{text}' is not a whole number.");
 
     public static string Show(int count) => count.ToString(CultureInfo.InvariantCulture);
 }

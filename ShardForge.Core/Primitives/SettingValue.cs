@@ -1,51 +1,51 @@
 namespace ShardForge;
 
-/// <summary>A setting of the whole cluster with the value that counts now.</summary>
+/// <summary>A cluster-wide setting and its effective value.</summary>
 public sealed record SettingValue
 {
-    /// <summary>As in <c>history.window</c>.</summary>
+    /// <summary>The setting's name, such as <c>history.window</c>.</summary>
     public required string Name { get; init; }
 
-    /// <summary>What counts now.</summary>
+    /// <summary>The effective value, as text.</summary>
     public required string Value { get; init; }
 
     /// <summary>
-    /// What counts while nobody has changed it: chosen when the cluster was formed, or by the configuration of each node; then it is that
-    /// of the node that answers.
+    /// The value that applies unless the setting is changed. It was chosen when the cluster was formed, or comes from the configuration of
+    /// the node that answers.
     /// </summary>
     public required string Default { get; init; }
 
-    /// <summary>Somebody has changed it since the cluster was formed.</summary>
+    /// <summary>Whether the setting has been changed since the cluster was formed.</summary>
     public bool IsChanged { get; init; }
 
-    /// <summary>Number of its last change; 0: it was never changed. For <c>TrySetAsync</c>.</summary>
+    /// <summary>The revision of the last change, or 0 if there was none. Pass it to <c>TrySetAsync</c>.</summary>
     public long Revision { get; init; }
 
     /// <summary>Which values are allowed, in words.</summary>
     public string Range { get; init; } = "";
 
-    /// <summary>What it is for.</summary>
+    /// <summary>A description of the setting's purpose.</summary>
     public string Description { get; init; } = "";
 }
 
 /// <summary>A change of a setting.</summary>
 public sealed record SettingChange
 {
-    /// <summary>Rises with every change of any setting.</summary>
+    /// <summary>The revision, which increases with every change of any setting.</summary>
     public required long Revision { get; init; }
 
-    /// <summary>As in <c>history.window</c>.</summary>
+    /// <summary>The setting's name, such as <c>history.window</c>.</summary>
     public required string Name { get; init; }
 
-    /// <summary>When, by the cluster's clock.</summary>
+    /// <summary>The time of the change, by the cluster's clock.</summary>
     public required DateTimeOffset At { get; init; }
 
-    /// <summary>Who: the node by which it came, and behind it who asked, as far as that is known.</summary>
+    /// <summary>The node that received the change, followed by the requester if known.</summary>
     public required string By { get; init; }
 
-    /// <summary>Null: the default.</summary>
+    /// <summary>The previous value, or null if it was the default.</summary>
     public string? OldValue { get; init; }
 
-    /// <summary>Null: the default.</summary>
+    /// <summary>The new value, or null if the setting was reset to its default.</summary>
     public string? NewValue { get; init; }
 }

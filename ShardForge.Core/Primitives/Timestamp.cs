@@ -1,10 +1,13 @@
 namespace ShardForge;
 
-/// <summary>A moment in the cluster's history, given out by its timestamp oracle: unique, and higher than every timestamp given out before,
-/// whichever node asks.</summary>
+/// <summary>
+/// A point in the cluster's history, issued by its timestamp oracle. Each timestamp is unique and higher than all issued before it, on any
+/// node.
+/// </summary>
 /// <remarks><code>| milliseconds since 1970, by the cluster's clock 46 | counter 18 |</code>
 /// The timestamp of a commit (<see cref="ShardForgeTransaction.CommitTimestamp"/>) can be stored, compared, and read at
-/// (<see cref="ReadOptions.AtTimestamp"/>): such a read sees everything committed at or below it. Zero is before everything.</remarks>
+/// (<see cref="ReadOptions.AtTimestamp"/>): such a read sees everything committed at or below it. Zero is before everything.
+/// </remarks>
 /// <param name="Value">The timestamp as a number, to store it.</param>
 public readonly record struct Timestamp(ulong Value) : IComparable<Timestamp>
 {
@@ -14,7 +17,7 @@ public readonly record struct Timestamp(ulong Value) : IComparable<Timestamp>
 
     internal static Timestamp Max => new(ulong.MaxValue);
 
-    /// <summary>Before everything.</summary>
+    /// <summary>Whether this is the zero timestamp, which precedes all others.</summary>
     public bool IsZero => Value == 0;
 
     internal Timestamp Next => new(Value + 1);
@@ -23,7 +26,7 @@ public readonly record struct Timestamp(ulong Value) : IComparable<Timestamp>
 
     internal long Milliseconds => (long)(Value >> CounterBits);
 
-    /// <summary>The cluster's clock at that moment, to the millisecond; <see cref="DateTimeOffset.MaxValue"/> where it is beyond.</summary>
+    /// <summary>The time by the cluster's clock, to the millisecond, capped at <see cref="DateTimeOffset.MaxValue"/>.</summary>
     public DateTimeOffset Time =>
         Milliseconds <= s_millisecondsMax ? DateTimeOffset.FromUnixTimeMilliseconds(Milliseconds) : DateTimeOffset.MaxValue;
 
@@ -36,18 +39,18 @@ public readonly record struct Timestamp(ulong Value) : IComparable<Timestamp>
 
     internal static Timestamp Earlier(Timestamp left, Timestamp right) => left.Value <= right.Value ? left : right;
 
-    /// <summary>Whether one moment is before another.</summary>
+    /// <summary>Whether one timestamp is before another.</summary>
     public static bool operator <(Timestamp left, Timestamp right) => left.Value < right.Value;
 
-    /// <summary>Whether one moment is after another.</summary>
+    /// <summary>Whether one timestamp is after another.</summary>
     public static bool operator >(Timestamp left, Timestamp right) => left.Value > right.Value;
 
-    /// <summary>Whether one moment is before another, or the same.</summary>
+    /// <summary>Whether one timestamp is before another, or the same.</summary>
     public static bool operator <=(Timestamp left, Timestamp right) => left.Value <= right.Value;
 
-    /// <summary>Whether one moment is after another, or the same.</summary>
+    /// <summary>Whether one timestamp is after another, or the same.</summary>
     public static bool operator >=(Timestamp left, Timestamp right) => left.Value >= right.Value;
 
-    /// <summary>Milliseconds and counter.</summary>
+    /// <summary>Formats the timestamp as <c>milliseconds.counter</c>.</summary>
     public override string ToString() => $"{Milliseconds}.{Value & ((1UL << CounterBits) - 1)}";
 }

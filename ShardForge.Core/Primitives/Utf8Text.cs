@@ -3,14 +3,16 @@ using System.Text;
 
 namespace ShardForge;
 
-/// <summary>Text that becomes bytes for good: keys, values, names.</summary>
-/// <remarks>Different texts give different bytes. <see cref="Encoding.UTF8"/> writes U+FFFD for each half of a surrogate pair, so that two
-/// keys, each cut inside another emoji, would be one.</remarks>
+/// <summary>Strict UTF-8 encoding for text that is stored: keys, values and names.</summary>
+/// <remarks>
+/// Different strings must give different bytes. <see cref="Encoding.UTF8"/> writes U+FFFD for an unpaired surrogate, so two keys truncated
+/// inside different emoji would collide.
+/// </remarks>
 internal static class Utf8Text
 {
     private static readonly UTF8Encoding s_strict = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
 
-    /// <exception cref="ArgumentException">The text is no valid UTF-16; the message says where.</exception>
+    /// <exception cref="ArgumentException">The text is not valid UTF-16; the message says where.</exception>
     public static byte[] ToBytes(string text, [CallerArgumentExpression(nameof(text))] string? parameterName = null)
     {
         ArgumentNullException.ThrowIfNull(text, parameterName);
@@ -20,12 +22,12 @@ internal static class Utf8Text
         }
         catch (EncoderFallbackException error)
         {
-            throw new ArgumentException($"The text {DescribeInvalid(text)}. Give bytes for what is no text. Nothing was read or written.",
+            throw new ArgumentException($"The text {DescribeInvalid(text)}. Pass binary data as bytes. Nothing was read or written.",
                 parameterName, error);
         }
     }
 
-    /// <summary>Where the text stops being valid UTF-16; null: it is valid.</summary>
+    /// <summary>Describes the first unpaired surrogate in the text, or returns null if the text is valid UTF-16.</summary>
     public static string? DescribeInvalid(string text)
     {
         for (int i = 0; i < text.Length; i++)
@@ -34,7 +36,7 @@ internal static class Utf8Text
                 continue;
             if (i + 1 == text.Length || !char.IsSurrogatePair(text[i], text[i + 1]))
                 return $"of {text.Length:N0} chars has half of a surrogate pair (U+{(int)text[i]:X4}) at index {i}: it was cut inside a "
-                    + "character, or is no text";
+                    + "character, or is not text";
             i++;
         }
 

@@ -3,7 +3,7 @@ using ShardForge.Sql.Execution;
 
 namespace ShardForge.Admin.Restoring;
 
-/// <summary>The catalog's rows out of a backup, for <see cref="CatalogReader"/>. Only to be read, and scanned forwards.</summary>
+/// <summary>A read-only, forward-only row store over the catalog rows of a backup, for <see cref="CatalogReader"/>.</summary>
 internal sealed class DefinitionRows(SortedDictionary<byte[], byte[]> rows) : IRowStore
 {
     public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>

@@ -11,12 +11,16 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Admin.Restoring;
 
-/// <summary>Brings the SQL definitions of a backup into a cluster: all as they are, or some tables by <see cref="TableImport"/>.</summary>
-/// <remarks>Either way each table and each sequence's state gets a storage id that is new in this cluster. Nodes keep numbers of sequences
-/// and statistics by those ids, and the catalog by its version, so nothing that they have in memory applies to what is restored.</remarks>
+/// <summary>
+/// Restores the SQL catalog of a backup into a cluster, either whole or for selected tables through <see cref="TableImport"/>.
+/// </summary>
+/// <remarks>
+/// Every restored table and sequence gets a storage id that is new in this cluster. Nodes cache sequence values and statistics by those
+/// ids, and the catalog by its version, so no cached state can apply to the restored objects.
+/// </remarks>
 internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 {
-    // What makes a CatalogImage. The other system tables describe work under way in the cluster that was backed up.
+    // The system tables that make up a CatalogImage. The others describe work in progress in the source cluster.
     private static readonly PlacedRange[] s_image =
         [SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id)];
 
@@ -24,7 +28,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 
     private SortedDictionary<byte[], byte[]> _rows = [];
     private CatalogImage _source = CatalogImage.Empty;
-    private Table[]? _chosen;       // null: everything
+    private Table[]? _chosen;       // null when the whole catalog is restored
 
     public KeyRange Definitions { get; } = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.FirstUserId - 1).Keys;
 
@@ -53,7 +57,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 
     public async Task<IReadOnlyList<PrefixMove>> PlaceAsync(CancellationToken cancellationToken)
     {
-        // A rehearsal that is rolled back finds what is in the way now, and not after hours.
+        // A dry run that is rolled back finds conflicts now, instead of after hours of copying.
         await engine.Client.RunInTransactionAsync(
             async (transaction, token) =>
             {
@@ -144,7 +148,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         if (found is not null)
         {
             throw new InvalidOperationException(
-                $"The cluster is not empty: it has the {found}. Drop what is defined in it, restore single tables or a range of keys, "
+                $"The cluster is not empty: it has the {found}. Drop its objects, restore single tables or a range of keys, "
                 + "or restore into another cluster. No table was restored.");
         }
     }
@@ -158,7 +162,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         }
         catch (SqlException error)
         {
-            throw new ConfigurationException("Tables", $"'{name}' is no name of a table. Nothing was restored.", error);
+            throw new ConfigurationException("Tables", $"'{name}' is not a valid table name. Nothing was restored.", error);
         }
 
         if (parts.Length <= 2 && _source.TryGetTable(parts.Length == 2 ? parts[0] : CatalogImage.PublicSchema, parts[^1], out Table? table)

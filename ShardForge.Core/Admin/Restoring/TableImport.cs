@@ -7,9 +7,13 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Admin.Restoring;
 
-/// <summary>Adds tables of one catalog to another, with what they need. Used once, within a transaction.</summary>
-/// <remarks>The two catalogs number their objects each in its own way: objects are matched by name, and what is added gets new ids. Rows
-/// hold none of those, only the numbers of columns and of enum labels, which are kept.</remarks>
+/// <summary>
+/// Imports selected tables and their dependencies from one catalog into another. An instance is used once, inside a transaction.
+/// </summary>
+/// <remarks>
+/// The two catalogs have independent ids, so objects are matched by name and imported objects get new ids. Stored rows contain no such ids,
+/// only column numbers and enum label numbers, which are preserved.
+/// </remarks>
 internal sealed class TableImport(CatalogImage source, CatalogImage target, TransactionStore store)
 {
     private readonly CatalogChange _change = new(store, target);
@@ -19,11 +23,11 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     private readonly HashSet<long> _referenced = [];
     private readonly List<string> _warnings = [];
 
-    /// <param name="tables">Of the source, with the storage ids that they have in the target.</param>
-    /// <param name="sequences">Those that are to be added, with the state ids that they have in the target.</param>
-    /// <param name="needs">Of the tables.</param>
-    /// <returns>What has not come as it was.</returns>
-    /// <exception cref="InvalidOperationException">Something of the target is in the way.</exception>
+    /// <param name="tables">The source tables, with their storage ids in the target.</param>
+    /// <param name="sequences">The sequences to add, with their state ids in the target.</param>
+    /// <param name="needs">The dependencies of the tables.</param>
+    /// <returns>Warnings about anything that was renamed or left out.</returns>
+    /// <exception cref="InvalidOperationException">An object in the target conflicts with the import.</exception>
     public IReadOnlyList<string> Run(IReadOnlyList<Table> tables, IReadOnlyList<Sequence> sequences, TableNeeds needs)
     {
         foreach (Table table in tables)
@@ -79,7 +83,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         _ => false,
     });
 
-    // An enum may have gained labels, and a domain may have lost rules.
+    // The target's type is compatible if its enum has only gained labels, or its domain has only lost constraints.
     private bool MeansTheSame(SchemaObject item, SchemaObject there) => (item, there) switch
     {
         (UserType ours, UserType theirs) => ours.Kind == theirs.Kind && (ours.IsNotNull || !theirs.IsNotNull)
@@ -155,7 +159,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     private long SequenceOf(Sequence sequence) =>
         !IsAdded(sequence.Id) && target.TryGetSequence(sequence.Schema, sequence.Name, out Sequence? there) ? there.Id : IdOf(sequence.Id);
 
-    // Null: there is nothing for it to refer to.
+    // Points a foreign key at its table in the target, or returns null if the target has no such table and key.
     private ForeignKey? Redirect(Table table, ForeignKey key)
     {
         if (IsAdded(key.ReferencedTable))
@@ -167,7 +171,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             return null;
         }
 
-        // A writer that was planned before knows nothing of the foreign key.
+        // Change the referenced table's epoch, because a statement planned earlier does not know about the new foreign key.
         if (_referenced.Add(now.Id))
         {
             Guid epoch = store.NextRowId();
@@ -176,7 +180,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
                 store.Put(TableEpoch.KeyOf(now.StorageId, part), epoch.ToByteArray());
         }
 
-        _warnings.Add($"The foreign key {key.Name} of {table.Name} is not valid until it is validated: {was.Name} is of another moment.");
+        _warnings.Add($"The foreign key {key.Name} of {table.Name} is not valid until it is validated: {was.Name} is from another time.");
         return key with { Oid = IdOf(key.Oid), ReferencedTable = now.Id, ReferencedColumns = columns, IsValidated = false };
     }
 
@@ -189,7 +193,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             ? columns : null;
     }
 
-    // ---- rights
+    // ---- privileges
 
     private void AddRightsAndComments()
     {
@@ -217,7 +221,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     private uint OwnerOf(uint oid) => RoleOf(source.Security.OwnerOf(oid))
         ?? (source.Defined.Routines.GetValueOrDefault(oid) is { IsSecurityDefiner: true } routine
             ? throw new InvalidOperationException(
-                $"The function {routine.Name} runs with the rights of {source.Security.GetOwner(oid).Name}. Create that role first. "
+                $"The function {routine.Name} runs with the privileges of {source.Security.GetOwner(oid).Name}. Create that role first. "
                 + "No table was restored.")
             : Role.Administrator.Oid);
 
@@ -227,11 +231,11 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             return oid;
         uint? found = target.Security.Find(role.Name)?.Oid;
         if (found is null)
-            _warnings.Add($"The cluster has no role {role.Name}: its rights are left out, and what it owned is the administrator's.");
+            _warnings.Add($"The cluster has no role {role.Name}: its privileges are left out, and what it owned is the administrator's.");
         return found;
     }
 
-    // ---- names and numbers
+    // ---- names and ids
 
     private bool IsAdded(long id) => _added.ContainsKey(CatalogObjects.OidOf(id));
 
@@ -252,7 +256,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             throw InTheWay($"The cluster has {Identifiers.Quote(schema)}.{Identifiers.Quote(name)} already");
     }
 
-    // A table that was renamed to make room has kept the names of its indexes and sequences.
+    // A table that was renamed to make room for the restore keeps the names of its indexes and sequences, so these get a numeric suffix.
     private string ChooseName(string schema, string name)
     {
         if (TryTake(schema, name))

@@ -2,9 +2,11 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Admin.Restoring;
 
-/// <summary>The types, routines, extensions and sequences of a catalog without which some of its tables would not work.</summary>
-/// <remarks>An expression or a routine's body needs whatever has a name that stands in it as a word. That finds the names in strings too,
-/// as in <c>nextval('s')</c>, and errs on the side of too many.</remarks>
+/// <summary>The dependencies of a set of tables: the types, routines, extensions and sequences that they need.</summary>
+/// <remarks>
+/// An expression or routine body depends on every object whose name appears in it as a word. This also finds names in strings, as in
+/// <c>nextval('s')</c>, and errs on the side of too many.
+/// </remarks>
 internal sealed class TableNeeds
 {
     private readonly CatalogImage _catalog;
@@ -38,7 +40,7 @@ internal sealed class TableNeeds
     /// <summary>Whether stored rows or entries of an index depend on how an object is defined.</summary>
     public bool ShapesRows(SchemaObject item) => _shaping.Contains(item.Id);
 
-    /// <summary>The tables' own sequences, and those of the others that a catalog does not have.</summary>
+    /// <summary>The sequences to import: those that the tables own, and other needed ones that the target catalog lacks.</summary>
     public IEnumerable<Sequence> SequencesMissingIn(CatalogImage target) => _sequences.Values
         .Where(sequence => _tables.Contains(sequence.OwnerTable) || !target.TryGetSequence(sequence.Schema, sequence.Name, out _));
 
@@ -69,7 +71,7 @@ internal sealed class TableNeeds
             _sequences[sequence.Id] = sequence;
     }
 
-    // Such a routine belongs to the table whose rows it takes or gives.
+    // A routine that takes or returns a table's row type belongs to that table, and is not imported as a dependency.
     private bool HasRowType(SchemaObject item) =>
         item is Routine routine && TypesOf(routine).Any(type => _catalog.Defined.Types.Find(type) is null);
 
