@@ -5,6 +5,10 @@ internal static class RepositoryFiles
 {
     public static string Root { get; } = FindRoot();
 
+    /// <summary>README.md and all pages below docs/, relative to <see cref="Root"/>.</summary>
+    public static IEnumerable<string> Pages => Directory.EnumerateFiles(Path.Combine(Root, "docs"), "*.md", SearchOption.AllDirectories)
+        .Select(static path => Path.GetRelativePath(Root, path)).Append("README.md").Order(StringComparer.Ordinal);
+
     private static string FindRoot()
     {
         DirectoryInfo? folder = new(AppContext.BaseDirectory);

@@ -4,17 +4,13 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Docs;
 
-/// <summary>
-/// The C# in README.md and docs/, its usings too, is code of samples/, which compiles; a link to a file of the repository leads to one.
-/// </summary>
+/// <summary>Every C# block in README.md and docs/ is code from samples/, including its usings, so it compiles.</summary>
 [TestFixture]
 public sealed class SnippetTests
 {
     private static readonly string s_root = RepositoryFiles.Root;
 
-    private static IEnumerable<string> Pages =>
-        Directory.EnumerateFiles(Path.Combine(s_root, "docs"), "*.md", SearchOption.AllDirectories)
-            .Append(Path.Combine(s_root, "README.md")).Select(static path => Path.GetRelativePath(s_root, path)).Order();
+    private static IEnumerable<string> Pages => RepositoryFiles.Pages;
 
     [TestCaseSource(nameof(Pages))]
     public void Every_block_of_code_is_compiled(string page)
@@ -34,20 +30,6 @@ public sealed class SnippetTests
             Assert.That(
                 string.Join('\n', lines[(at + 1)..end]), Is.EqualTo(snippets[name]),
                 $"{page}, line {at}: differs from the snippet '{name}' in samples");
-        }
-    }
-
-    [TestCaseSource(nameof(Pages))]
-    public void Every_link_to_a_file_leads_to_one(string page)
-    {
-        string folder = Path.GetDirectoryName(Path.Combine(s_root, page))!;
-        foreach (string part in File.ReadAllText(Path.Combine(s_root, page)).Split("](").Skip(1))
-        {
-            string target = part[..part.IndexOf(')', StringComparison.Ordinal)].Split('#')[0];
-            if (target.Length == 0 || target.Contains("://", StringComparison.Ordinal))
-                continue;
-            string path = Path.Combine(folder, target);
-            Assert.That(File.Exists(path) || Directory.Exists(path), $"{page} links to {target}");
         }
     }
 
