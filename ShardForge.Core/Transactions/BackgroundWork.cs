@@ -1,11 +1,11 @@
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Work that goes on after its caller has its answer, such as the removal of a transaction's locks. Whoever starts it bounds how much there
-/// is; the end of the node waits for it.
+/// Tracks tasks that continue after their caller has its result, such as removing a transaction's locks, so that the node can await them
+/// when it stops. Whoever starts the tasks must bound their number.
 /// </summary>
 /// <remarks>
-/// Threads: safe for concurrent use. A piece of work handles its own errors: whoever meets what it left behind resolves it (R17).
+/// Thread-safe. Each task handles its own errors; a lock that it leaves is resolved by the next request that meets it (R17).
 /// </remarks>
 internal sealed class BackgroundWork
 {
@@ -21,7 +21,7 @@ internal sealed class BackgroundWork
         }
     }
 
-    /// <summary>Keeps a task that has begun until it ends.</summary>
+    /// <summary>Tracks a running task until it ends.</summary>
     public void Track(Task work)
     {
         if (work.IsCompleted)
@@ -32,7 +32,7 @@ internal sealed class BackgroundWork
             TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
     }
 
-    /// <summary>Waits for what runs now, no longer than the token allows.</summary>
+    /// <summary>Waits for the tasks that are running now, or until the token is cancelled.</summary>
     public async Task DrainAsync(CancellationToken cancellationToken)
     {
         Task[] running;
@@ -44,7 +44,7 @@ internal sealed class BackgroundWork
         }
         catch (OperationCanceledException)
         {
-            // What is left is found by whoever meets its locks.
+            // Locks that are left are resolved by the requests that meet them.
         }
     }
 

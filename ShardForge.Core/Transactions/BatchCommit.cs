@@ -4,21 +4,20 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Writes a batch, all or nothing.</summary>
+/// <summary>Commits a write batch atomically.</summary>
 /// <remarks>
-/// A batch has read nothing, so it has no snapshot that a newer write could contradict: it never fails as a conflict. Where another
-/// transaction has locked one of its keys, it tries again, within the time of the call (R20). In one shard a batch is one entry of the log,
-/// without locks.
+/// A batch reads nothing, so it has no snapshot and never fails with a conflict. If another transaction has locked one of its keys, the
+/// batch is retried until the call's deadline (R20). Within one shard, a batch is a single log entry and takes no locks.
 /// </remarks>
 internal static class BatchCommit
 {
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(50));
 
-    /// <exception cref="OutcomeUnknownException">It may or may not have happened.</exception>
+    /// <exception cref="OutcomeUnknownException">The batch may or may not have been committed.</exception>
     public static ValueTask RunAsync(TransactionContext context, KeyWrite[] writes, TimeSpan limit, CancellationToken cancellationToken) =>
         RunAsync(context, writes, limit, isPatient: false, cancellationToken);
 
-    /// <summary><paramref name="isPatient"/>: see <see cref="TransactionOptions.IsPatient"/>.</summary>
+    /// <summary>Commits the batch. For <paramref name="isPatient"/>, see <see cref="TransactionOptions.IsPatient"/>.</summary>
     public static async ValueTask RunAsync(
         TransactionContext context, KeyWrite[] writes, TimeSpan limit, bool isPatient, CancellationToken cancellationToken)
     {
@@ -41,7 +40,7 @@ internal static class BatchCommit
                 }
                 catch (SpansShardsException)
                 {
-                    // Split meanwhile; the same id, so that what an attempt may have left is found.
+                    // The shard was split. Keep the id, so that the prewrites recognize an earlier attempt that was written.
                     await RunOverShardsAsync(context, request, writes, isPatient, deadline, cancellationToken).ConfigureAwait(false);
                     return;
                 }
@@ -53,13 +52,13 @@ internal static class BatchCommit
         {
             deadline.ThrowUnlessOutOfTime(error);
             throw new ShardUnavailableException(
-                $"A batch of {writes.Length} keys found no way within {deadline.Limit.TotalSeconds:0.###} s.{context.Router.Problems} "
+                $"A batch of {writes.Length} keys could not be sent within {deadline.Limit.TotalSeconds:0.###} s.{context.Router.Problems} "
                 + "Nothing was written.",
                 error);
         }
     }
 
-    // With what was sent to one shard before, and may have been written there.
+    // `sent` is the single-shard request that was tried before a split and may have been written, or null.
     private static async ValueTask RunOverShardsAsync(TransactionContext context, WriteRequest? sent, KeyWrite[] writes, bool isPatient,
         Deadline deadline, CancellationToken cancellationToken)
     {
@@ -90,7 +89,7 @@ internal static class BatchCommit
             bool isWritten = false;
             try
             {
-                // After a conflict it queues for its keys, so that it has its turn among others that want them.
+                // After a conflict, the batch queues for pessimistic locks on its keys, so that other writers cannot starve it.
                 foreach (KeyWrite write in locks is null ? [] : writes)
                     await locks!.TakeAsync(write.Key.ToArray(), age, mayMove: true, waits: true, isShared: false, deadline)
                         .ConfigureAwait(false);
@@ -100,10 +99,10 @@ internal static class BatchCommit
             }
             catch (ShardForgeException error) when (error is TransactionConflictException or DeadlockException)
             {
-                // Again with a new id and the same age.
+                // Retry with a new id and the same age.
                 if (deadline.Remaining <= s_backoff.Longest)
                     throw new ShardUnavailableException(
-                        $"A batch of {writes.Length} keys found others in its way for {deadline.Limit.TotalSeconds:0.###} s ({attempt} "
+                        $"A batch of {writes.Length} keys was blocked by locks for {deadline.Limit.TotalSeconds:0.###} s ({attempt} "
                         + "attempts). Nothing was written.",
                         error);
             }

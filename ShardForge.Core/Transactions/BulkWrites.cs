@@ -5,10 +5,12 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Writes any number of keys in parts of one shard each: every part is atomic, the whole is not. For one call.</summary>
-/// <remarks>Memory: the parts under way, and for each shard one that is being filled. A shard that is split meanwhile: the part goes over
-/// both, as any batch.</remarks>
-/// <param name="context">What the transactions of the node share.</param>
+/// <summary>Writes any number of keys as single-shard batches (parts). Each part is atomic; the whole is not. Used for one call.</summary>
+/// <remarks>
+/// Memory is bounded by the parts in flight, plus one part per shard that is being filled. If a shard is split meanwhile, its part commits
+/// over both halves like any other batch.
+/// </remarks>
+/// <param name="context">The node's transaction context.</param>
 internal sealed class BulkWrites(TransactionContext context)
 {
     public const int LargePartKeys = 10_000, LargePartBytes = 1024 * 1024;
@@ -19,22 +21,22 @@ internal sealed class BulkWrites(TransactionContext context)
     private readonly Dictionary<ShardId, Part> _filling = [];
     private long _written;
 
-    /// <summary>A shard's log is busy with two large parts; more only wait there.</summary>
+    /// <summary>The limit on parts in flight. Two large parts keep a shard's log busy, and further ones only queue there.</summary>
     public int PartsInFlightMax { get; init; } = 4;
 
-    /// <summary>When a part is full.</summary>
+    /// <summary>The number of keys at which a part is sent.</summary>
     public int PartKeysMax { get; init; } = LargePartKeys;
 
-    /// <summary>The same in bytes. What is below some 100 KiB costs the garbage collector far less.</summary>
+    /// <summary>The size in bytes at which a part is sent. Parts below about 100 KiB cost the garbage collector far less.</summary>
     public int PartBytesMax { get; init; } = LargePartBytes;
 
     /// <summary>See <see cref="TransactionOptions.IsPatient"/>.</summary>
     public bool IsPatient { get; init; }
 
-    /// <summary>Keys of the parts that are acknowledged.</summary>
+    /// <summary>The number of keys in the acknowledged parts.</summary>
     public long Written => Interlocked.Read(ref _written);
 
-    /// <summary>Adds a write; waits while too many parts are under way.</summary>
+    /// <summary>Adds a write, and waits while too many parts are in flight.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public ValueTask AddAsync(in KeyWrite write, CancellationToken cancellationToken)
     {
@@ -48,11 +50,11 @@ internal sealed class BulkWrites(TransactionContext context)
         return new ValueTask(StartAsync(part, cancellationToken));
     }
 
-    /// <summary>Adds a whole part, all of whose keys a route has; waits while too many are under way.</summary>
+    /// <summary>Adds a complete part whose keys all belong to the given shard, and waits while too many parts are in flight.</summary>
     public Task AddAsync(PackedWrites packed, ShardRoute route, CancellationToken cancellationToken) =>
         StartAsync(packed.Count, packed.Bytes, deadline => SendAsync(packed, route, deadline, cancellationToken), cancellationToken);
 
-    /// <summary>Sends what is left, and waits until all of it is acknowledged.</summary>
+    /// <summary>Sends the remaining writes, and waits until all parts are acknowledged.</summary>
     public async Task FlushAsync(CancellationToken cancellationToken)
     {
         Part[] rest = [.. _filling.Values];
@@ -62,9 +64,7 @@ internal sealed class BulkWrites(TransactionContext context)
         await EndAsync().ConfigureAwait(false);
     }
 
-    /// <summary>
-    /// Waits for what is under way, also after an error: nothing of a call goes on behind its caller, but for what was cancelled.
-    /// </summary>
+    /// <summary>Waits for the parts in flight. Call this after an error too, so that only cancelled writes can outlive the call.</summary>
     public async Task EndAsync()
     {
         Task[] underWay = [.. _underWay];
@@ -107,8 +107,8 @@ internal sealed class BulkWrites(TransactionContext context)
     private ValueTask SendAsync(KeyWrite[] writes, Deadline deadline, CancellationToken cancellationToken) =>
         BatchCommit.RunAsync(context, writes, deadline.Remaining, IsPatient, cancellationToken);
 
-    // Whatever has become of a packed write that is not acknowledged: if it is in the log, it is there before the batch, with the same
-    // values.
+    // An unacknowledged packed write is repeated as an ordinary batch. That is safe: if the packed write reached the log, it precedes the
+    // batch and has the same values.
     private async ValueTask SendAsync(PackedWrites packed, ShardRoute route, Deadline deadline, CancellationToken cancellationToken)
     {
         if (context.Local?.FindLeader(route.Shard) is { } leader)
@@ -121,7 +121,7 @@ internal sealed class BulkWrites(TransactionContext context)
                 Packed = packed,
             };
 
-            // A leader that is cut off does not learn what became of its entry.
+            // Bound the wait, because a leader that is cut off never learns the outcome of its entry.
             using Deadline attempt = context.StartCall(s_packedWait, deadline.Token);
             ShardCall call = new(route.Shard, route.Epoch, request);
             if (await leader.ExecuteAsync(call, attempt.Token).ConfigureAwait(false) is { Status: ShardStatus.Ok })
@@ -133,7 +133,7 @@ internal sealed class BulkWrites(TransactionContext context)
 
     private sealed class Part
     {
-        // As many as a small part has: handed over as they are then.
+        // Sized for a small part, whose array can then be sent without a copy.
         private KeyWrite[] _writes = new KeyWrite[1_000];
 
         public int Count { get; private set; }
@@ -149,7 +149,7 @@ internal sealed class BulkWrites(TransactionContext context)
             Bytes += write.Key.Length + (write.Value?.Length ?? 0);
         }
 
-        /// <summary>All that were added. Nothing is added any more.</summary>
+        /// <summary>Returns all writes of the part. No more may be added afterwards.</summary>
         public KeyWrite[] TakeWrites()
         {
             Array.Resize(ref _writes, Count);

@@ -3,7 +3,7 @@ using ShardForge.Common;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// How many calls of a node go on at a time. Small calls have a queue of their own, so that they do not wait behind large ones.
+/// Admission control for a node's concurrent calls. Small calls have their own queue, so that they do not wait for large ones.
 /// </summary>
 internal sealed class CallGates : IDisposable
 {
@@ -12,8 +12,8 @@ internal sealed class CallGates : IDisposable
     private readonly CallGate _small = new(), _large = new();
 
     /// <summary>
-    /// Where a call waits for its place. A transaction that holds locks does not wait here: others wait for its locks, and would keep it
-    /// out.
+    /// Returns the admission gate for a call. A transaction that holds locks must bypass the gate, because the calls that wait for its
+    /// locks could fill it.
     /// </summary>
     /// <param name="bytes">The size of the keys and values that the call carries.</param>
     public CallGate Of(long bytes) => bytes <= SmallCallBytes ? _small : _large;

@@ -6,24 +6,21 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>
-/// A transaction, as its client has it: the timestamp of its snapshot, its writes, which nobody else has seen yet, and what it has read.
-/// </summary>
+/// <summary>The client-side state of a transaction: its snapshot timestamp, its buffered writes and its read set.</summary>
 /// <remarks>
-/// <para>Optimistic: the shards know nothing of it until the commit (<see cref="ShardCommit"/>), except for the keys that it locks on
-/// request (<see cref="TransactionLocks"/>). Parts: <see cref="TransactionWrites"/>, <see cref="TransactionReads"/>,
+/// <para>Transactions are optimistic: the shards learn of one only when it commits (<see cref="ShardCommit"/>), unless it asks for locks
+/// (<see cref="TransactionLocks"/>). See also <see cref="TransactionWrites"/>, <see cref="TransactionReads"/> and
 /// <see cref="TransactionScan"/>.</para>
-/// <para>The snapshot can move. Example: the transaction begins at 10 and locks key a, whose newest version is of 12. Nothing else was
-/// read, so the snapshot moves to 12, and the transaction does not conflict with the write of 12. Had it read key b at 10 before, the
-/// snapshot would stay, and the version of 12 would be a conflict. What was locked earlier is checked again at the commit, from the moment
-/// of its lock.</para>
-/// <para>It takes keys of all name spaces, those of a <see cref="NamespaceKey"/> beside the user's, and commits them together. Whoever
-/// hands in a user's keys has refused the reserved ones.</para>
-/// <para>Not thread-safe. After its end it does nothing more.</para>
+/// <para>The snapshot can move forward. Suppose the transaction begins at 10 and locks key a, whose newest version is at 12. Nothing else
+/// has been read, so the snapshot moves to 12 and that write is no conflict. Had the transaction read key b at 10 first, the snapshot would
+/// stay and the version at 12 would be a conflict. The commit validates each locked key from the timestamp at which it was locked.</para>
+/// <para>A transaction accepts user keys and <see cref="NamespaceKey"/> keys, and commits them together. Code that passes on a user's keys
+/// must reject reserved ones first.</para>
+/// <para>Not thread-safe.</para>
 /// </remarks>
 internal sealed class ClientTransaction
 {
-    /// <summary>A <see cref="ShardFence"/> has a copy in any range of so many slots.</summary>
+    /// <summary>Every range of this many slots contains a copy of a <see cref="ShardFence"/>.</summary>
     public const int FenceSlots = 256;
 
     private readonly TransactionContext _context;
@@ -39,12 +36,12 @@ internal sealed class ClientTransaction
     private State _state;
     private TransactionRowLocks? _rows;
 
-    /// <param name="context">The node's.</param>
-    /// <param name="options">Checked.</param>
-    /// <param name="start">Its snapshot.</param>
-    /// <param name="age">The first timestamp of the call, over all of its runs (R20).</param>
-    /// <param name="begun">When the call began.</param>
-    /// <param name="snapshot">Keeps its history; closed at its end.</param>
+    /// <param name="context">The node's transaction context.</param>
+    /// <param name="options">The options, already validated.</param>
+    /// <param name="start">The snapshot timestamp.</param>
+    /// <param name="age">The timestamp of the call's first attempt, which retries keep (R20).</param>
+    /// <param name="begun">When the call began, by the node's monotonic clock.</param>
+    /// <param name="snapshot">Keeps the snapshot's versions from being collected. Disposed when the transaction ends.</param>
     public ClientTransaction(TransactionContext context, TransactionOptions options, Timestamp start, Timestamp age, long begun,
         OpenSnapshots.Registration snapshot)
     {
@@ -70,71 +67,75 @@ internal sealed class ClientTransaction
 
     public OperationId Id => _id;
 
-    /// <summary>Its locks on rows of tables, and the moments from which those rows are validated.</summary>
+    /// <summary>The transaction's SQL row locks, and the timestamps from which those rows are validated.</summary>
     public TransactionRowLocks Rows => _rows ??= new TransactionRowLocks(_context, this, _locks);
 
-    /// <summary>Whether it has used <see cref="Rows"/>. Only then may another thread do so.</summary>
+    /// <summary>Whether <see cref="Rows"/> has been created. Other threads may use that property only if this is true.</summary>
     public bool HasRowLocks => Volatile.Read(ref _rows) is not null;
 
-    /// <summary>Completes when the leaders have heard of the row locks that it has released so far.</summary>
+    /// <summary>Completes when the leaders have been told of all row locks released so far.</summary>
     public Task RowLocksReleased => _rows?.Released ?? Task.CompletedTask;
 
-    /// <summary>The transaction whose pessimistic lock on a user's key it waits for.</summary>
+    /// <summary>The transaction whose pessimistic lock this transaction is waiting for, if any.</summary>
     public OperationId? WaitsFor => _locks.WaitsFor;
 
-    /// <summary>The timestamp of its snapshot.</summary>
+    /// <summary>The current snapshot timestamp.</summary>
     public Timestamp Start => _start;
 
-    /// <summary>The timestamp of the snapshot with which it began.</summary>
+    /// <summary>The snapshot timestamp with which the transaction began.</summary>
     public Timestamp First { get; }
 
-    /// <summary>Something was read from the snapshot, so that it moves only by <see cref="AdvanceAsync"/>.</summary>
+    /// <summary>Whether the snapshot has been read from. After that, only <see cref="AdvanceAsync"/> can move it.</summary>
     public bool HasRead => _reads.HasRead;
 
-    /// <summary>It has to advance before its commit: shards remember a transaction only for a horizon from its start (R18).</summary>
+    /// <summary>
+    /// Whether the snapshot must be advanced before the commit, because shards reject transactions older than the horizon (R18).
+    /// </summary>
     public bool IsOld =>
         _options.Timeout > TransactionOptions.TimeoutMax && _context.TimeProvider.GetElapsedTime(_begun) > TransactionOptions.TimeoutMax;
 
     public bool IsOverdue => _context.TimeLeft(_options, _begun) == TimeSpan.Zero;
 
-    /// <summary>Called once by <see cref="Rollback"/>, which follows a commit too.</summary>
+    /// <summary>
+    /// A callback that <see cref="Rollback"/> invokes once. Callers also roll back after a commit, so it runs in both cases.
+    /// </summary>
     public Action? OnEnd { get; set; }
 
-    /// <summary>What it has written, for a caller that reads past it and merges that in.</summary>
+    /// <summary>The buffered writes, for callers that read the snapshot directly and merge these in.</summary>
     public TransactionWrites Writes => _writes;
 
-    /// <summary>Must be at the commit as it was at the snapshot. Set right before the commit; null: there is none.</summary>
+    /// <summary>An optional fence that must not change between the snapshot and the commit. Set it right before committing.</summary>
     public ShardFence? Fence { get; set; }
 
     public bool IsInTime => _context.TimeLeft(_options, _begun) > TimeSpan.Zero;
 
-    /// <summary>How many pessimistic locks it holds.</summary>
+    /// <summary>The number of pessimistic locks held.</summary>
     public int LockCount => _locks.Held.Count;
 
-    /// <summary>The timestamp of its commit; null: it is not committed.</summary>
+    /// <summary>The commit timestamp, or null if the transaction has not committed.</summary>
     public Timestamp? Committed { get; private set; }
 
     public bool IsOpen => _state == State.Open;
 
     /// <summary>
-    /// Once it has ended without a commit: the keys that it wrote, locked and, serializable, read, for a re-run that locks them first. In
-    /// no order.
+    /// After an end without a commit: the keys that were written, locked or (if serializable) read, in no particular order. A retry queues
+    /// for these keys first.
     /// </summary>
     public IReadOnlyList<byte[]> Touched { get; private set; } = [];
 
-    /// <summary>The first keys that it read one by one, for a re-run that reads them side by side.</summary>
+    /// <summary>The first keys that were read one at a time, which a retry prefetches in parallel.</summary>
     public IReadOnlyList<byte[]> KeysRead => _reads.OneByOne;
 
-    /// <summary>Completes when nothing of a failed commit is left; a re-run waits for it.</summary>
+    /// <summary>Completes when a failed commit's locks have been cleaned up. A retry waits for this.</summary>
     public Task Afterwards { get; private set; } = Task.CompletedTask;
 
-    /// <summary>Runs before a read of a user's key while the snapshot may still move.</summary>
+    /// <summary>A callback that runs before a user key is read while the snapshot can still move.</summary>
     public Func<CancellationToken, ValueTask>? BeforeFirstRead { get; set; }
 
     public ValueTask PrepareReadAsync(CancellationToken cancellationToken) =>
         BeforeFirstRead is null || _reads.HasRead ? default : BeforeFirstRead(cancellationToken);
 
-    /// <summary>Reads a key: the own write, or the value in the snapshot; null: it is absent.</summary>
+    /// <summary>Reads a key from the transaction's own writes or its snapshot. Returns null if the key is absent.</summary>
     public async ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken)
     {
         CheckOpen();
@@ -171,13 +172,13 @@ internal sealed class ClientTransaction
             calls?.Leave(0);
         }
 
-        // It may expire before the commit, which the check of a written key would not notice.
+        // The value has an expiry and may expire before the commit, which the write-conflict check alone would miss.
         if (response.HasMore && _options.Isolation == IsolationLevel.Serializable)
             _reads.Expiring.Add(ownKey);
         return response.Value;
     }
 
-    /// <summary>Reads many keys, side by side: own writes, and values in the snapshot.</summary>
+    /// <summary>Reads many keys from the transaction's own writes or its snapshot. The shards are read in parallel.</summary>
     public async ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
     {
         CheckOpen();
@@ -236,7 +237,7 @@ internal sealed class ClientTransaction
         return values;
     }
 
-    /// <summary>Locks keys, one after the other in key order, and reads them.</summary>
+    /// <summary>Takes pessimistic locks on the keys, one at a time in key order, and reads their values.</summary>
     public async ValueTask<byte[]?[]> GetForUpdateAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
     {
         CheckWritable();
@@ -251,7 +252,7 @@ internal sealed class ClientTransaction
         using Deadline deadline = StartDeadline(cancellationToken);
         try
         {
-            // In key order, so that those who lock the same ones do not wait for each other in a circle.
+            // Locking in key order keeps two calls for the same keys from deadlocking.
             foreach (byte[] key in ownKeys.Length == 1 ? ownKeys : [.. ownKeys.Order(ByteOrder.Instance)])
             {
                 if (_locks.TryGet(key, out TransactionLocks.HeldKey held) && !held.IsShared)
@@ -272,7 +273,7 @@ internal sealed class ClientTransaction
         return values;
     }
 
-    /// <summary>Moves the snapshot to a later moment, unless something was read from it.</summary>
+    /// <summary>Moves the snapshot to a later timestamp, unless it has already been read from.</summary>
     public void MoveTo(Timestamp later)
     {
         CheckOpen();
@@ -282,7 +283,7 @@ internal sealed class ClientTransaction
         _reads.DropAhead();
     }
 
-    // What is locked was read with its lock.
+    // A locked key is served from the value that came with its lock.
     private bool TryGetLocked(byte[] key, out byte[]? value)
     {
         value = null;
@@ -294,7 +295,7 @@ internal sealed class ClientTransaction
     }
 
     /// <summary>
-    /// A key that the caller has read in another way, at the snapshot or later, must not have changed between the snapshot and the commit.
+    /// Adds a key that the caller read elsewhere to the read set. The commit fails if the key has changed since the snapshot.
     /// </summary>
     public void KeepUnchanged(byte[] key)
     {
@@ -303,20 +304,20 @@ internal sealed class ClientTransaction
         _reads.MustNotChange(key);
     }
 
-    /// <summary>The caller has read at the snapshot in another way, so it moves only by <see cref="AdvanceAsync"/>.</summary>
+    /// <summary>Records that the caller read the snapshot directly, so that only <see cref="AdvanceAsync"/> can move it.</summary>
     public void PinSnapshot() => _reads.HasRead = true;
 
-    /// <summary>Whether a read that is validated at the commit covers the key.</summary>
+    /// <summary>Whether the key is in the read set that the commit validates.</summary>
     public bool HasReadKey(byte[] key) =>
         _reads.Keys.Contains(key, ByteOrder.Instance) || _reads.Ranges.Any(read => read.Keys.ContainsOfNamespace(key));
 
-    /// <summary>Passes on a scan that the caller makes at the snapshot, and has the commit validate the part that was read.</summary>
+    /// <summary>Wraps a scan that the caller runs at the snapshot, and adds the part that was actually read to the read set.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> KeepUnchangedAsync(
         PlacedRange range, ScanOptions options, IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries) =>
         options.Limit == 0 || range.Keys.IsEmpty
             ? entries : new TransactionScan(this, _context, _writes, _reads).NoteAsync(range, options, entries);
 
-    /// <summary>As <see cref="KeepUnchanged(byte[])"/>, of all keys in a range.</summary>
+    /// <summary>Adds a whole range to the read set, as <see cref="KeepUnchanged(byte[])"/> does for one key.</summary>
     public void KeepUnchanged(PlacedRange range)
     {
         CheckOpen();
@@ -324,7 +325,7 @@ internal sealed class ClientTransaction
         _reads.Note(range);
     }
 
-    /// <summary>Buffers a write; null: a delete.</summary>
+    /// <summary>Buffers a copy of a write. A null value deletes the key.</summary>
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value, long lifeMilliseconds = 0)
     {
         CheckWritable();
@@ -334,7 +335,7 @@ internal sealed class ClientTransaction
         _writes.Put(key.ToArray(), value?.ToArray(), lifeMilliseconds);
     }
 
-    /// <summary>Buffers a write without a copy: nobody changes the arrays from now on.</summary>
+    /// <summary>Buffers a write without copying it. The caller must not change the arrays afterwards.</summary>
     public void PutOwned(byte[] key, byte[]? value, long lifeMilliseconds = 0)
     {
         CheckWritable();
@@ -343,22 +344,22 @@ internal sealed class ClientTransaction
         _writes.Put(key, value, lifeMilliseconds);
     }
 
-    /// <summary>Remembers what is buffered now.</summary>
+    /// <summary>Sets a savepoint at the current state of the write buffer.</summary>
     public TransactionWrites.Savepoint SetSavepoint()
     {
         CheckOpen();
         return _writes.SetSavepoint();
     }
 
-    /// <summary>Undoes what was buffered since; what was read stays read.</summary>
-    /// <returns>False: the transaction went back to before the savepoint, which is gone.</returns>
+    /// <summary>Discards the writes buffered since a savepoint. The read set is kept.</summary>
+    /// <returns>False if the savepoint is gone, because the transaction has rolled back to an earlier one.</returns>
     public bool TryRollbackTo(TransactionWrites.Savepoint savepoint)
     {
         CheckOpen();
         return _writes.TryRollbackTo(savepoint);
     }
 
-    /// <summary>Scans a range: the snapshot merged with the own writes that were made before the first move.</summary>
+    /// <summary>Scans a range of the snapshot, merged with the transaction's own writes as of the enumerator's first move.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
     {
@@ -368,8 +369,8 @@ internal sealed class ClientTransaction
             : scan.RunAsync(range, options, cancellationToken);
     }
 
-    /// <summary>Runs a program over a range of the snapshot, in an order of its own.</summary>
-    /// <returns>Null: it has written in the range, or what it reads is to be checked; then only a scan will do.</returns>
+    /// <summary>Scans a range of the snapshot with pushdown. The results are not in key order.</summary>
+    /// <returns>Null if the transaction has written in the range or is serializable. The caller must then use a normal scan.</returns>
     public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken)
     {
         CheckOpen();
@@ -380,7 +381,7 @@ internal sealed class ClientTransaction
             .RunAsync(range, cancellationToken);
     }
 
-    /// <summary>Writes everything, or nothing, and ends the transaction.</summary>
+    /// <summary>Commits all writes atomically and ends the transaction.</summary>
     public async ValueTask CommitAsync(CancellationToken cancellationToken)
     {
         CheckOpen();
@@ -390,7 +391,7 @@ internal sealed class ClientTransaction
         if (_context.TimeLeft(_options, _begun) == TimeSpan.Zero)
             throw TransactionContext.TimedOut(_options, null);
 
-        // A cancelled statement says that nothing was written, so its commit is seen to its end.
+        // A cancelled SQL statement must not have written anything, so a commit that has started ignores cancellation.
         if (_options.IsPatient)
             cancellationToken = CancellationToken.None;
         KeyWrite[] committed = [];
@@ -399,7 +400,7 @@ internal sealed class ClientTransaction
         long bytes = _writes.Bytes;
         try
         {
-            // R23: a snapshot alone is serializable; nothing is proposed.
+            // A read-only transaction is serializable at its snapshot and needs no log entry (R23).
             if ((_writes.Count == 0 && _locks.IsEmpty) || await PrepareAsync(cancellationToken).ConfigureAwait(false) is not { } spec)
             {
                 Committed = _start;
@@ -423,16 +424,17 @@ internal sealed class ClientTransaction
             _locks.Release(committed);
             _rows?.End(commit?.CommittedIn);
 
-            // A large array counts as old from its birth: even dead, it would keep all keys and values through the young collections.
+            // A large array is allocated in the oldest generation. Even when unreachable, it would keep all keys and values alive through
+            // young collections.
             if (commit is { HasLetGoOfWrites: true })
                 Array.Clear(committed);
         }
     }
 
-    /// <returns>Null: it writes nothing.</returns>
+    /// <returns>The commit's description, or null if the transaction writes nothing.</returns>
     private async ValueTask<CommitSpec?> PrepareAsync(CancellationToken cancellationToken)
     {
-        // What was locked and is not written must not have changed, as what a serializable transaction has read.
+        // Keys that were locked but not written must not have changed, so they are validated like serializable reads.
         KeyWrite[] writes = _writes.ToArray();
         Timestamp[] lockedAt = _locks.MomentsOf(writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten);
         foreach (IGrouping<Timestamp, ReadOnlyMemory<byte>> keys in unwritten?.AsEnumerable() ?? [])
@@ -450,7 +452,8 @@ internal sealed class ClientTransaction
         if (_writes.HasNamespaces)
             await _context.Features.RequireAsync(FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
 
-        // With other reads, or a shard that has no copy of the fence, one copy is validated at C.
+        // If there are other reads to validate, or a shard may be too narrow to hold a copy of the fence, validate one copy as a normal
+        // read at the commit timestamp instead.
         List<ReadOnlyMemory<byte>> readKeys = _reads.ToCheck(_writes);
         if (Fence is { } fence && _context.Router.Maps.Current is { } map
             && (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots))
@@ -470,11 +473,12 @@ internal sealed class ClientTransaction
             LockedAt = lockedAt,
             Fence = Fence,
             ReadKeys = readKeys,
-            ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a scan that ends while this goes on narrows its own
+            ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a copy: a scan that ends later narrows its range
         };
     }
 
-    // R62. A key of a table that has no moment of its own is derived from a row that has one, as an entry of a plain index is.
+    // Gives each table key the timestamp from which it is validated (R62). A key without its own, such as an entry of a non-unique index,
+    // is derived from a row and uses the transaction's latest timestamp.
     private Timestamp[] AddRowMoments(KeyWrite[] writes, Timestamp[] moments)
     {
         moments = moments.Length > 0 ? moments : new Timestamp[writes.Length];
@@ -489,7 +493,7 @@ internal sealed class ClientTransaction
     }
 
     /// <summary>
-    /// Reads keys ahead, side by side: those that the run before has read one after the other. They count as read when they are asked for.
+    /// Prefetches, in parallel, the keys that the previous attempt read one at a time. A key joins the read set only when it is asked for.
     /// </summary>
     public async ValueTask ReadAheadAsync(IReadOnlyList<byte[]> keys, CancellationToken cancellationToken)
     {
@@ -505,12 +509,12 @@ internal sealed class ClientTransaction
         }
         catch (ShardForgeException)
         {
-            // The read itself will tell.
+            // The real read will report the error.
         }
     }
 
-    /// <summary>The snapshot moved on after this was read, or locked: a lock may have been lost in between.</summary>
-    /// <exception cref="TransactionConflictException">It has changed between that moment and the snapshot.</exception>
+    /// <summary>Validates keys and ranges that were read or locked before the snapshot moved, since a lock may have been lost.</summary>
+    /// <exception cref="TransactionConflictException">One of them changed between that read and the current snapshot.</exception>
     public async ValueTask ValidateUpToStartAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, IReadOnlyList<PlacedRange> ranges,
         Timestamp readAt, CancellationToken cancellationToken)
     {
@@ -519,9 +523,11 @@ internal sealed class ClientTransaction
         await new ReadValidation(_context, spec, _start).RunAsync(deadline).ConfigureAwait(false);
     }
 
-    /// <summary>Moves the snapshot to a later moment at which everything that was read or written is as it was.</summary>
-    /// <remarks><paramref name="isOwn"/>: keys, and starts of ranges, that only the caller writes. They are not checked.</remarks>
-    /// <exception cref="TransactionConflictException">Something has changed. The snapshot stays.</exception>
+    /// <summary>Moves the snapshot to a later timestamp, after validating that nothing read or written has changed up to it.</summary>
+    /// <remarks>
+    /// <paramref name="isOwn"/> selects the keys, and the starts of ranges, that only the caller writes. They are not validated.
+    /// </remarks>
+    /// <exception cref="TransactionConflictException">Something has changed, and the snapshot was not moved.</exception>
     public async ValueTask AdvanceAsync(Timestamp later, Func<ReadOnlyMemory<byte>, bool> isOwn, CancellationToken cancellationToken)
     {
         if (later <= _start)
@@ -542,7 +548,9 @@ internal sealed class ClientTransaction
         _reads.DropAhead();
     }
 
-    /// <summary>For a caller that works or waits past the transaction.</summary>
+    /// <summary>
+    /// Throws if the transaction has ended or timed out. For callers that work or wait without calling into the transaction.
+    /// </summary>
     public void CheckInTime()
     {
         CheckOpen();
@@ -550,7 +558,7 @@ internal sealed class ClientTransaction
             throw TransactionContext.TimedOut(_options, null);
     }
 
-    /// <summary>Ends it; its locks go. Does nothing where it has ended already.</summary>
+    /// <summary>Ends the transaction and releases its locks. Safe to call after a commit or a second time.</summary>
     public void Rollback()
     {
         if (Committed is null && Touched.Count == 0 && _writes.Count + LockCount + _reads.Keys.Count > 0)
@@ -564,7 +572,7 @@ internal sealed class ClientTransaction
         OnEnd = null;
     }
 
-    /// <summary>Throws where the transaction has ended.</summary>
+    /// <summary>Throws if the transaction has ended.</summary>
     internal void CheckOpen()
     {
         _context.ThrowIfDisposed();
@@ -581,8 +589,8 @@ internal sealed class ClientTransaction
                 "The transaction reads an earlier moment (TransactionOptions.At): it can neither write nor lock.");
     }
 
-    // A step of the transaction among the calls of the node. One that holds locks does not wait for its place: those who wait for the locks
-    // would keep it out. Null: it did not enter.
+    // Takes an admission slot for one step. A transaction that holds locks bypasses admission and gets null, because the calls that wait
+    // for its locks could occupy all slots.
     private async ValueTask<CallGate?> EnterAsync(long bytes, Deadline deadline)
     {
         if (!_locks.IsEmpty || _rows is { IsEmpty: false })
@@ -595,6 +603,6 @@ internal sealed class ClientTransaction
     private bool IsOutOfTime(ShardForgeException error) =>
         error is ShardUnavailableException or OverloadedException && _context.TimeLeft(_options, _begun) == TimeSpan.Zero;
 
-    /// <summary>Starts the deadline of one step, within the time of the transaction.</summary>
+    /// <summary>Starts the deadline of one step, bounded by the transaction's remaining time.</summary>
     internal Deadline StartDeadline(CancellationToken cancellationToken) => _context.StartDeadline(_options, _begun, cancellationToken);
 }

@@ -2,22 +2,22 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Which features of the library may be used, while nodes of the cluster run different versions of it (R42).</summary>
+/// <summary>Decides which features may be used during a rolling upgrade, when nodes run different versions (R42).</summary>
 /// <remarks>
-/// A feature that changes what is stored is switched on by its first use, for the whole cluster and for ever. Until then every node can go
-/// back to an older version.
+/// The first use of a feature that changes stored data raises the cluster's feature level permanently. Until then, every node can be
+/// downgraded.
 /// </remarks>
-/// <param name="known">The level that the builds of all nodes know.</param>
-/// <param name="agreed">The level that the cluster has agreed on; a build that does not know it is refused.</param>
-/// <param name="agree">Has the cluster agree on a level; false: a node does not know it.</param>
+/// <param name="known">Returns the highest level that all nodes support.</param>
+/// <param name="agreed">Returns the level that the cluster has agreed on. Builds that do not support it are refused.</param>
+/// <param name="agree">Raises the agreed level, and returns false if a node does not support it.</param>
 internal sealed class ClusterFeatures(Func<int> known, Func<int> agreed, Func<int, CancellationToken, ValueTask<bool>> agree)
 {
     public static ClusterFeatures All { get; } = new(static () => int.MaxValue, static () => int.MaxValue, static (_, _) => new(true));
 
-    /// <summary>Whether requests may use it: they leave nothing behind.</summary>
+    /// <summary>Whether all nodes support a level. That is enough for requests that store nothing.</summary>
     public bool AreKnown(int level) => agreed() >= level || known() >= level;
 
-    /// <exception cref="FeatureNotReadyException">A node runs a build that does not know it.</exception>
+    /// <exception cref="FeatureNotReadyException">A node runs a build that does not support the level.</exception>
     public void CheckKnown(int level)
     {
         if (!AreKnown(level))
@@ -25,9 +25,10 @@ internal sealed class ClusterFeatures(Func<int> known, Func<int> agreed, Func<in
     }
 
     /// <summary>
-    /// Before something is stored that older builds do not know. One round of the metadata group at the first use, nothing later.
+    /// Raises the cluster's feature level before data is stored that older builds cannot read. The first use costs one round of the
+    /// metadata group; later calls are free.
     /// </summary>
-    /// <exception cref="FeatureNotReadyException">A node runs a build that does not know it. Nothing was written.</exception>
+    /// <exception cref="FeatureNotReadyException">A node runs a build that does not support the level. Nothing was written.</exception>
     /// <exception cref="ShardUnavailableException">The metadata group did not answer in time. Nothing was written.</exception>
     public ValueTask RequireAsync(int level, CancellationToken cancellationToken, string? what = null) =>
         agreed() >= level ? default : AgreeAsync(level, what, cancellationToken);

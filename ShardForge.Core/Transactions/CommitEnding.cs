@@ -3,20 +3,23 @@ using ShardForge.Replication;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Ends the locks of a commit over several shards: the decision at the primary first, then the other locks (R15).</summary>
+/// <summary>
+/// The second phase of a cross-shard commit: writes the decision at the primary key, and then resolves the other locks (R15).
+/// </summary>
 /// <remarks>
-/// Most of it is behind the caller. Whatever is left undone is done by whoever meets a lock (<see cref="LockResolver"/>).
+/// Most of this runs after the caller has its result. Any step left undone is completed by the next request that meets one of the locks
+/// (<see cref="LockResolver"/>).
 /// </remarks>
-/// <param name="context">Of the node.</param>
-/// <param name="spec">What is committed.</param>
-/// <param name="plan">Where its writes are.</param>
-/// <param name="mayBeOneEntry">An earlier attempt may have committed everything in one entry of one shard.</param>
+/// <param name="context">The node's transaction context.</param>
+/// <param name="spec">The commit.</param>
+/// <param name="plan">The commit's writes, grouped by shard.</param>
+/// <param name="mayBeOneEntry">Whether an earlier attempt may have committed everything as one entry of a single shard.</param>
 internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, CommitPlan plan, bool mayBeOneEntry)
 {
-    /// <summary>Asks the primary for the decision, or has it decide.</summary>
-    /// <param name="commit">The timestamp to commit at; zero: abort. What was decided before counts, whatever this says.</param>
-    /// <param name="deadline">Bound.</param>
-    /// <returns>The decision; null: the primary did not tell.</returns>
+    /// <summary>Proposes a decision at the primary, and returns the decision that stands.</summary>
+    /// <param name="commit">The commit timestamp, or zero to abort. An earlier decision always wins.</param>
+    /// <param name="deadline">The deadline of the request.</param>
+    /// <returns>The decision, or null if the primary did not answer.</returns>
     public async ValueTask<DecidedTransaction?> DecideAsync(Timestamp commit, Deadline deadline)
     {
         try
@@ -29,25 +32,25 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
         }
     }
 
-    /// <summary>As <see cref="DecideAsync"/>, with the error where there is no answer.</summary>
+    /// <summary>Like <see cref="DecideAsync"/>, but throws if the deadline passes or the outcome has been forgotten.</summary>
     /// <remarks>
-    /// The decision is asked for above the timestamp that was known before the attempt, not above the age: a batch takes its age only once
-    /// it spans shards, and an attempt in one entry may have come before.
+    /// The primary searches for a commit above the timestamp known before the attempt, not above the transaction's age. A batch takes its
+    /// age only once it spans shards, so an earlier single-shard attempt may have committed below it.
     /// </remarks>
     public ValueTask<DecidedTransaction?> AskPrimaryAsync(Timestamp commit, Deadline deadline) =>
         context.Resolver.DecideOrForgottenAsync(spec.Id, spec.Known, spec.Known, plan.KeysAtPrimary(), commit, deadline, mayBeOneEntry);
 
-    /// <summary>Ends all locks, after the decision where that is not made yet. Never fails.</summary>
-    /// <param name="commit">The timestamp of the commit; zero: it is aborted.</param>
-    /// <param name="isDecided">The decision is durable at the primary, or none is needed.</param>
-    /// <param name="resolvesPrimary">No decision was made, so the primary's own locks are still there.</param>
+    /// <summary>Writes the decision if that is still to be done, and then resolves all locks. Never throws.</summary>
+    /// <param name="commit">The commit timestamp, or zero if the transaction is aborted.</param>
+    /// <param name="isDecided">Whether the decision is already durable at the primary, or none is needed.</param>
+    /// <param name="resolvesPrimary">Whether the primary's locks must be resolved too, because no decision was written.</param>
     public async Task FinishAsync(Timestamp commit, bool isDecided, bool resolvesPrimary = false)
     {
-        // The caller goes on first.
+        // Let the caller continue first.
         await Task.Yield();
         try
         {
-            // As the shards are now: one that was split since takes no request for both of its parts.
+            // Group the keys by the current shard map, because one request cannot cover both halves of a split shard.
             List<CommitPart> parts = plan.Present(context.Router.Maps.Current);
             if (!commit.IsZero && !isDecided)
                 Hint(parts, commit);
@@ -59,7 +62,7 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
             if (!isDecided)
             {
                 if (await DecideAsync(commit, deadline).ConfigureAwait(false) is not { } decided)
-                    return;    // left to whoever meets the locks
+                    return;    // requests that meet the locks will resolve them
                 Invariant.Require(decided.Commit == commit);
             }
 
@@ -72,7 +75,7 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
         {
-            // Left to whoever meets the locks.
+            // Requests that meet the locks will resolve them.
         }
         finally
         {
@@ -85,7 +88,7 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
         List<Task> resolving = [];
         foreach (CommitPart part in parts)
         {
-            // The primary's own locks ended with the decision. Where none was made, only what was locked is there to be taken away.
+            // The decision has already resolved the primary's lock. Without a decision, only the parts that were prewritten have locks.
             byte[][] keys = part.Keys();
             if (resolvesPrimary ? part.PrewrittenCount == 0 : IsPrimaryAlone(keys))
                 continue;
@@ -95,8 +98,8 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
         return Task.WhenAll(resolving);
     }
 
-    // Nobody waits for the end of a committed transaction's locks: reads pass them, and a write takes them along. So no answer is needed,
-    // and a request that is lost costs nobody an error.
+    // Sends the resolutions one-way. Nobody waits for a committed transaction's locks: reads read through them, and a write resolves them
+    // in its own entry. A lost message therefore causes no error.
     private Task PostResolutionsAsync(List<CommitPart> parts, DecidedTransaction decided, Deadline deadline)
     {
         Task posting = Task.CompletedTask;
@@ -115,9 +118,9 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
 
     private bool IsPrimaryAlone(byte[][] keys) => keys.Length == 1 && keys[0].AsSpan().SequenceEqual(plan.Primary);
 
-    // Tells leaders that the transaction is committed, which is irrevocable from here on (R15). The primary's leader hears it from the
-    // decision, which is on its way; the others where somebody is likely to meet the locks before their resolution comes. It only saves
-    // questions, so nobody waits for it.
+    // Tells leaders early that the transaction has committed, which is already irrevocable (R15). The primary's leader learns it from the
+    // decision. The others get a hint only if someone is likely to meet the locks before they are resolved. Hints only save status queries,
+    // so nobody waits for them.
     private void Hint(List<CommitPart> parts, Timestamp commit)
     {
         foreach (CommitPart part in parts)
@@ -140,7 +143,7 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
     }
 
     /// <summary>
-    /// Tells the leaders where locks were made that the transaction is aborted, so that reads pass the locks from now on.
+    /// Tells the leaders that hold prewrite locks that the transaction has aborted, so that reads can ignore those locks.
     /// </summary>
     public void HintAborted()
     {
@@ -151,7 +154,7 @@ internal sealed class CommitEnding(TransactionContext context, CommitSpec spec, 
         }
     }
 
-    // Where it is lost, whoever meets the lock asks.
+    // If the hint is lost, a request that meets the lock asks the primary.
     private Task HintAsync(CommitPart part, Timestamp commit)
     {
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[part.Writes.Count];

@@ -1,18 +1,18 @@
 namespace ShardForge.Transactions;
 
-/// <summary>Where a commit over several shards stands.</summary>
+/// <summary>The phase of a cross-shard commit.</summary>
 internal enum CommitPhase
 {
-    /// <summary>The new values are on their way to the shards, each as a lock.</summary>
+    /// <summary>The new values are being sent to the shards as locks.</summary>
     Prewriting,
 
-    /// <summary>What the caller can see does not say how the transaction ends. Its primary decides.</summary>
+    /// <summary>The prewrite results do not determine the outcome. The decision at the primary does.</summary>
     Undecided,
 
-    /// <summary>All of its writes count, whatever happens from here on.</summary>
+    /// <summary>All writes take effect, whatever happens from now on.</summary>
     Committed,
 
-    /// <summary>None of its writes counts, now or later.</summary>
+    /// <summary>No write takes effect, now or later.</summary>
     Aborted,
 
     /// <summary>The primary was not reached, so this node does not know how the transaction ended.</summary>
@@ -20,8 +20,8 @@ internal enum CommitPhase
 }
 
 /// <summary>
-/// Decides what a commit over several shards may tell its caller, from what its requests have brought. Sends nothing and waits for nothing:
-/// <see cref="ShardCommit"/> does.
+/// The state machine of a cross-shard commit, which derives the outcome that the caller may be told from the responses so far.
+/// <see cref="ShardCommit"/> does the I/O.
 /// </summary>
 /// <remarks><code>
 ///                  all locked, and no reads to check
@@ -34,37 +34,38 @@ internal enum CommitPhase
 ///     └───────────────────────────────────────────┼────────────────────────┘
 ///                                                 └► Unknown ── asked again, the primary says ──► Committed or Aborted
 /// </code>
-/// <para>A refusal is certain where the shard says that it wrote nothing: then the lock of that key is not there and will not come, so the
-/// transaction can never be complete, and is aborted without a question. After one request whose outcome nobody knows, that is no longer
-/// true: only the primary's durable decision says that nothing was written (R21).</para>
-/// <para>Committed and Aborted are final. Threads: none; the owner's lock.</para></remarks>
-/// <param name="hasReads">The transaction is committed only if what it has read is still valid (R16).</param>
-/// <param name="isInDoubt">An earlier request of the same transaction may have been written.</param>
+/// <para>A refusal is certain if the shard says that it wrote nothing. That key will then never be locked, so the transaction can never
+/// commit and is aborted without asking the primary. Once any request is in doubt, only the primary's durable decision proves that nothing
+/// was written (R21).</para>
+/// <para>Committed and Aborted are final. Not thread-safe; the owner synchronizes access.</para>
+/// </remarks>
+/// <param name="hasReads">Whether the transaction commits only after its reads are validated (R16).</param>
+/// <param name="isInDoubt">Whether an earlier request of the same transaction may have been written.</param>
 internal sealed class CommitMachine(bool hasReads, bool isInDoubt)
 {
     public CommitPhase Phase { get; private set; }
 
-    /// <summary>Whether a request of the transaction may have been written although no answer says so.</summary>
+    /// <summary>Whether a request may have been written although no response confirmed it.</summary>
     public bool IsInDoubt { get; private set; } = isInDoubt;
 
-    /// <summary>A request ended without an answer that says what it did. May come at any time: requests run side by side.</summary>
+    /// <summary>Records that a request's outcome is unknown. Requests run in parallel, so this may happen in any phase.</summary>
     public void OnDoubt() => IsInDoubt = true;
 
-    /// <summary>Every key is locked, durably.</summary>
+    /// <summary>Records that every key is durably locked.</summary>
     public CommitPhase OnLocked()
     {
         Invariant.Require(Phase == CommitPhase.Prewriting);
         return Phase = hasReads ? CommitPhase.Undecided : CommitPhase.Committed;
     }
 
-    /// <summary>The attempt cannot go on: a key was not locked, or what was read is not valid any more.</summary>
+    /// <summary>Records that the attempt has failed: a key could not be locked, or read validation failed.</summary>
     public CommitPhase OnFailed()
     {
         Invariant.Require(Phase is CommitPhase.Prewriting or CommitPhase.Undecided);
         return Phase = IsInDoubt ? CommitPhase.Undecided : CommitPhase.Aborted;
     }
 
-    /// <summary>The primary's decision is known.</summary>
+    /// <summary>Records the primary's decision.</summary>
     public CommitPhase OnDecided(bool isCommitted)
     {
         CommitPhase decided = isCommitted ? CommitPhase.Committed : CommitPhase.Aborted;
@@ -72,7 +73,7 @@ internal sealed class CommitMachine(bool hasReads, bool isInDoubt)
         return Phase = decided;
     }
 
-    /// <summary>The primary did not say, and the caller waits no longer.</summary>
+    /// <summary>Records that the primary did not answer before the caller's deadline.</summary>
     public CommitPhase OnUnanswered()
     {
         Invariant.Require(Phase == CommitPhase.Undecided);

@@ -4,28 +4,28 @@ using ShardForge.Routing;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// The writes of a commit that are of one shard, as of the map by which they were grouped. Where that shard is split, the part is cut, and
-/// keeps its place.
+/// The writes of a commit that belong to one shard. If that shard is split, the part gets child parts and stays in the tree.
 /// </summary>
 /// <remarks><code>
 /// commit      part ─────── part ────────────── part
 ///                            │ split meanwhile
 ///                          part    part
 /// </code>
-/// So nothing that somebody walks through changes under them: every write is in exactly one part that is not cut, at any time.
-/// <para>Threads: a part is cut and counted by its own prewrite, and by nobody before that has ended; read by any.</para></remarks>
+/// No list changes while it is being iterated, and at any time every write is in exactly one leaf.
+/// <para>Threads: until a part's prewrite has ended, only that prewrite may change the part. Any thread may read it.</para>
+/// </remarks>
 internal sealed class CommitPart
 {
     private volatile CommitPart[]? _cut;
     private ShardMap? _map;
 
-    /// <summary>Of the commit's writes, in their order; at least one.</summary>
+    /// <summary>The part's writes, in the commit's order. There is at least one.</summary>
     public List<KeyWrite> Writes { get; } = [];
 
-    /// <summary>As <see cref="CommitSpec.LockedAt"/>, of these writes.</summary>
+    /// <summary>The entries of <see cref="CommitSpec.LockedAt"/> for these writes.</summary>
     public List<Timestamp> LockedAt { get; } = [];
 
-    /// <summary>How often its prewrite was answered with an M: once, or something is wrong.</summary>
+    /// <summary>How often the part's prewrite has succeeded. Anything but 1 after a successful first phase is a bug.</summary>
     public int PrewrittenCount { get; set; }
 
     /// <summary>Groups writes by their shards.</summary>
@@ -52,10 +52,10 @@ internal sealed class CommitPart
         return [.. parts];
     }
 
-    /// <summary>Cuts it where its keys are of several shards now.</summary>
-    /// <param name="map">The present one.</param>
-    /// <param name="smaller">What took its place. The first key of this part is the first one of the first.</param>
-    /// <returns>False: they are of one.</returns>
+    /// <summary>Divides the part if its keys now belong to several shards.</summary>
+    /// <param name="map">The current shard map.</param>
+    /// <param name="smaller">The parts that replace this one. The first of them starts with this part's first key.</param>
+    /// <returns>False if the keys are still in one shard.</returns>
     public bool TryCut(ShardMap map, out CommitPart[] smaller)
     {
         smaller = [];
@@ -71,9 +71,10 @@ internal sealed class CommitPart
         return true;
     }
 
-    /// <summary>Adds it, or what took its place.</summary>
-    /// <param name="parts">Gets them.</param>
-    /// <param name="map">Where no prewrite is under way: what is of several shards of this map is cut first.</param>
+    /// <summary>Adds this part to a list, or the parts that have replaced it.</summary>
+    /// <param name="parts">The list.</param>
+    /// <param name="map">If not null, parts that span shards of this map are divided first. Must be null while a prewrite is in
+    /// flight.</param>
     public void AddTo(List<CommitPart> parts, ShardMap? map)
     {
         if (_cut is null && (map is null || !TryCut(map, out _)))

@@ -4,8 +4,8 @@ using ShardForge.Routing;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Which writes of a commit go to which shard, and which key is the primary, at which the transaction is decided. Made before the first
-/// request leaves; from then on only splits of shards change it (<see cref="CommitPart"/>).
+/// Groups a commit's writes by shard and chooses the primary key, at which the transaction is decided. The plan is made before the first
+/// request, and only shard splits change it afterwards (<see cref="CommitPart"/>).
 /// </summary>
 internal sealed class CommitPlan
 {
@@ -15,16 +15,16 @@ internal sealed class CommitPlan
     // Only the primary's lock lists the other keys, which may be a hundred thousand.
     private readonly PrewriteSpec _prewrite, _prewriteOfOthers;
 
-    /// <param name="spec">What is committed.</param>
-    /// <param name="map">The present one.</param>
+    /// <param name="spec">The commit.</param>
+    /// <param name="map">The current shard map.</param>
     /// <param name="isLocal">Whether this node leads the shard of a key.</param>
     public CommitPlan(CommitSpec spec, ShardMap map, Func<ReadOnlyMemory<byte>, bool> isLocal)
     {
         _parts = CommitPart.Group(spec.Writes, spec.LockedAt, map);
         _writeCount = spec.Writes.Length;
 
-        // A shard that is led here saves a message for the decision. Else the id draws the shard, so that none decides for all
-        // transactions.
+        // Prefer a shard that this node leads, which saves a message for the decision. Otherwise the id picks the shard, which spreads the
+        // decisions evenly.
         int chosen = (int)(spec.Id.Low % (ulong)_parts.Length);
         for (int i = 0; i < _parts.Length; i++)
         {
@@ -50,19 +50,18 @@ internal sealed class CommitPlan
         _prewriteOfOthers = _prewrite with { Others = [] };
     }
 
-    /// <summary>The key at which the transaction is decided: the first one of the first part, and it stays so through splits.</summary>
+    /// <summary>The key at which the transaction is decided. It is the first key of the first part, also after splits.</summary>
     public byte[] Primary { get; }
 
-    /// <summary>As they were made, the primary's first.</summary>
+    /// <summary>The parts as first grouped, starting with the primary's.</summary>
     public IReadOnlyList<CommitPart> Parts => _parts;
 
-    /// <summary>What the locks of a part say of the transaction.</summary>
+    /// <summary>Returns the transaction information to store in a part's locks.</summary>
     public PrewriteSpec PrewriteOf(CommitPart part) => part.Writes[0].Key.Equals(_parts[0].Writes[0].Key) ? _prewrite : _prewriteOfOthers;
 
-    /// <summary>The parts as splits have cut them.</summary>
-    /// <param name="map">
-    /// Null: as far as their prewrites have noticed. Else by this map, so that each part is of one shard; only where no prewrite is under
-    /// way.</param>
+    /// <summary>Returns the current parts, after any splits.</summary>
+    /// <param name="map">Null to reflect only the splits that prewrites have noticed. Otherwise each part lies in one shard of this map;
+    /// pass a map only when no prewrite is in flight.</param>
     public List<CommitPart> Present(ShardMap? map = null)
     {
         List<CommitPart> parts = new(_parts.Length);
@@ -72,7 +71,7 @@ internal sealed class CommitPlan
     }
 
     /// <summary>
-    /// Whether every write has its lock, and whoever finds the primary's lock is told of all the others. Recovery rests on that (R15, R17).
+    /// Whether every write has exactly one lock, and the primary's lock lists all other keys. Recovery relies on both (R15, R17).
     /// </summary>
     public bool IsWhole()
     {
@@ -82,7 +81,7 @@ internal sealed class CommitPlan
         return lockedCount == _writeCount && _prewrite.Others.Count == lockedCount - 1;
     }
 
-    /// <summary>The primary, and the other keys in its shard, which can be ended together with it.</summary>
+    /// <summary>Returns the primary and the other keys in its shard, whose locks the decision resolves in the same entry.</summary>
     public byte[][] KeysAtPrimary()
     {
         byte[][] keys = [Primary];

@@ -3,15 +3,15 @@ using ShardForge.Replication;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Keys on which transactions of this node have met several conflicts a moment ago. A transaction that writes one of them queues at once,
-/// instead of meeting the next conflict (<see cref="RetryAdmission"/>). A guess, by hash, in bounded memory.
+/// Tracks hot keys, on which this node's transactions have recently had repeated conflicts. A transaction that writes such a key queues at
+/// once instead of running into the next conflict (<see cref="RetryAdmission"/>). The table is a fixed-size hash and only a heuristic.
 /// </summary>
-/// <remarks>Threads: safe for concurrent use; a torn guess costs a conflict or a wait.</remarks>
+/// <remarks>Thread-safe. A torn entry costs at most a conflict or a wait.</remarks>
 internal sealed class ContendedKeys(TimeProvider timeProvider)
 {
     private const int SlotCount = 4_096;
 
-    // One conflict says little: where keys are many, each meets one now and then.
+    // A key is hot after two conflicts within this time. One conflict says little, because any key has one now and then.
     private static readonly TimeSpan s_moment = TimeSpan.FromMilliseconds(250);
 
     private readonly Slot[] _slots = new Slot[SlotCount];
@@ -24,7 +24,7 @@ internal sealed class ContendedKeys(TimeProvider timeProvider)
 
     public static ulong HashOf(ReadOnlySpan<byte> key) => KeyComparer.Hash(key);
 
-    /// <summary>A transaction that writes the key has met a conflict.</summary>
+    /// <summary>Records that a transaction that writes the key had a conflict.</summary>
     public void NoteConflict(ulong key)
     {
         ref Slot slot = ref _slots[key % SlotCount];
@@ -42,7 +42,7 @@ internal sealed class ContendedKeys(TimeProvider timeProvider)
         Volatile.Write(ref slot.Conflict, now);
     }
 
-    /// <summary>A call had to queue for the key.</summary>
+    /// <summary>Records that a call had to queue for the key, which keeps a hot key hot.</summary>
     public void NoteWait(ulong key)
     {
         if (Contains(key))

@@ -1,12 +1,14 @@
 namespace ShardForge.Transactions;
 
-/// <summary>The transactions of this node that gave back locks last. A shard may hear of it a moment later, so whoever does not want to wait
-/// for a lock does not take it for held by one of these.</summary>
+/// <summary>
+/// The transactions of this node that released their locks most recently. A shard may learn of a release a moment later, so a no-wait lock
+/// request retries instead of failing when the holder is one of these.
+/// </summary>
 internal sealed class EndedTransactions
 {
     private const int CountMax = 4_096;
 
-    // A ring: every commit adds, and only who meets a lock and does not wait looks.
+    // A ring buffer is enough: every commit adds an id, but only a blocked no-wait request searches.
     private readonly Lock _gate = new();
     private OperationId[]? _ids;
     private int _next;

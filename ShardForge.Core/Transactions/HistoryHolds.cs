@@ -5,11 +5,15 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Keeps history for as long as somebody needs it, beyond the history window and the life of this node.</summary>
+/// <summary>
+/// Takes and renews holds, which keep old versions from being collected beyond the history window, for example during a backup. A hold
+/// outlives the node that took it.
+/// </summary>
 /// <remarks><code>
-/// write the hold into the metadata group ─► every shard confirms the list that has it ─► no limit is above its moment ─► now it keeps what it says
+/// write the hold to the metadata group ─► every shard confirms the new list ─► no history limit is above the hold ─► it is in force
 /// </code>
-/// Without the confirmation, a limit that was on its way before the hold could still arrive, and take what it is there for (R54).</remarks>
+/// Without the confirmation, a history limit computed before the hold could still arrive and collect the held versions (R54).
+/// </remarks>
 internal sealed class HistoryHolds(StoreClient client)
 {
     private const int AttemptsMax = 10;
@@ -19,13 +23,13 @@ internal sealed class HistoryHolds(StoreClient client)
     private HoldList List => _context.Holds ?? throw new InvalidOperationException("This node has no list of holds.");
 
     /// <summary>Takes a hold on history.</summary>
-    /// <param name="name">Another one of that name ends.</param>
-    /// <param name="at">From when on; null: from now on.</param>
-    /// <param name="reason">For whom.</param>
-    /// <param name="life">Renew it before that is over.</param>
-    /// <param name="cancellationToken">Ends the wait; the hold may be there, and expires.</param>
-    /// <exception cref="HistoryGoneException">What was at that moment may be gone.</exception>
-    /// <exception cref="FeatureNotReadyException">A node runs a build that knows no holds.</exception>
+    /// <param name="name">The hold's name. An existing hold of that name is replaced.</param>
+    /// <param name="at">The timestamp from which history is kept, or null for now.</param>
+    /// <param name="reason">What the hold is for, as shown to administrators.</param>
+    /// <param name="life">How long the hold lasts unless it is renewed.</param>
+    /// <param name="cancellationToken">Ends the wait. The hold may have been taken, and then expires by itself.</param>
+    /// <exception cref="HistoryGoneException">Versions as of that timestamp may already have been collected.</exception>
+    /// <exception cref="FeatureNotReadyException">A node runs a build that does not support holds.</exception>
     public async Task<HistoryHold> TakeAsync(string name, Timestamp? at, string reason, TimeSpan life, CancellationToken cancellationToken)
     {
         await _context.Features.RequireAsync(FeatureLevels.Holds, cancellationToken).ConfigureAwait(false);
@@ -47,13 +51,13 @@ internal sealed class HistoryHolds(StoreClient client)
         }
     }
 
-    /// <summary>Keeps a hold for longer, or lets it keep less.</summary>
-    /// <param name="hold">As it is.</param>
-    /// <param name="life">From now on.</param>
+    /// <summary>Extends a hold, and optionally weakens it to keep only tombstones.</summary>
+    /// <param name="hold">The current hold.</param>
+    /// <param name="life">How long the hold lasts from now.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
-    /// <param name="asDeletes">From now on it keeps only what says that a key was deleted, under this name, in the place of the hold that
-    /// has it (R55); null: as before.</param>
-    /// <returns>As it is now; null: it has expired (R56).</returns>
+    /// <param name="asDeletes">If not null, the hold takes this name, replaces any hold of that name, and keeps only tombstones
+    /// (R55).</param>
+    /// <returns>The renewed hold, or null if it had already expired (R56).</returns>
     public async Task<HistoryHold?> RenewAsync(
         HistoryHold hold, TimeSpan life, CancellationToken cancellationToken, string? asDeletes = null)
     {
@@ -68,13 +72,13 @@ internal sealed class HistoryHolds(StoreClient client)
         return renewed;
     }
 
-    /// <summary>All that there are, as this node knows it.</summary>
+    /// <summary>All holds of the cluster, as far as this node knows.</summary>
     public IReadOnlyList<HistoryHold> All => List.All;
 
     public async ValueTask DropAsync(string name, CancellationToken cancellationToken) =>
         await ChangeAsync(name, token => List.DropAsync(name, token), cancellationToken).ConfigureAwait(false);
 
-    /// <summary>Puts a text among the problems of every node, until <see cref="DropAsync"/>.</summary>
+    /// <summary>Posts a notice that every node lists among its problems until <see cref="DropAsync"/> removes it.</summary>
     public async Task PostNoticeAsync(string name, string text, CancellationToken cancellationToken)
     {
         await _context.Features.RequireAsync(FeatureLevels.Holds, cancellationToken).ConfigureAwait(false);
@@ -103,7 +107,7 @@ internal sealed class HistoryHolds(StoreClient client)
         }
     }
 
-    // Every shard of one map: half of a shard that is split meanwhile would be in no list.
+    // Repeats until all shards of one unchanged map have confirmed. Otherwise the new half of a concurrent split could be missed.
     private async Task<Timestamp> ConfirmAsync(ulong number, CancellationToken cancellationToken)
     {
         while (true)

@@ -3,11 +3,11 @@ using ShardForge.Replication;
 
 namespace ShardForge.Transactions;
 
-/// <summary>The cluster's list of holds on history (R54), as this node knows it, and the way to change it.</summary>
-/// <param name="nodeId">Owner of the holds that are taken here.</param>
-/// <param name="state">The latest state known here.</param>
-/// <param name="propose">Changes it, at the metadata group's leader.</param>
-/// <param name="waitFor">Waits until it is as is wanted.</param>
+/// <summary>Reads and changes the cluster's list of holds on history (R54), which the metadata group stores.</summary>
+/// <param name="nodeId">This node, which owns the holds taken here.</param>
+/// <param name="state">Returns the latest cluster state known here.</param>
+/// <param name="propose">Proposes a command at the metadata group's leader.</param>
+/// <param name="waitFor">Waits until the local cluster state meets a condition.</param>
 internal sealed class HoldList(
     string nodeId,
     Func<ClusterState> state,
@@ -16,18 +16,18 @@ internal sealed class HoldList(
 {
     public string NodeId => nodeId;
 
-    /// <summary>How long a hold lasts where nobody renews it, by default.</summary>
+    /// <summary>The default lifetime of a hold that is not renewed.</summary>
     public static readonly TimeSpan DefaultAge = TimeSpan.FromDays(1);
 
     public IReadOnlyList<HistoryHold> All => state().Holds;
 
-    /// <summary>For how long history is held for an archive that cannot send: the disks of the cluster come first.</summary>
+    /// <summary>How long history is held for an archive that cannot upload. After that, the cluster's disk space takes priority.</summary>
     public TimeSpan Age => state().ChangedSettings.Get(ClusterSetting.HoldAge, DefaultAge);
 
-    /// <summary>What the holds leave of a limit of history.</summary>
-    /// <param name="now">By the cluster's clock.</param>
-    /// <param name="limit">Lowered to the oldest hold on history.</param>
-    /// <returns>From which list it was computed, and up to where delete marks may go.</returns>
+    /// <summary>Applies the holds to a proposed history limit.</summary>
+    /// <param name="now">The current time by the cluster's clock.</param>
+    /// <param name="limit">The limit, which is lowered to the oldest hold on history.</param>
+    /// <returns>The number of the list that was used, and the timestamp up to which tombstones may be collected.</returns>
     public HeldHistory Limit(Timestamp now, ref Timestamp limit)
     {
         ClusterState known = state();
@@ -47,8 +47,8 @@ internal sealed class HoldList(
         return new HeldHistory(known.HoldsNumber, deletes);
     }
 
-    /// <summary>Changes the list.</summary>
-    /// <returns>The number of the list that has the change; null: it was refused, since the hold has expired.</returns>
+    /// <summary>Adds or renews a hold.</summary>
+    /// <returns>The number of a list that includes the change, or null if a renewal was refused because the hold has expired.</returns>
     public async ValueTask<ulong?> SetAsync(SetHoldCommand command, CancellationToken cancellationToken)
     {
         MetadataOutcome outcome = await propose(command, cancellationToken).ConfigureAwait(false);
@@ -65,7 +65,7 @@ internal sealed class HoldList(
         return changed.HoldsNumber;
     }
 
-    /// <summary>Ends a hold, and waits until this node knows of that.</summary>
+    /// <summary>Drops a hold, and waits until this node's state reflects that.</summary>
     public async ValueTask<ClusterState> DropAsync(string name, CancellationToken cancellationToken)
     {
         HistoryHold? known = All.FirstOrDefault(hold => hold.Name == name);

@@ -1,9 +1,9 @@
 namespace ShardForge.Transactions;
 
-/// <summary>Reads that this node can answer at once: it leads the key's shard, and nothing has to be waited for.</summary>
+/// <summary>Serves reads synchronously when this node leads the key's shard and nothing has to be waited for.</summary>
 internal interface ILocalReads
 {
     /// <summary>Reads the newest value of a key.</summary>
-    /// <returns>False: not known here and now; ask the router.</returns>
+    /// <returns>False if the read has to go through the router.</returns>
     bool TryGetNow(ReadOnlySpan<byte> key, out byte[]? value);
 }

@@ -6,15 +6,18 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>A commit whose entries are in the node's log, all in one batch (R57): waits for their fates, and tells its caller.</summary>
+/// <summary>
+/// A one-phase commit over shards whose only replicas are on this node (R57). Its entries are in one batch of the node log; this type waits
+/// for their outcome.
+/// </summary>
 internal readonly struct JointCommit(TransactionContext context, CommitSpec spec, JointPart[] parts, Timestamp commit)
 {
     /// <summary>Whether this node has the only replica of a key's shard, and leads it.</summary>
     public static bool MayStart(TransactionContext context, ReadOnlySpan<byte> key) =>
         context.Router.Maps.Current is { } map && context.FindLoneReplica?.Invoke(map.Find(key).Shard)?.Joint.BytesMax > 0;
 
-    /// <returns>Null: nothing was written, and it has to take another way.</returns>
-    /// <exception cref="TransactionConflictException">No way would commit it.</exception>
+    /// <returns>The started commit, or null if nothing was written and the caller must use the general path.</returns>
+    /// <exception cref="TransactionConflictException">The transaction has a conflict that the general path would meet too.</exception>
     public static JointCommit? TryStart(TransactionContext context, CommitSpec spec)
     {
         if (spec.IsInDoubt || context.FindLoneReplica is not { } find || context.Router.Maps.Current is not { } map
@@ -31,7 +34,7 @@ internal readonly struct JointCommit(TransactionContext context, CommitSpec spec
     }
 
     /// <returns>The timestamp of the commit.</returns>
-    /// <exception cref="OutcomeUnknownException">It may or may not be committed.</exception>
+    /// <exception cref="OutcomeUnknownException">The transaction may or may not have committed.</exception>
     public async ValueTask<Timestamp> WaitAsync(TimeSpan limit, CancellationToken cancellationToken)
     {
         using Deadline deadline = context.StartCallOf(spec.IsPatient, limit, cancellationToken);
@@ -43,11 +46,11 @@ internal readonly struct JointCommit(TransactionContext context, CommitSpec spec
             context.Instruments.ProposalEnded(begun);
             if (fate == CommandFate.Applied)
             {
-                // The transaction ends here, and so do its pessimistic locks.
+                // The transaction has ended, so release its pessimistic locks.
                 foreach (JointPart part in parts)
                     part.Write!.Leader.PessimisticLocks.Release(spec.Id);
 
-                // The caller goes on above this frame, maybe with all of its next transaction.
+                // The caller may continue synchronously on this stack, even through its next transaction, so drop the references now.
                 Array.Clear(parts);
                 return commit;
             }
@@ -67,7 +70,7 @@ internal readonly struct JointCommit(TransactionContext context, CommitSpec spec
             .ConfigureAwait(false);
     }
 
-    // Any part tells for all.
+    // The entries commit together, so the outcome of any part is the outcome of all.
     private static OutcomeUnknownException Unknown(LockResolver resolver, WriteRequest part, Deadline deadline) =>
         new($"Commit of transaction {part.Id}, with key {ByteOrder.Show(part.Writes[0].Key.Span)}, is in the node's log and not applied: "
             + $"{deadline.WhyEnded}. It may or may not have happened.")
@@ -75,7 +78,7 @@ internal readonly struct JointCommit(TransactionContext context, CommitSpec spec
             Resolver = token => resolver.FindOutAsync(part, token),
         };
 
-    // Side by side below the call's. Null: nobody listens.
+    // Starts a tracing span for each shard, as siblings under the call's span. Returns null if nobody is listening.
     private List<Activity>? StartSpans()
     {
         List<Activity>? spans = null;

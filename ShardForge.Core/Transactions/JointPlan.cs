@@ -5,10 +5,10 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Cuts a commit into the parts of a <see cref="JointWrite"/>: what it writes and has read in each shard.</summary>
+/// <summary>Groups a commit's writes and reads by shard, into the parts of a <see cref="JointWrite"/>.</summary>
 internal static class JointPlan
 {
-    /// <returns>In the order of their slots. Null: a shard has a replica elsewhere, or the commit is too large for one flush.</returns>
+    /// <returns>The parts in slot order, or null if a shard has a replica elsewhere or the commit is too large for one log batch.</returns>
     public static JointPart[]? TryCreate(CommitSpec spec, ShardMap map, Func<ShardId, ShardReplica?> findReplica)
     {
         int bytesMax = findReplica(map.Find(spec.Writes[0].Key.Span).Shard)?.Joint.BytesMax ?? 0;
@@ -70,7 +70,7 @@ internal static class JointPlan
         return shares;
     }
 
-    /// <summary>Adds one that is not there yet, in its place.</summary>
+    /// <summary>Finds a shard's share in the sorted list, and inserts it if it is missing.</summary>
     private static Share Find(List<Share> shares, int shard)
     {
         int low = 0, high = shares.Count;
@@ -90,10 +90,10 @@ internal static class JointPlan
     {
         private int _addedCount;
 
-        /// <summary>Its place in the map.</summary>
+        /// <summary>The shard's index in the map.</summary>
         public int Shard => shard;
 
-        /// <summary>Of its writes; known before the first is added.</summary>
+        /// <summary>The number of writes, which is counted before the first one is added.</summary>
         public int Count { get; set; }
 
         public KeyWrite[] Writes { get; private set; } = [];

@@ -2,21 +2,24 @@ using ShardForge.Replication;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Keys of a transaction, each with the moment from which on it is checked at the commit. Not thread-safe.</summary>
-/// <remarks>Most transactions have a few keys, and those of a load mostly ascend. Both lie in a sorted list, which the commit walks beside
-/// its writes; only a key that would move many others is hashed.
-/// <para>A load has some ten thousand keys in each of its transactions. What grows so far leaves large arrays behind, which bring full
-/// collections nearer and keep the keys alive until then: so one such list and one table go from each load to the next.</para></remarks>
+/// <summary>Maps a transaction's keys to the timestamps from which the commit validates them. Not thread-safe.</summary>
+/// <remarks>
+/// <para>Most transactions have few keys, and bulk loads mostly add keys in ascending order. Both cases use a sorted list, which the commit
+/// merges with its writes. A key goes into a hash table only if inserting it would shift many others.</para>
+/// <para>A bulk load has tens of thousands of keys per transaction. Growing the collections that far leaves large dead arrays, which
+/// trigger full garbage collections and keep the keys alive until then. One spare list and table are therefore reused across
+/// transactions.</para>
+/// </remarks>
 internal sealed class KeyMoments
 {
-    // Up to the first the arrays are small ones; above the second they are not worth keeping.
+    // Collections are reused between these sizes: smaller arrays are cheap to allocate, and larger ones are too big to keep.
     private const int SmallKeysMax = 1_024, KeptKeysMax = 128 * 1024;
 
     private const int MovedKeysMax = 8;
 
     private static KeyMoments? s_spare;
 
-    // Each key is in one of them.
+    // Each key is in exactly one of the two collections.
     private List<(ReadOnlyMemory<byte> Key, Timestamp Moment)> _sorted = [];
     private Dictionary<ReadOnlyMemory<byte>, Timestamp>? _hashed;
 
@@ -24,7 +27,7 @@ internal sealed class KeyMoments
 
     private Dictionary<ReadOnlyMemory<byte>, Timestamp> Hashed => _hashed ??= new(MemoryKeyComparer.Instance);
 
-    /// <summary>The first moment of a key counts.</summary>
+    /// <summary>Adds a key. If it is already present, its first timestamp stays.</summary>
     public void Add(ReadOnlyMemory<byte> key, Timestamp moment)
     {
         int at = ~Find(key.Span);
@@ -38,10 +41,10 @@ internal sealed class KeyMoments
             MoveInto(spare);
     }
 
-    /// <summary>Takes out the keys of some writes.</summary>
-    /// <param name="writes">In the order of their keys.</param>
-    /// <param name="others">What is left, by moments; null: nothing.</param>
-    /// <returns>The moment of each write; zero: it had none.</returns>
+    /// <summary>Removes the written keys and returns their timestamps.</summary>
+    /// <param name="writes">The writes, in key order.</param>
+    /// <param name="others">The remaining keys grouped by timestamp, or null if there are none.</param>
+    /// <returns>The timestamp of each write, or zero for a key that had none.</returns>
     public Timestamp[] Take(KeyWrite[] writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? others)
     {
         Timestamp[] moments = new Timestamp[writes.Length];
@@ -69,7 +72,7 @@ internal sealed class KeyMoments
         return moments;
     }
 
-    // Mostly both are one array, whose bytes have left the processor's cache by the time of the commit.
+    // Both are usually the same array. Comparing the references first avoids reading bytes that have left the CPU cache.
     private static int Compare(ReadOnlyMemory<byte> left, ReadOnlyMemory<byte> right) =>
         left.Equals(right) ? 0 : left.Span.SequenceCompareTo(right.Span);
 
@@ -83,7 +86,7 @@ internal sealed class KeyMoments
         (_sorted, _hashed) = (spare._sorted, spare._hashed);
     }
 
-    /// <returns>Its place in the list, or the complement of the one that it would get.</returns>
+    /// <returns>The key's index in the list, or the bitwise complement of its insertion point.</returns>
     private int Find(ReadOnlySpan<byte> key)
     {
         int low = 0, high = _sorted.Count;

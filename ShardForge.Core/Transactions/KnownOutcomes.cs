@@ -3,10 +3,10 @@ using System.Collections.Concurrent;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// How transactions have ended, as far as this node knows: a read that meets a lock of one of them need not ask its primary. Bounded: the
-/// oldest are forgotten, and asked for again.
+/// A bounded cache of transaction outcomes, so that a read that meets a lock need not ask the primary. The oldest entries are evicted
+/// first.
 /// </summary>
-/// <remarks>An outcome is final, so what is here never has to be taken back. Threads: safe for concurrent use.</remarks>
+/// <remarks>An outcome is final, so entries never need invalidation. Thread-safe.</remarks>
 internal sealed class KnownOutcomes
 {
     private const int Max = 16_384;
@@ -15,8 +15,8 @@ internal sealed class KnownOutcomes
     private readonly ConcurrentQueue<OperationId> _order = new();
 
     /// <summary>How a transaction ended.</summary>
-    /// <param name="Commit">C; zero: it was aborted.</param>
-    /// <param name="IsDurable">The decision lies at the primary, so the other locks may be touched (R15).</param>
+    /// <param name="Commit">The commit timestamp, or zero if the transaction aborted.</param>
+    /// <param name="IsDurable">Whether the decision is durable at the primary, so that the other locks may be resolved (R15).</param>
     internal readonly record struct Outcome(Timestamp Commit, bool IsDurable);
 
     public void Add(OperationId id, Timestamp commit, bool isDurable)

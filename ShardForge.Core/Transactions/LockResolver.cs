@@ -7,21 +7,23 @@ using ShardForge.Routing;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Finds out, at its primary, what became of a transaction whose lock somebody met, and ends it where its owner is gone (R17).
+/// Looks up the outcome of a blocking lock's transaction at its primary key, and recovers the transaction if its owner is gone (R17).
 /// </summary>
-/// <remarks><code>
-/// primary says    decided ─────────────────────────────────────────────► that
-///                 live ────────────────────────────────────────────────► undecided
-///                 missing ── mark at the primary ── none comes ── abort ► aborted
-///                 expired ── explicit ─────────────────────────── abort ► what the decision says: the first one counts
-///                            else mark at all others ── all there ─ commit at the largest M
-///                                                    └─ one missing, marked durably ─ abort
+/// <remarks>
+/// <code>
+/// primary says   decided ──► use that decision
+///                live ─────► undecided: the caller waits
+///                missing ──► write a rollback mark at the primary, so that no prewrite can follow, and abort
+///                expired ─┬► explicit transaction: abort (an earlier decision wins)
+///                         └► otherwise check all secondary keys ─┬► all are locked: commit at the largest minimum commit timestamp
+///                                                                └► one is missing: write a rollback mark there, and abort
 /// </code>
-/// Nobody is told "aborted" before both the mark and the abort are durable. Everything here may be repeated, by several at once, and
-/// stopped anywhere. Threads: safe for concurrent use; those who meet locks of one transaction share one question.</remarks>
+/// Nobody is told "aborted" before both the mark and the abort are durable. Every step is idempotent, may run on several nodes at once, and
+/// may be interrupted anywhere. Thread-safe; concurrent callers share one status query per transaction.
+/// </remarks>
 internal sealed class LockResolver(TransactionContext context) : ILockResolver
 {
-    // Questions for keys of one abandoned transaction at a time.
+    // How many keys of an abandoned transaction are checked in parallel.
     private const int MarksMax = 1_024;
 
     private readonly TransactionContext _context = context;
@@ -40,7 +42,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
         DecidedTransaction decided = new(met.Transaction, known.Commit);
         if (resolve)
         {
-            // R15: not before the decision is durable. Anybody may write it: it is the same one.
+            // A lock may be resolved only after the decision is durable (R15). Anyone may write the decision, since all agree on it.
             if (!known.IsDurable)
             {
                 if (await DecideAsync(met.Transaction, met.Start, _context.Timestamps.LastKnown, [met.Primary], known.Commit, deadline,
@@ -52,7 +54,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
             return await ResolveAsync(decided, [key], deadline, isAwaited: true).ConfigureAwait(false) ? decided : null;
         }
 
-        // R23: a read passes; the resolution is left to the background.
+        // A read does not wait for a log entry (R23). It reads through the lock, which is resolved in the background.
         if (known.IsDurable && _context.HasRoomInBackground)
             _context.Background.Track(ResolveLaterAsync(decided, key));
         return decided;
@@ -60,7 +62,8 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
 
     public async Task<bool> FindOutAsync(WriteRequest request, CancellationToken cancellationToken)
     {
-        // The mark finds the write, or keeps it from coming. All keys of the request are in one entry, so the first one tells for all.
+        // A rollback mark either finds the write or prevents it from ever happening. All keys of the request are in one entry, so checking
+        // the first is enough.
         _context.ThrowIfDisposed();
         WriteRequest mark = NewStep(WriteStep.Mark, request.Id, [request.Writes[0].Key.ToArray()]) with
         {
@@ -76,22 +79,22 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
             {
                 ShardStatus.Decided => true,
                 ShardStatus.Missing => false,
-                _ => throw new ShardUnavailableException($"What became of {request.Id} is not decided yet ({response.Status}). Ask again."),
+                _ => throw new ShardUnavailableException($"The outcome of {request.Id} is not decided yet ({response.Status}). Ask again."),
             };
         }
         catch (OutcomeUnknownException error) when (!error.IsForgotten)
         {
-            // That of the mark: it may be there, and is found by the next question.
-            throw new ShardUnavailableException($"What became of {request.Id} was asked, and no answer came in time. Ask again.", error);
+            // Only the mark's outcome is unknown. If it was written, the next query finds it.
+            throw new ShardUnavailableException($"The query for the outcome of write {request.Id} timed out. Ask again.", error);
         }
     }
 
-    /// <summary>Resolves locks of a decided transaction in one shard.</summary>
-    /// <param name="decided">How it ended.</param>
-    /// <param name="keys">Of the shard.</param>
-    /// <param name="deadline">Bound.</param>
-    /// <param name="isAwaited">Somebody waits: it does not linger for an entry to share.</param>
-    /// <returns>False: it may still be there.</returns>
+    /// <summary>Resolves a decided transaction's locks in one shard.</summary>
+    /// <param name="decided">The transaction's outcome.</param>
+    /// <param name="keys">The locked keys.</param>
+    /// <param name="deadline">The deadline of the request.</param>
+    /// <param name="isAwaited">Whether a caller is waiting, so that the leader must not delay the request to share a log entry.</param>
+    /// <returns>False if some locks may remain.</returns>
     public async ValueTask<bool> ResolveAsync(DecidedTransaction decided, IReadOnlyList<byte[]> keys, Deadline deadline,
         bool isAwaited = false)
     {
@@ -103,7 +106,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
         }
         catch (SpansShardsException)
         {
-            // A split came between. There may be thousands of keys.
+            // The shard was split. Regroup the keys by shard; there may be thousands, too many to send one by one.
             ShardMap map = _context.Router.Maps.Current!;
             foreach (IGrouping<ShardId, byte[]> some in keys.GroupBy(key => map.Find(key).Shard))
             {
@@ -120,26 +123,26 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
     }
 
     /// <summary>
-    /// Tells a shard's leader once that locks of a committed transaction may end. Lost, they are ended by whoever meets them, or by that
-    /// leader after a while.
+    /// Sends a one-way request to resolve a committed transaction's locks. If it is lost, the next request that meets the locks resolves
+    /// them, or the leader does after a while.
     /// </summary>
-    /// <param name="decided">Committed, and durably decided at the primary (R15).</param>
-    /// <param name="keys">Of the shard.</param>
-    /// <param name="cancellationToken">Ends what goes on here.</param>
-    /// <returns>Completes when this node has nothing more to do with it; never fails.</returns>
+    /// <param name="decided">A commit whose decision is durable at the primary (R15).</param>
+    /// <param name="keys">The locked keys of one shard.</param>
+    /// <param name="cancellationToken">Cancels the local part of the work.</param>
+    /// <returns>A task that completes when this node is done with the request, and never fails.</returns>
     public Task PostResolutionAsync(DecidedTransaction decided, IReadOnlyList<byte[]> keys, CancellationToken cancellationToken) =>
         _context.Router.PostAsync(NewStep(WriteStep.Resolve, decided.Id, keys) with { CommitAt = decided.Commit }, keys[0],
             cancellationToken);
 
-    /// <summary>Asks for the decision, or makes it.</summary>
+    /// <summary>Proposes a decision at the primary, and returns the decision that stands.</summary>
     /// <param name="id">The transaction.</param>
-    /// <param name="above">It committed above it: its age, or what was known before its attempt began.</param>
-    /// <param name="known">A timestamp from before the question began, for the horizon.</param>
-    /// <param name="keys">The primary, and other keys in its shard.</param>
-    /// <param name="commit">C; zero: abort.</param>
-    /// <param name="deadline">Bound.</param>
+    /// <param name="above">A timestamp below any commit of the transaction: its age, or one known before its attempt began.</param>
+    /// <param name="known">A timestamp from before this query began, for the horizon check.</param>
+    /// <param name="keys">The primary, followed by other keys in its shard.</param>
+    /// <param name="commit">The commit timestamp, or zero to abort.</param>
+    /// <param name="deadline">The deadline of the request.</param>
     /// <param name="isRetry">See <see cref="WriteRequest.IsRetry"/>.</param>
-    /// <returns>The first decision; null: it is not known.</returns>
+    /// <returns>The first decision that was written, or null if it could not be found out.</returns>
     public async ValueTask<DecidedTransaction?> DecideAsync(OperationId id, Timestamp above, Timestamp known, IReadOnlyList<byte[]> keys,
         Timestamp commit, Deadline deadline, bool isRetry = false)
     {
@@ -153,8 +156,8 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
         }
     }
 
-    /// <summary>As <see cref="DecideAsync"/>.</summary>
-    /// <exception cref="OutcomeUnknownException">It is from before the horizon: nobody can tell any more.</exception>
+    /// <summary>Like <see cref="DecideAsync"/>, but throws if the outcome has been forgotten.</summary>
+    /// <exception cref="OutcomeUnknownException">The transaction is older than the horizon, so its records may be gone.</exception>
     public async ValueTask<DecidedTransaction?> DecideOrForgottenAsync(
         OperationId id, Timestamp above, Timestamp known, IReadOnlyList<byte[]> keys, Timestamp commit, Deadline deadline,
             bool isRetry = false)
@@ -224,7 +227,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
 
     private async ValueTask<KnownOutcomes.Outcome?> SettleAsync(LockRecord met, Deadline deadline)
     {
-        // Before the first question: what is older than the horizon may be forgotten where it is asked.
+        // Taken before the first query, so that a shard can refuse later steps if its records of that time may have been removed.
         Timestamp known = _context.Timestamps.LastKnown;
         TransactionRequest status = new()
         {
@@ -242,7 +245,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
             case ShardStatus.Live when !response.Timestamp.IsZero:
                 return new(response.Timestamp, IsDurable: false);
             case ShardStatus.Missing:
-                // It may have come meanwhile: check and mark are one step (R17).
+                // The prewrite may have arrived since the query, so the mark checks for it again atomically (R17).
                 ShardResponse? marked = await MarkAsync(met, known, met.Primary, deadline).ConfigureAwait(false);
                 if (marked is { Status: ShardStatus.Decided })
                     return new(marked.Timestamp, IsDurable: true);
@@ -268,8 +271,8 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
             return await DecideAsync(primary.Transaction, primary.Start, known, [primary.Primary], default, aborting).ConfigureAwait(false);
         }
 
-        // A transaction may have hundreds of thousands of keys. Each part has its own time, so that it comes to an end however long all of
-        // them take.
+        // A transaction may have hundreds of thousands of keys. Each group of them gets its own deadline, so recovery finishes however long
+        // it takes in total.
         bool isMissing = false;
         for (int at = 0; at < primary.Others.Count && !isMissing; at += MarksMax)
         {
@@ -284,7 +287,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
                             commit = Timestamp.Later(commit, other.Timestamp);
                         break;
                     case ShardStatus.Decided:
-                        // Resolved already, so it is committed, and was so before this asked: the primary knows it now.
+                        // This key is already resolved, so the transaction has committed and its decision is at the primary.
                         return new DecidedTransaction(primary.Transaction, other.Timestamp);
                     case ShardStatus.Missing:
                         isMissing = true;
@@ -299,7 +302,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
                 return null;
         }
 
-        // One marked key is enough: the transaction can never be complete.
+        // One rollback mark is enough: the transaction can never have all its locks.
         if (isMissing)
             commit = default;
         using Deadline deadline = _context.StartBackground();
@@ -307,7 +310,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
             .ConfigureAwait(false);
     }
 
-    // The next part of its other keys.
+    // Checks the next group of secondary keys, and leaves a rollback mark on each one that has no lock.
     private Task<ShardResponse?[]> MarkAsync(LockRecord primary, Timestamp known, int from, Deadline deadline)
     {
         Task<ShardResponse?>[] asking = new Task<ShardResponse?>[Math.Min(MarksMax, primary.Others.Count - from)];
@@ -338,7 +341,7 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
         {
-            // Whoever meets it next tries again.
+            // The next request that meets the lock tries again.
         }
     }
 

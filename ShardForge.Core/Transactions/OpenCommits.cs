@@ -3,8 +3,8 @@ using System.Collections.Concurrent;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// The commits of this node that have locks at shards now. Their heartbeats tell the primaries that the owner lives, so that nobody rolls
-/// them back (R19). Threads: safe for concurrent use.
+/// The commits of this node that currently hold prewrite locks. The node sends heartbeats to their primaries, so that nobody takes them for
+/// abandoned and rolls them back (R19). Thread-safe.
 /// </summary>
 internal sealed class OpenCommits
 {
@@ -14,7 +14,7 @@ internal sealed class OpenCommits
 
     public void Remove(OperationId id) => _open.TryRemove(id, out _);
 
-    /// <summary>Those that began before a moment.</summary>
+    /// <summary>Returns the commits that began at or before a time on the node's monotonic clock.</summary>
     public List<(OperationId Id, byte[] Primary)> Since(long moment)
     {
         List<(OperationId, byte[])> old = [];

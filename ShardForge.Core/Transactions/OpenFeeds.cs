@@ -2,12 +2,12 @@ using System.Collections.Concurrent;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Who reads changes on this node, and how far each has come. Threads: safe for concurrent use.</summary>
+/// <summary>Tracks the change feed readers on this node and their positions. Thread-safe.</summary>
 internal sealed class OpenFeeds
 {
     private readonly ConcurrentDictionary<Reader, byte> _open = new();
 
-    /// <summary>The position of the reader that is furthest behind; null: none has read anything.</summary>
+    /// <summary>Returns the position of the slowest reader, or null if no reader has consumed anything.</summary>
     public Timestamp? Slowest()
     {
         Timestamp? slowest = null;
@@ -21,7 +21,7 @@ internal sealed class OpenFeeds
         return slowest;
     }
 
-    /// <summary>A reader begins; disposed, it has ended.</summary>
+    /// <summary>Registers a reader until it is disposed.</summary>
     public Reader Open()
     {
         Reader reader = new(this);
@@ -29,12 +29,12 @@ internal sealed class OpenFeeds
         return reader;
     }
 
-    /// <summary>One reader.</summary>
+    /// <summary>The registration of one change feed reader.</summary>
     public sealed class Reader(OpenFeeds owner) : IDisposable
     {
         private ulong _position;
 
-        /// <summary>All up to here has been read, and the reader came back for more.</summary>
+        /// <summary>The timestamp up to which the reader has consumed all changes and asked for more.</summary>
         public Timestamp Position
         {
             get => new(Volatile.Read(ref _position));

@@ -11,10 +11,13 @@ internal sealed class OpenRowLocks
     private readonly ConcurrentDictionary<OperationId, TransactionRowLocks> _open = new();
     private long _recoveries, _requestCount;
 
-    /// <summary>Rises each time a leader asks for the locks. A grant that was under way then is not in the answer (R60).</summary>
+    /// <summary>
+    /// Counts how often a new leader has collected this node's locks. A grant in flight during a collection is missing from the report and
+    /// must be requested again (R60).
+    /// </summary>
     public long Recoveries => Volatile.Read(ref _recoveries);
 
-    /// <summary>The requests that this node has sent to leaders, its own among them.</summary>
+    /// <summary>The number of row lock requests that this node has sent, including those to its own replicas.</summary>
     public long RequestCount => Volatile.Read(ref _requestCount);
 
     public void CountRequest() => Interlocked.Increment(ref _requestCount);

@@ -1,29 +1,29 @@
 namespace ShardForge.Transactions;
 
-/// <summary>A scan's hold on history, as its enumerator has it.</summary>
+/// <summary>The handle by which a scan's enumerator keeps its snapshot's versions from being collected.</summary>
 /// <remarks>
-/// An enumerator that was never disposed of is collected at some time, and this with it: then the hold is let go.
-/// <see cref="OpenSnapshots"/> knows the registration only, so it keeps neither alive. Where the program keeps the enumerator and does not
-/// go on, <see cref="StillMax"/> ends the hold.
+/// If an enumerator is abandoned without being disposed, this handle's finalizer releases the snapshot. <see cref="OpenSnapshots"/>
+/// references only the registration, so it does not keep the handle alive. If the application keeps the enumerator but stops reading, the
+/// snapshot is released after <see cref="StillMax"/>.
 /// </remarks>
 internal sealed class OpenScan(OpenSnapshots.Registration registration) : IDisposable
 {
-    /// <summary>Longest time from one entry to the next: above what a reader does with one, a meal of who debugs it included.</summary>
+    /// <summary>The longest idle time between two entries. It is generous enough for a long pause in a debugger.</summary>
     public static readonly TimeSpan StillMax = TimeSpan.FromHours(1);
 
-    /// <summary>From then on the status and the log tell of it.</summary>
+    /// <summary>The idle time after which the scan is reported in the status and the log.</summary>
     public static readonly TimeSpan StillNoted = TimeSpan.FromMinutes(5);
 
     ~OpenScan() => registration.Dispose();
 
-    /// <summary>The reader goes on.</summary>
-    /// <exception cref="HistoryGoneException">It stood still for too long.</exception>
+    /// <summary>Records that the reader has advanced.</summary>
+    /// <exception cref="HistoryGoneException">The scan was idle for too long, and its snapshot was released.</exception>
     public void Move()
     {
         if (registration.IsGivenUp)
             throw new HistoryGoneException(
                 $"The scan as of {registration.At.Time:O} stood still for more than {StillMax.TotalMinutes:0} minutes between two entries. "
-                + "What it reads is not kept any longer; begin it again.");
+                + "Its snapshot was released. Start the scan again.");
         if (!registration.HasMoved)
             registration.HasMoved = true;
     }

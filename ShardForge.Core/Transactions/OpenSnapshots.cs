@@ -1,12 +1,13 @@
 namespace ShardForge.Transactions;
 
-/// <summary>The snapshots that are open on this node, for the limit of history (R28). Threads: safe for concurrent use.</summary>
+/// <summary>Tracks the snapshots that are open on this node, which hold back the history limit (R28). Thread-safe.</summary>
 /// <remarks>
-/// A snapshot is registered with the last known timestamp before its own is asked for, so they come in ascending order and the first of the
-/// list is the oldest.
-/// <para>Each has an end, since what it holds is every version that is written after it, on every node. A transaction or a read of many
-/// keys ends by itself; should one be forgotten, it counts no longer than any may take. A scan lasts as long as its reader likes, but not
-/// as long as nobody reads: see <see cref="OpenScan"/>. All of it is counted on the monotonic clock.</para></remarks>
+/// <para>A snapshot is registered at the last known timestamp before its own timestamp is requested. Registrations therefore arrive roughly
+/// in ascending order, and the list is kept with the oldest first.</para>
+/// <para>Every snapshot expires, because it keeps all later versions from being collected on every node. A forgotten transaction or
+/// multi-key read counts only as long as the longest allowed transaction. A scan may last indefinitely while it makes progress; see
+/// <see cref="OpenScan"/>. All times are measured on the monotonic clock.</para>
+/// </remarks>
 internal sealed class OpenSnapshots(TimeProvider timeProvider)
 {
     // Longer than any transaction may take.
@@ -15,29 +16,29 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
     private readonly Lock _gate = new();
     private readonly LinkedList<Registration> _open = new();
 
-    /// <summary>The oldest one; null: none is open.</summary>
+    /// <summary>Returns the timestamp of the oldest open snapshot, or null if none is open.</summary>
     public Timestamp? Oldest()
     {
         lock (_gate)
             return _open.First?.Value.At;
     }
 
-    /// <summary>Registers one that ends by itself, soon; disposed, it is closed.</summary>
-    /// <param name="lastKnown">The last timestamp known here.</param>
-    /// <param name="at">What it reads, where that is earlier; null: now.</param>
+    /// <summary>Registers the snapshot of a transaction or a bounded read, until the registration is disposed.</summary>
+    /// <param name="lastKnown">The last oracle timestamp known here.</param>
+    /// <param name="at">The timestamp of a historical read, or null for a read of the present.</param>
     public Registration Open(Timestamp lastKnown, Timestamp? at = null) =>
         Add(new Registration(this, at ?? lastKnown, timeProvider.GetTimestamp(), isScan: false));
 
     /// <summary>
-    /// Registers that of a scan. It is closed when it is disposed, when its reader has stood still for <see cref="OpenScan.StillMax"/>, and
-    /// when nobody has it any more.
+    /// Registers the snapshot of a scan, until the handle is disposed or finalized, or the scan has been idle for
+    /// <see cref="OpenScan.StillMax"/>.
     /// </summary>
-    /// <param name="lastKnown">The last timestamp known here.</param>
-    /// <param name="at">What it reads, where that is earlier; null: now.</param>
+    /// <param name="lastKnown">The last oracle timestamp known here.</param>
+    /// <param name="at">The timestamp of a historical read, or null for a read of the present.</param>
     public OpenScan OpenScan(Timestamp lastKnown, Timestamp? at) =>
         new(Add(new Registration(this, at ?? lastKnown, timeProvider.GetTimestamp(), isScan: true)));
 
-    /// <summary>Closes what has had its time, and looks who stands still. To be called every few seconds.</summary>
+    /// <summary>Releases expired snapshots and reports idle scans. Call this every few seconds.</summary>
     public SnapshotReview Review()
     {
         long now = timeProvider.GetTimestamp();
@@ -75,8 +76,7 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
     {
         lock (_gate)
         {
-            // Two that read the last known timestamp side by side may come the other way round; one of an earlier moment goes further to
-            // the front.
+            // Insert in order: concurrent callers may arrive out of order, and a historical read belongs nearer the front.
             LinkedListNode<Registration>? after = _open.Last;
             while (after is not null && after.Value.At > opened.At)
                 after = after.Previous;
@@ -100,18 +100,19 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
 
         public bool IsScan { get; }
 
-        /// <summary>How much longer than others its transaction may take.</summary>
+        /// <summary>How far the transaction's timeout exceeds the usual maximum.</summary>
         public TimeSpan Extension { get; set; }
 
         /// <summary>
-        /// Since the last review. Written by the reader without the lock: a move that a review misses costs a few seconds of an hour.
+        /// Whether the scan has advanced since the last review. Written without the lock; a missed move costs only a few seconds of the
+        /// one-hour limit.
         /// </summary>
         public bool HasMoved { get => _hasMoved; set => _hasMoved = value; }
 
-        /// <summary>It holds nothing any more, although it is open.</summary>
+        /// <summary>Whether the snapshot has expired, so that it holds no history although its owner has not disposed it.</summary>
         public bool IsGivenUp { get => _isGivenUp; set => _isGivenUp = value; }
 
-        /// <summary>Under the lock, as <see cref="Node"/>.</summary>
+        /// <summary>When a review last saw progress. Guarded by the owner's lock, as is <see cref="Node"/>.</summary>
         public long MovedAt { get; set; }
 
         public LinkedListNode<Registration>? Node { get; set; }
@@ -127,9 +128,9 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
     }
 }
 
-/// <summary>What a look at the open snapshots of a node has found.</summary>
-/// <param name="OldestAge">How long the oldest one has been open; null: none is.</param>
-/// <param name="StillCount">Scans whose readers stand still.</param>
-/// <param name="StillLongest">For how long at most.</param>
-/// <param name="StillOldest">From when on versions are kept for them.</param>
+/// <summary>The result of a review of a node's open snapshots.</summary>
+/// <param name="OldestAge">How long the oldest snapshot has been open, or null if none is open.</param>
+/// <param name="StillCount">The number of idle scans.</param>
+/// <param name="StillLongest">The longest idle time among them.</param>
+/// <param name="StillOldest">The oldest snapshot timestamp among them.</param>
 internal sealed record SnapshotReview(TimeSpan? OldestAge, int StillCount, TimeSpan StillLongest, Timestamp StillOldest);

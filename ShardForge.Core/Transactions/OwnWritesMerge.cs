@@ -2,13 +2,13 @@ using ShardForge.Storage;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Lays the own writes of a transaction over a scan of its snapshot.</summary>
+/// <summary>Merges a transaction's buffered writes into a scan of its snapshot (read-your-writes).</summary>
 internal static class OwnWritesMerge
 {
-    /// <param name="stored">The snapshot's entries of the range, in the direction of the scan and without a limit.</param>
-    /// <param name="own">All writes; a null value deletes. Those that are shown are copied.</param>
-    /// <param name="range">What is scanned.</param>
-    /// <param name="options">Direction and limit.</param>
+    /// <param name="stored">The snapshot's entries of the range, in scan direction and without a limit.</param>
+    /// <param name="own">The buffered writes, in which a null value is a delete. Returned entries are copied.</param>
+    /// <param name="range">The range to scan.</param>
+    /// <param name="options">The direction and the limit.</param>
     public static async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> RunAsync(
         IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored, SortedMap own, PlacedRange range, ScanOptions options)
     {
@@ -18,7 +18,7 @@ internal static class OwnWritesMerge
         await using (entries.ConfigureAwait(false))
         {
             bool hasWrite = false, hasEntry = false;
-            int order = 0;      // of the last step: below zero it took the write, above zero the entry, at zero both
+            int order = 0;      // the last step took the write if negative, the stored entry if positive, and both if zero
             for (long left = options.Limit ?? long.MaxValue; left > 0;)
             {
                 if (order <= 0)

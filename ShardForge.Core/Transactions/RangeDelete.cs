@@ -3,13 +3,15 @@ using ShardForge.Replication;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Deletes a stream of keys: in one atomic step where they are few, else as <see cref="BulkWrites"/>. For one call.</summary>
+/// <summary>
+/// Deletes a stream of keys: atomically if they fit into one batch, and otherwise through <see cref="BulkWrites"/>. Used once.
+/// </summary>
 internal sealed class RangeDelete(TransactionContext context)
 {
     private readonly List<KeyWrite> _few = [];
     private long _fewBytes;
 
-    /// <returns>How many there were.</returns>
+    /// <returns>The number of keys deleted.</returns>
     public async ValueTask<long> RunAsync(IAsyncEnumerable<byte[]> keys, CancellationToken cancellationToken)
     {
         BulkWrites? many = null;

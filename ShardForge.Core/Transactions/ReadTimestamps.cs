@@ -4,23 +4,22 @@ using ShardForge.Routing;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Chooses the timestamp of a read: now, the moment that the caller names, or a moment a little back that the replicas on this node can
-/// answer without asking another.
+/// Chooses the timestamp of a read: the present, a point in time that the caller names, or a slightly stale timestamp that this node's
+/// replicas can serve locally.
 /// </summary>
-/// <remarks>
-/// Moments are meant by the clock of the cluster, which is the timestamp oracle's; the clock of this node may differ from it. Safe for
-/// concurrent use.
-/// </remarks>
-/// <param name="context">Of the node.</param>
-/// <param name="nearest">Knows how old the node's own replicas are.</param>
-/// <param name="nodeId">Named in errors.</param>
+/// <remarks>Times refer to the cluster's clock, which is the timestamp oracle's and may differ from this node's. Thread-safe.</remarks>
+/// <param name="context">The node's transaction context.</param>
+/// <param name="nearest">Tracks the staleness of the local replicas.</param>
+/// <param name="nodeId">This node, for error messages.</param>
 internal sealed class ReadTimestamps(TransactionContext context, NearestReads nearest, string nodeId)
 {
     private const int WaitsMax = 10;
 
     private static readonly TimeSpan s_wait = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>A new timestamp of the oracle: a read at it sees every write that was acknowledged before this call.</summary>
+    /// <summary>
+    /// Takes a new timestamp from the oracle. A read at that timestamp sees every write that was acknowledged before this call.
+    /// </summary>
     /// <exception cref="ShardUnavailableException">The oracle did not answer in time.</exception>
     public async ValueTask<Timestamp> TakeAsync(Deadline deadline)
     {
@@ -38,17 +37,15 @@ internal sealed class ReadTimestamps(TransactionContext context, NearestReads ne
         }
     }
 
-    /// <summary>The timestamp of the moment that a caller names; null: it names none, and reads now.</summary>
-    /// <param name="at">
-    /// The moment as a time. It means the last timestamp of that millisecond, or the present one while the millisecond lasts: so the same
-    /// moment shows the same from the next millisecond on.
-    /// </param>
-    /// <param name="atTimestamp">The moment as a timestamp.</param>
-    /// <param name="deadline">Of the read.</param>
-    /// <exception cref="ArgumentException">Both are given.</exception>
-    /// <exception cref="ArgumentOutOfRangeException">The moment is later than now by the cluster's clock.</exception>
-    /// <exception cref="ClockOffsetException">
-    /// The cluster's clock is far ahead, so the time means another moment than its caller does.</exception>
+    /// <summary>Returns the timestamp for a historical read, or null if the caller names no point in time.</summary>
+    /// <param name="at">The point in time. It maps to the last timestamp of that millisecond, or to the present if the millisecond has not
+    /// ended. From the next millisecond on, reads at this time are therefore repeatable.</param>
+    /// <param name="atTimestamp">The point in time as a timestamp.</param>
+    /// <param name="deadline">The deadline of the read.</param>
+    /// <exception cref="ArgumentException">Both a time and a timestamp are given.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The point is in the future by the cluster's clock.</exception>
+    /// <exception cref="ClockOffsetException">The cluster's clock is so far ahead that the read would show an earlier state than
+    /// intended.</exception>
     public ValueTask<Timestamp?> FindAsync(DateTimeOffset? at, Timestamp? atTimestamp, Deadline deadline) =>
         at is null && atTimestamp is null ? default : FindGivenAsync(at, atTimestamp, deadline);
 
@@ -61,7 +58,7 @@ internal sealed class ReadTimestamps(TransactionContext context, NearestReads ne
         Timestamp now = await TakeAsync(deadline).ConfigureAwait(false);
         for (int waits = 0; at is { } soon && waits < WaitsMax && IsAboutToCome(soon, now); waits++)
         {
-            // In real time, since a test's clock may stand still. Where the deadline ends it, the next question says so.
+            // Wait in real time, since a test's clock may stand still. If the deadline passes, the next timestamp request reports it.
             await Task.Delay(s_wait, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             now = await TakeAsync(deadline).ConfigureAwait(false);
         }
@@ -75,9 +72,8 @@ internal sealed class ReadTimestamps(TransactionContext context, NearestReads ne
                 nameof(at), at ?? (object)atTimestamp!, $"The moment is later than now by the cluster's clock ({now.Time:O}, {now}).{why}");
         }
 
-        // Where the cluster's clock is an hour ahead, what the caller calls "a minute ago" is an hour and a minute ago for the cluster. A
-        // moment that this node's clock has not reached yet was read off the cluster's clock (ChangeSet.CommittedAt): it means what it
-        // says.
+        // If the cluster's clock is an hour ahead, the caller's "a minute ago" is 61 minutes ago for the cluster, so the read is refused. A
+        // time that this node's clock has not reached yet must have come from the cluster's clock (ChangeSet.CommittedAt), and is accepted.
         if (at is { } moment && offset > TimeSpan.Zero && ClockOffsetException.IsOff(offset) && moment <= here && moment > here - offset)
         {
             throw new ClockOffsetException(
@@ -89,13 +85,13 @@ internal sealed class ReadTimestamps(TransactionContext context, NearestReads ne
         return atTimestamp ?? Timestamp.Earlier(now, new(((ulong)(milliseconds + 1) << Timestamp.CounterBits) - 1));
     }
 
-    // The clocks of healthy nodes differ by milliseconds: a moment that this node's clock has reached already is worth waiting for.
+    // The clocks of healthy nodes differ by milliseconds, so wait briefly for a time that this node's clock has already reached.
     private bool IsAboutToCome(DateTimeOffset at, Timestamp now) =>
         at.ToUnixTimeMilliseconds() > now.Milliseconds && at - now.Time <= s_wait * WaitsMax && at <= context.TimeProvider.GetUtcNow();
 
-    /// <summary>Checks how old a read may be.</summary>
-    /// <param name="maxStaleness">What the caller allows.</param>
-    /// <param name="hasMoment">Whether the caller also names a moment to read at, which contradicts it.</param>
+    /// <summary>Validates the staleness bound of a read.</summary>
+    /// <param name="maxStaleness">The bound that the caller gave.</param>
+    /// <param name="hasMoment">Whether the caller also named a point in time, which cannot be combined with a bound.</param>
     public static void CheckStaleness(TimeSpan maxStaleness, bool hasMoment)
     {
         if (maxStaleness <= TimeSpan.Zero || maxStaleness > NearestReads.StalenessMax)
@@ -108,7 +104,7 @@ internal sealed class ReadTimestamps(TransactionContext context, NearestReads ne
             throw new ArgumentException("MaxStaleness is given together with a moment to read at.", nameof(maxStaleness));
     }
 
-    /// <summary>A timestamp at which replicas on this node can answer for all the keys; null: ask the leaders, now.</summary>
+    /// <summary>Returns a timestamp at which local replicas can serve all the keys, or null if the read must go to the leaders.</summary>
     public Timestamp? ChooseNearest(IReadOnlyList<ReadOnlyMemory<byte>> keys, TimeSpan maxStaleness)
     {
         if (context.Router.Maps.Current is not { } map)
@@ -119,7 +115,9 @@ internal sealed class ReadTimestamps(TransactionContext context, NearestReads ne
         return nearest.TryChoose([.. shards], maxStaleness);
     }
 
-    /// <summary>A timestamp at which replicas on this node can answer for the whole range; null: ask the leaders, now.</summary>
+    /// <summary>
+    /// Returns a timestamp at which local replicas can serve the whole range, or null if the read must go to the leaders.
+    /// </summary>
     public Timestamp? ChooseNearest(PlacedRange range, TimeSpan maxStaleness)
     {
         if (context.Router.Maps.Current is not { } map)

@@ -5,8 +5,8 @@ using ShardForge.Routing;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Checks that nothing which a transaction has read was changed between its snapshot and its commit (R16). Used once, for a commit over
-/// several shards; within one shard the leader checks.
+/// Validates that nothing a transaction read has changed between its snapshot and its commit timestamp (R16). Used once, for a cross-shard
+/// commit; for a single-shard commit, the leader validates.
 /// </summary>
 internal sealed class ReadValidation(TransactionContext context, CommitSpec spec, Timestamp commit)
 {
@@ -14,13 +14,14 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
     private readonly CommitSpec _spec = spec;
     private readonly Timestamp _commit = commit;
 
-    /// <summary>Completes when nothing that was read has changed up to C.</summary>
-    /// <exception cref="TransactionConflictException">Something has, or a lock is there that it may not wait for.</exception>
+    /// <summary>Completes if all reads are still valid at the commit timestamp.</summary>
+    /// <exception cref="TransactionConflictException">A read key has changed, or has a lock that this transaction may not wait
+    /// for.</exception>
     public async ValueTask RunAsync(Deadline deadline)
     {
         while (true)
         {
-            // All shards under one map: with a split between two of them, what moved could be looked at in neither.
+            // Validate all shards under one map. Otherwise keys that a concurrent split moves might be validated in neither half.
             ShardMap map = _context.Router.Maps.Current!;
             Dictionary<ShardRoute, (List<ReadOnlyMemory<byte>> Keys, List<KeyRange> Ranges)> byShard = GroupReads(map);
             Task[] validating = new Task[byShard.Count];
@@ -34,7 +35,7 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
             }
             catch (ShardChangedException)
             {
-                // Split meanwhile: all of it again, under the newer map.
+                // A shard was split, so start over with the newer map.
             }
         }
     }

@@ -6,13 +6,15 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Removes marks and decisions whose horizon has passed (R18) from the shards that this node leads.</summary>
+/// <summary>
+/// Removes rollback marks and transaction decisions that are older than the horizon (R18) from the shards that this node leads.
+/// </summary>
 /// <remarks>
-/// The records lie under the keys of their transactions, in no order of time, so each pass looks at all of them. A pass ends where the
-/// records do, however many there are, and the next one begins a sixteenth of the horizon later at the latest. So a shard keeps what came
-/// within the horizon and an eighth of it. Where that does not hold, since a shard with locks is out of reach or more records come than can
-/// be removed, the log says so.
-/// <para>Threads: one loop; the questions of one pass run side by side.</para></remarks>
+/// <para>The records are ordered by key, not by time, so each pass scans all of them. Passes start about a sixteenth of the horizon apart,
+/// so a record normally lives for at most the horizon plus an eighth of it. A warning is logged if that bound is exceeded, because a shard
+/// with unresolved locks is unreachable or records arrive faster than they can be removed.</para>
+/// <para>One loop calls this type. The requests of a pass run in parallel.</para>
+/// </remarks>
 internal sealed partial class RecordSweep(TransactionContext context, Func<IEnumerable<ShardReplica>> replicas, TimeSpan horizon,
     ILogger logger)
 {
@@ -22,7 +24,7 @@ internal sealed partial class RecordSweep(TransactionContext context, Func<IEnum
     private readonly HashSet<ShardId> _late = [];
     private Dictionary<ShardId, long> _begun = [];
 
-    /// <summary>One pass over each shard whose turn it is: few records are looked at every time.</summary>
+    /// <summary>Runs one pass over each shard that is due. A shard with few records is due every time.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         ConcurrentDictionary<ShardId, bool> outOfReach = new();
@@ -50,7 +52,7 @@ internal sealed partial class RecordSweep(TransactionContext context, Func<IEnum
         bool isLate = false;
         do
         {
-            // Judged against a fresh timestamp, so that a node whose clock stood still forgets nothing early.
+            // Use a fresh oracle timestamp, not the local clock, so that a wrong clock cannot remove records early.
             Timestamp now = await TakeTimestampAsync().ConfigureAwait(false);
             List<ExpiredOperation> expired = [];
             from = replica.FindExpiredOperations(Before(now, horizon), from, EntriesMax, expired);
@@ -90,8 +92,8 @@ internal sealed partial class RecordSweep(TransactionContext context, Func<IEnum
         return new(now.Value > back ? now.Value - back : 0);
     }
 
-    // A decision goes only when no lock needs it any more. A shard that does not answer is asked a few times a round, however many locks it
-    // has.
+    // A decision may be removed only after all its transaction's locks are resolved. Once a shard has failed to answer, it is skipped for
+    // the rest of the round.
     private async Task<bool> IsResolvedAsync(ExpiredOperation operation, ConcurrentDictionary<ShardId, bool> outOfReach)
     {
         ShardMap map = context.Router.Maps.Current!;
@@ -125,6 +127,6 @@ internal sealed partial class RecordSweep(TransactionContext context, Func<IEnum
     private static partial void LogLate(ILogger logger, ShardId shard, long count, TimeSpan bound, int kept, string outOfReach);
 
     [LoggerMessage(EventId = 8003, Level = LogLevel.Information,
-        Message = "Shard {Shard} keeps {Count} records of decided transactions, none for too long any more")]
+        Message = "Shard {Shard} keeps {Count} records of decided transactions, and none is overdue for removal any more")]
     private static partial void LogInTime(ILogger logger, ShardId shard, long count);
 }

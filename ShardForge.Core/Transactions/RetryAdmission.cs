@@ -4,18 +4,18 @@ using ShardForge.Replication;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// The place in the queue of a call that runs its transaction again after a conflict. One leader keeps the queue for the whole cluster
-/// (<see cref="RetryOrder"/>), so that calls that want the same keys run one after the other instead of meeting again.
+/// A call's position in the retry queue after a conflict. One leader keeps that queue for the whole cluster (<see cref="RetryOrder"/>), so
+/// that calls for the same keys run one after the other instead of conflicting again.
 /// </summary>
-/// <remarks>Advice only: without an answer, or after a while, the call goes on without it. Used by one caller.</remarks>
+/// <remarks>The queue is advisory: without an answer, or after a timeout, the call proceeds anyway. Not thread-safe.</remarks>
 internal sealed class RetryAdmission(TransactionContext context)
 {
-    // Far more than a queue of hundreds takes. Who is before it may wait for something that this caller is to do.
+    // Far longer than a queue of hundreds takes. The wait must be bounded, because a call ahead may depend on this caller.
     private static readonly TimeSpan s_waitLimit = TimeSpan.FromSeconds(1);
 
     private OperationId _call;
 
-    /// <summary>Waits until the call comes first at these keys. With more keys than before it queues anew.</summary>
+    /// <summary>Waits until the call is first in the queue for these keys. If the set of keys has grown, the call queues again.</summary>
     public async ValueTask TakeAsync(IReadOnlyList<byte[]> keys, TimeSpan left, CancellationToken cancellationToken)
     {
         if (_call.IsNone)
@@ -38,13 +38,13 @@ internal sealed class RetryAdmission(TransactionContext context)
         }
         catch (ShardUnavailableException)
         {
-            // Whoever runs without a place may meet a conflict.
+            // Proceed without a queue position; the only risk is another conflict.
         }
 
         cancellationToken.ThrowIfCancellationRequested();
     }
 
-    /// <summary>Leaves the queue, so that others go on at once. If the message is lost, the place ends after a while.</summary>
+    /// <summary>Leaves the queue, so that the next call proceeds at once. If the message is lost, the position times out.</summary>
     public void End()
     {
         if (_call.IsNone || context.Router.Maps.Current is not { } map)

@@ -15,7 +15,7 @@ internal sealed class RowLockCalls(
     private readonly bool _isLegacy = !context.Features.AreKnown(FeatureLevels.Locks);
     private readonly long _created = context.TimeProvider.GetTimestamp();
 
-    // The slots of each shard that was asked, as they were then. They are looked up again in later maps.
+    // The slot ranges of the shards that were asked for locks. Releases look them up in the current map, so they follow splits.
     private volatile SlotRange[] _asked = [];
     private long _recoveriesAtFirst;
     private int _number;
@@ -25,7 +25,7 @@ internal sealed class RowLockCalls(
 
     public Task Released { get; private set; } = Task.CompletedTask;
 
-    /// <returns>A result for each wish. None is postponed.</returns>
+    /// <returns>A result for each requested lock. No result is postponed.</returns>
     public async ValueTask<RowLockResult[]> LockAsync(RowLockRequest request, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
@@ -45,7 +45,7 @@ internal sealed class RowLockCalls(
         return results;
     }
 
-    /// <summary>Sends the wishes whose results are postponed, in parallel by shard, until none is left.</summary>
+    /// <summary>Sends the lock requests whose results are postponed, in parallel by shard, until none is left.</summary>
     private async ValueTask SendAllAsync(RowLockRequest request, RowLockResult[] results, Deadline deadline)
     {
         do
@@ -126,7 +126,8 @@ internal sealed class RowLockCalls(
         if (_asked.Length == 0)
             return;
 
-        // A leader that has rebuilt its table meanwhile may have got the locks after the commit had released them.
+        // The commit has released the locks in its own shard. Tell that shard anyway if a leader has rebuilt its lock table meanwhile,
+        // because it may have restored the locks after the commit.
         ShardId? done = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken ? committedIn : null;
         RowLockRequest request = NewRelease(RowLockStep.End, _mayBeOvertaken);
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
@@ -214,7 +215,7 @@ internal sealed class RowLockCalls(
                 return new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
             }
 
-            // The moment of such a lock is later than the version's, which REPEATABLE READ has to know.
+            // A pessimistic lock returns its own timestamp. REPEATABLE READ needs the version's timestamp, so read the key again.
             owner.ValidateFrom(wish.Key, held.At, evenUnwritten: true);
             read = await context.Reads.AskAsync(wish.Key, held.At, cancellationToken).ConfigureAwait(false);
         }

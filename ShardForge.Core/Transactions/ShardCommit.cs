@@ -7,31 +7,32 @@ using ShardForge.Routing;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// One attempt to commit a transaction or a batch: in one shard as one entry of its log, over several shards with locks (R14-R16, R20,
-/// R21). Used once.
+/// Runs one attempt to commit a transaction or batch: as one log entry within a shard, or as a two-phase commit with prewrite locks across
+/// shards (R14-R16, R20, R21). Used once.
 /// </summary>
-/// <remarks><code>
-/// no other replica entries in all shards, in one flush (JointCommit) ──────► done
-/// one shard        write ──────────────────────────────────────────────────► done
-/// several          prewrites, in parallel ─ all durable: committed at C ───► the caller goes on
-///                                            then  hints, decision at the primary, resolutions: in the background
-/// with reads       prewrites ─ validate the reads up to C ─ decision ──────► the caller goes on; then resolutions
-/// a prewrite fails for certain: the transaction can never be complete ─────► the error; then decision (abort) and resolutions
-/// ... or in doubt  decision (abort) at the primary: the first one counts ──► what it says; unreachable: unknown
+/// <remarks>
+/// <code>
+/// all replicas local    one-phase commit: an entry in each shard, in one log batch ──► done
+/// one shard             one entry ───────────────────────────────────────────────────► done
+/// several shards        parallel prewrites ─ all durable, so committed ──────────────► return; then hints, decision, resolutions
+///   with reads          prewrites ─ validate the reads ─ decision at the primary ────► return; then resolutions
+///   a prewrite refused  the transaction can never have all its locks ────────────────► throw; then roll back
+///   a prewrite in doubt propose an abort at the primary; the first decision wins ────► that decision, or unknown if unreachable
 /// </code>
-/// <para>This type sends, waits and tells its caller. <see cref="CommitMachine"/> decides what may be told; <see cref="CommitPlan"/> knows
-/// which keys are where; <see cref="CommitEnding"/> takes the locks away.</para>
-/// <para>What is left behind wherever this stops is ended by whoever meets it (<see cref="LockResolver"/>); <see cref="OpenCommits"/> tells
-/// them that the owner lives. Threads: one caller; the prewrites run side by side.</para></remarks>
+/// <para>This type does the I/O. <see cref="CommitMachine"/> decides which outcome the caller may be told, <see cref="CommitPlan"/> groups
+/// the keys by shard, and <see cref="CommitEnding"/> resolves the locks.</para>
+/// <para>If the attempt stops at any point, the requests that meet its locks finish it (<see cref="LockResolver"/>). Until then, the
+/// heartbeats of <see cref="OpenCommits"/> show that the owner is alive. There is one caller, and the prewrites run in parallel.</para>
+/// </remarks>
 internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
 {
     private const int SharedFlushWritesMax = 64;
 
-    // What the question to the primary may take, out of the call's own time: a quarter of it is kept for that. Only calls whose whole time
-    // is below a second take longer than they may.
+    // Bounds for the outcome query to the primary after a failure. A quarter of the call's time is reserved for that query, so only calls
+    // with less than a second in total can overrun their deadline.
     private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1), s_askLimitMin = TimeSpan.FromMilliseconds(250);
 
-    // After a refusal: what the other prewrites get to become durable, before those that wait for somebody's lock are stopped.
+    // After a refusal, how long the other prewrites get to finish before those that wait for another transaction's lock are cancelled.
     private static readonly TimeSpan s_prewriteGrace = TimeSpan.FromMilliseconds(50);
 
     // Set before the first prewrite leaves.
@@ -47,21 +48,23 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
 #endif
 
     /// <summary>
-    /// Completes when everything that this attempt leaves to the background is done. A new attempt waits for it, so that it does not meet
-    /// the locks of this one.
+    /// Completes when the attempt's background work is done. A retry waits for it, so that it does not meet this attempt's locks.
     /// </summary>
     public Task Afterwards { get; private set; } = Task.CompletedTask;
 
-    /// <summary>The shard that has committed everything in one entry, and has released the transaction's row locks with it.</summary>
+    /// <summary>
+    /// The shard of a single-shard commit, which has released the transaction's row locks in the same step. Otherwise null.
+    /// </summary>
     public ShardId? CommittedIn { get; private set; }
 
-    /// <summary>Once it has committed: whether nothing holds <see cref="CommitSpec.Writes"/> any more. Parts have arrays of their own.
+    /// <summary>
+    /// After the commit, whether nothing references <see cref="CommitSpec.Writes"/> any more, so that the array may be cleared.
     /// </summary>
     public bool HasLetGoOfWrites { get; private set; } = true;
 
     /// <summary>Commits.</summary>
     /// <returns>The timestamp of the commit.</returns>
-    /// <exception cref="OutcomeUnknownException">It may or may not be committed.</exception>
+    /// <exception cref="OutcomeUnknownException">The transaction may or may not have committed.</exception>
     public ValueTask<Timestamp> RunAsync(TimeSpan limit, CancellationToken cancellationToken) =>
         !cancellationToken.IsCancellationRequested && JointCommit.TryStart(context, spec) is { } joint
             ? joint.WaitAsync(limit, cancellationToken) : SendAsync(limit, cancellationToken);
@@ -81,12 +84,12 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
                 }
                 catch (SpansShardsException)
                 {
-                    // The shard was split. An attempt may have been written before: the prewrites find what it left (R14).
+                    // The shard was split. An earlier attempt may have been written, in which case the prewrites find its versions (R14).
                     mayBeOneEntry = true;
                 }
             }
 
-            // At most what the node gives a call, which may be less than what is left of a transaction.
+            // This is capped by the node's operation timeout, which may be less than the transaction's remaining time.
             left = deadline.Remaining;
         }
 
@@ -96,7 +99,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         }
         catch
         {
-            // Whatever went wrong: with heartbeats going on, what is left of its locks would stay for as long as the node lives (R19).
+            // Stop the heartbeats after any error. Otherwise the remaining locks would look alive for as long as the node runs (R19).
             context.Open.Remove(spec.Id);
             throw;
         }
@@ -121,7 +124,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     {
         using Activity? span = StartSpan("commit_shard", spec.Writes);
 
-        // An attempt that was given up may still be on its way when a later one is answered.
+        // An abandoned attempt may still be in flight, and use the array, when a later one is answered.
         HasLetGoOfWrites = false;
         WriteRequest request = new()
         {
@@ -135,7 +138,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             ReadRanges = spec.ReadRanges.Count == 0 ? [] : [.. spec.ReadRanges.Select(static range => range.Keys)],
         };
 
-        // The request does not carry the slots of scans, which decide whether all of it is still in one shard.
+        // The request does not carry the slots of scanned ranges, so the spec is needed to check that everything is still in one shard.
         Func<WriteRequest, ShardMap, ShardRoute> find = spec.ReadRanges.Count == 0 ? SingleShard.Find
             : (_, map) => SingleShard.Find(spec, map);
         ShardResponse response = await context.Router.WriteAsync(request, find, deadline).ConfigureAwait(false);
@@ -147,7 +150,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
 
     private async ValueTask<Timestamp> CommitOverShardsAsync(TimeSpan limit, bool mayBeOneEntry, CancellationToken cancellationToken)
     {
-        // Cancelled by the caller, or here once the attempt has failed: nobody waits for a lock any longer then.
+        // Cancelled by the caller, or here once the attempt has failed, to stop prewrites that are waiting for locks.
         CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         _keptForAsking = limit / 4 < s_askLimit ? limit / 4 : s_askLimit;
         Deadline deadline = context.StartCallOf(spec.IsPatient, limit - _keptForAsking, stop.Token);
@@ -169,8 +172,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             commit = Rules.R14LargestM || commit.IsZero ? Timestamp.Later(commit, minimum) : commit;
         if (!_plan.IsWhole())
         {
-            // A bug of ours, and the last moment to notice it: the transaction is rolled back instead of being acknowledged without some of
-            // its keys.
+            // This is a bug, and the last chance to catch it: roll back rather than acknowledge a commit that lacks some keys.
             NoteDoubt();
             InvariantViolatedException error = new(
                 $"Transaction {spec.Id} has {spec.Writes.Length} writes, and not each of them was prewritten once and is named by its "
@@ -186,7 +188,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         return commit;
     }
 
-    // Those of a small commit in shards that this node leads share one flush. Large ones are flushed while the next is prepared.
+    // A small commit's prewrites in local shards share one fsync. In a large commit, each part is synced while the next is prepared.
     private Task<Timestamp>[] StartPrewrites(Deadline deadline)
     {
         using DeferredWakes flush = spec.Writes.Length <= SharedFlushWritesMax ? DeferredWakes.Begin() : default;
@@ -196,7 +198,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         return prewrites;
     }
 
-    // R16.
+    // Validates the reads after the prewrites, and only then writes the decision (R16).
     private async ValueTask<Timestamp> CommitWithReadsAsync(Timestamp commit, Attempt attempt)
     {
         try
@@ -206,7 +208,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         }
         catch (Exception error) when (error is ShardForgeException or OperationCanceledException)
         {
-            // Nobody else commits a transaction with reads, so one that is not validated is not committed, unless an earlier attempt was.
+            // Recovery never commits a transaction with reads. If validation fails, it has not committed, unless an earlier attempt did.
             return await FailAsync(error, attempt).ConfigureAwait(false);
         }
 
@@ -229,11 +231,11 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         spec.Fence!(context.Router.Maps.Current!.Find(write.Key.Span).Slots)
         ?? throw new TransactionConflictException("A shard was split during the commit. Nothing was written.");
 
-    // Null: nobody listens.
+    // Returns null if nobody is listening to traces.
     private Activity? StartSpan(string step, IReadOnlyList<KeyWrite> writes) =>
         CallTracing.StartStep(step)?.SetTag(CallTracing.ShardTag, context.Router.Maps.Current?.Find(writes[0].Key.Span).Shard.Value);
 
-    // The lowest timestamp at which the part may commit (R14); zero: it failed, and _failed says why.
+    // Returns the part's minimum commit timestamp (R14), or zero if the prewrite failed; _failed then holds the error.
     private async Task<Timestamp> PrewriteAsync(CommitPart part, Deadline deadline)
     {
         using Activity? span = StartSpan("prewrite", part.Writes);
@@ -262,7 +264,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         }
         catch (Exception error)
         {
-            // Any error ends the attempt. One that is transient says that nothing was written.
+            // Any error ends the attempt. Only a transient error guarantees that nothing was written.
             if (error is not ShardForgeException { IsTransient: true })
                 NoteDoubt();
             _failed.TrySetResult(error);
@@ -275,7 +277,8 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     {
         if (!part.TryCut(context.Router.Maps.Current!, out CommitPart[] smaller))
         {
-            // The map that said so is older than the present one, or the split took the fence's keys away after an attempt had left.
+            // The part is still in one shard. Either the router used an older map, or a split moved the fence's keys after an attempt was
+            // sent.
             NoteDoubt();
             return await PrewriteAsync(part, deadline).ConfigureAwait(false);
         }
@@ -301,7 +304,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             _machine.OnDoubt();
     }
 
-    // ---- the end of an attempt that failed
+    // ---- ending a failed attempt
 
     private async ValueTask<Timestamp> FailAsync(Exception error, Attempt attempt)
     {
@@ -310,14 +313,14 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             phase = _machine.OnFailed();
         if (phase == CommitPhase.Aborted || !Rules.R21AsksPrimary)
         {
-            // Reads may pass its locks at once.
+            // Cache the abort, so that reads on this node ignore the transaction's locks at once.
             if (phase == CommitPhase.Aborted)
                 context.Known.Add(spec.Id, default, isDurable: true);
             await LeaveToBackgroundAsync(RollBackAsync(attempt, isCertain: phase == CommitPhase.Aborted)).ConfigureAwait(false);
             throw Rethrown(error);
         }
 
-        // Nobody waits for a lock any longer.
+        // Stop the prewrites that are waiting for locks.
         await attempt.Stop.CancelAsync().ConfigureAwait(false);
 
         if (attempt.Caller.IsCancellationRequested)
@@ -361,7 +364,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             return decided is { } known ? _machine.OnDecided(known.IsCommitted) : _machine.OnUnanswered();
     }
 
-    // For a caller that was told "unknown".
+    // Asks the primary again, for a caller that was told that the outcome is unknown.
     private async Task<bool> AskAgainAsync(CancellationToken cancellationToken)
     {
         context.ThrowIfDisposed();
@@ -391,16 +394,16 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         return error;
     }
 
-    // Certain: the transaction can never be complete, so reads pass its locks from now on. Where no part is in doubt, there is nothing to
-    // decide either, and its locks are just taken away.
+    // isCertain means that the transaction can never have all its locks, so reads may ignore them at once. If no prewrite is in doubt, no
+    // decision is needed either, and the locks are simply removed.
     private async Task RollBackAsync(Attempt attempt, bool isCertain)
     {
         await Task.Yield();
         if (isCertain)
             _ending.HintAborted();
 
-        // Prewrites that are still on their way come first: a lock must not come after its resolution. Only those that wait for another's
-        // lock are stopped.
+        // Wait for the prewrites in flight, because a lock must not arrive after its resolution. Only those still waiting after the grace
+        // period are cancelled.
         Task grace = Task.Delay(s_prewriteGrace, context.TimeProvider, attempt.Deadline.Token);
         await Task.WhenAny(attempt.Prewrites, grace).ConfigureAwait(false);
         await attempt.Stop.CancelAsync().ConfigureAwait(false);
@@ -435,14 +438,14 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         Afterwards = work;
         context.Background.Track(work);
 
-        // A caller that commits faster than its locks are resolved waits for its own.
+        // Backpressure: a caller that commits faster than locks are resolved waits for its own background work.
         return context.HasRoomInBackground ? default : new ValueTask(work);
     }
 
-    /// <summary>The prewrites of an attempt, and what bounds them.</summary>
-    /// <param name="Prewrites">Never fails.</param>
-    /// <param name="Deadline">Of the prewrites and the validation.</param>
-    /// <param name="Stop">Ends them early.</param>
+    /// <summary>The running prewrites of an attempt, with their deadline and cancellation.</summary>
+    /// <param name="Prewrites">The minimum commit timestamp of each part. The task never fails.</param>
+    /// <param name="Deadline">The deadline of the prewrites and the validation.</param>
+    /// <param name="Stop">Cancels the prewrites early.</param>
     /// <param name="Caller">The caller's own token.</param>
     private sealed record Attempt(Task<Timestamp[]> Prewrites, Deadline Deadline, CancellationTokenSource Stop, CancellationToken Caller)
     {

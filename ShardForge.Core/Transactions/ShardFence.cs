@@ -1,7 +1,13 @@
 namespace ShardForge.Transactions;
 
-/// <summary>Keys in the given slots that must not have changed since a transaction's snapshot; null: the slots have none.</summary>
-/// <remarks>A fence is a fact that has a copy in every shard, all written by one commit. Each shard of a transaction validates its own
-/// copy at its own M, as a read (R16). So a change of the fence lands above every M, and hence above C, the largest of them: the
-/// transaction is as safe as if it had validated at C, and is still committed by its prewrites alone.</remarks>
+/// <summary>
+/// Returns the copy of a fence within the given slots: keys that must not have changed since the transaction's snapshot. Returns null if
+/// the slots hold no copy.
+/// </summary>
+/// <remarks>
+/// A fence, such as a table's epoch, has a copy in every shard, and one commit writes all copies. Each shard of a transaction validates its
+/// own copy as a read at its minimum commit timestamp (R16). A later change of the fence therefore lands above all those timestamps, and so
+/// above the commit timestamp, which is their maximum. The transaction is as safe as if it had validated at its commit timestamp, and still
+/// commits in one round of prewrites.
+/// </remarks>
 internal delegate ReadOnlyMemory<byte>[]? ShardFence(SlotRange slots);

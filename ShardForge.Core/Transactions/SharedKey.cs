@@ -4,10 +4,11 @@ using ShardForge.Replication.Reads;
 
 namespace ShardForge.Transactions;
 
-/// <summary>A key that all callers of a node read at their snapshots, and that is seldom written. They share the questions to its
-/// leader.</summary>
-/// <remarks>Example: a read at 120 finds a version of 40. That is the answer for every snapshot from 40 to 120, so the callers who got
-/// 101 to 120 in one answer of the oracle cost one request. Its value never expires. Safe for concurrent use.</remarks>
+/// <summary>Coalesces the reads of a rarely written key that all callers on a node need, such as the catalog version.</summary>
+/// <remarks>
+/// Suppose a read at 120 finds a version written at 40. That version answers every snapshot from 40 to 120, so callers with timestamps 101
+/// to 120 from one oracle response share one request. The key's value must never have an expiry. Thread-safe.
+/// </remarks>
 internal sealed class SharedKey(byte[] key)
 {
     private readonly KnownVersion _known = new(key);
@@ -17,14 +18,16 @@ internal sealed class SharedKey(byte[] key)
 
     public byte[] Key => key;
 
-    /// <summary>The last <see cref="TryGet"/> had no answer, so the next one is likely to have none. About right is enough.</summary>
+    /// <summary>Whether the last <see cref="TryGet"/> failed, which suggests that another node leads the key. Only a hint.</summary>
     public bool SeemsElsewhere { get; private set; }
 
-    /// <summary>The value as of a timestamp; null: it is absent. Nobody changes the array.</summary>
+    /// <summary>Returns the value at a timestamp, or null if the key is absent. The array is shared and must not be changed.</summary>
     public ValueTask<byte[]?> GetAsync(TransactionContext context, Timestamp readAt, CancellationToken cancellationToken) =>
         TryGet(context, readAt, out byte[]? value) ? new(value) : JoinAsync(context, readAt, cancellationToken);
 
-    /// <summary>False: not known here and now. <paramref name="readAt"/>: <see cref="Timestamp.Max"/> for the newest value.</summary>
+    /// <summary>
+    /// Reads the key locally, and returns false if that needs a request. Pass <see cref="Timestamp.Max"/> for the newest value.
+    /// </summary>
     public bool TryGet(TransactionContext context, Timestamp readAt, out byte[]? value)
     {
         value = null;
@@ -34,11 +37,16 @@ internal sealed class SharedKey(byte[] key)
         return isKnown;
     }
 
-    /// <summary>Whether another node has told that a value was written at or before a timestamp. No value may be written twice.</summary>
+    /// <summary>
+    /// Whether a remote leader has reported that this value was written at or before a timestamp. The key must never get the same value
+    /// twice.
+    /// </summary>
     public bool WasWrittenBy(byte[]? value, Timestamp at) =>
         SeemsElsewhere && _told is { Value: { } told } answer && answer.Written <= at && told.AsSpan().SequenceEqual(value);
 
-    /// <summary>Asks for the value of a moment after this call (R08). The caller may do other things meanwhile, or never look.</summary>
+    /// <summary>
+    /// Starts a read of the newest value, as of some moment after this call (R08). The caller may await it later, or never.
+    /// </summary>
     public Newest AskNewest(TransactionContext context) =>
         TryGet(context, Timestamp.Max, out byte[]? value) ? new(value, Asked: null) : new(Known: null, JoinNewest(context));
 
@@ -61,7 +69,7 @@ internal sealed class SharedKey(byte[] key)
             : (await context.Reads.AskAsync(key, readAt, cancellationToken).ConfigureAwait(false)).Value;
     }
 
-    // No caller cancels it, and its error is a result, since all of them may have left.
+    // The request is shared, so no caller can cancel it. Errors are returned as values, because all callers may have left.
     private async Task<Answer> AskAsync(TransactionContext context, Timestamp? at)
     {
         try
@@ -77,7 +85,7 @@ internal sealed class SharedKey(byte[] key)
 
     private sealed record Question(Timestamp At, Task<Answer> Answer);
 
-    /// <summary>What <see cref="AskNewest"/> has begun.</summary>
+    /// <summary>A read started by <see cref="AskNewest"/>: the value itself, or the pending request.</summary>
     internal readonly record struct Newest(byte[]? Known, Task<Answer>? Asked)
     {
         public async ValueTask<byte[]?> WaitAsync(CancellationToken cancellationToken)

@@ -3,17 +3,19 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Finds the one shard of a write; what spans several throws, and goes on as a commit over shards.</summary>
+/// <summary>Finds the single shard that a write touches. A write that spans shards must use a cross-shard commit instead.</summary>
 internal static class SingleShard
 {
-    /// <summary>Of a write that depends on no scan: a request does not carry the slots of those.</summary>
+    /// <summary>
+    /// Finds the shard of a request, or throws. Not for a write that depends on scans, whose slots the request does not carry.
+    /// </summary>
     public static ShardRoute Find(WriteRequest request, ShardMap map) =>
         TryFind(request.Writes, request.ReadKeys, [], map) ?? throw new SpansShardsException();
 
     public static ShardRoute Find(CommitSpec spec, ShardMap map) =>
         TryFind(spec.Writes, spec.ReadKeys, spec.ReadRanges, map) ?? throw new SpansShardsException();
 
-    /// <summary>Null: it spans several.</summary>
+    /// <summary>Returns the one shard of all writes and reads, or null if they span several shards.</summary>
     public static ShardRoute? TryFind(KeyWrite[] writes, IReadOnlyList<ReadOnlyMemory<byte>> readKeys,
         IReadOnlyList<PlacedRange> readRanges, ShardMap map)
     {
@@ -41,5 +43,5 @@ internal static class SingleShard
     }
 }
 
-/// <summary>A write to one shard turned out to span several: the shard map was another one, or changed.</summary>
+/// <summary>Signals that a write planned for one shard spans several, because the shard map was outdated or has changed.</summary>
 internal sealed class SpansShardsException() : Exception("The write spans shards.");

@@ -8,43 +8,49 @@ using ShardForge.Storage;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Reads as of a timestamp whose history the caller holds. Nothing of them is checked at a commit.</summary>
-/// <remarks>Each is tried on this node first (<see cref="LocalReads"/>). Safe for concurrent use.</remarks>
+/// <summary>Reads at a timestamp whose snapshot the caller keeps open. These reads are not validated at commit.</summary>
+/// <remarks>Each read is tried on this node first (<see cref="LocalReads"/>). Thread-safe.</remarks>
 internal sealed class SnapshotReads(TransactionContext context)
 {
-    // A reader that names no limit may still want few entries; one that goes on gets larger pages.
+    // A reader without a limit may still want only a few entries, so pages start small and grow.
     private const int FirstPageEntries = 32, PageEntriesMax = 1_024;
 
-    // Some dozen for each shard.
+    // This gives a few dozen keys per shard.
     private const int BatchKeysMax = 256;
 
-    // Each costs a request to every shard.
+    // Each buffered write divides a pushdown scan's range, which costs another request to every shard.
     private const int OwnWritesOfProgramMax = 32;
 
     private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax);
 
-    /// <summary>False: not known here and now. <paramref name="readAt"/>: <see cref="Timestamp.Max"/> for the newest value.</summary>
+    /// <summary>
+    /// Reads a key locally, and returns false if that needs a request. Pass <see cref="Timestamp.Max"/> for the newest value.
+    /// </summary>
     public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
     {
         value = null;
         return context.Local is { } local && local.TryGet(key, readAt, out value) && !context.Stopping.IsCancellationRequested;
     }
 
-    /// <summary>Reads those keys of a batch that are known here and now. False: nothing of it counts.</summary>
+    /// <summary>
+    /// Reads the keys of a batch that are available locally. Returns false if the node is stopping and the results must be discarded.
+    /// </summary>
     public bool TryRead(ReadBatch batch, Timestamp readAt)
     {
         context.Local?.Read(batch, readAt);
         return !context.Stopping.IsCancellationRequested;
     }
 
-    /// <summary>The first entries of a range, until the page is full or has its bytes. False: not known here and now.</summary>
+    /// <summary>Reads the first page of a range locally. Returns false if that needs a request.</summary>
     public bool TryScan(PlacedRange range, Timestamp readAt, bool reverse, IScanResult page, out bool hasMore)
     {
         hasMore = false;
         return context.Local?.TryScan(range, readAt, reverse, page, _settings.PageBytesMax, out hasMore) == true;
     }
 
-    /// <summary>Asks the key's leader for a value and the timestamp of its version. <paramref name="readAt"/>: null for the newest.</summary>
+    /// <summary>
+    /// Asks the key's leader for a value and the timestamp of its version. A null <paramref name="readAt"/> reads the newest.
+    /// </summary>
     public async ValueTask<(byte[]? Value, Timestamp Written)> AskAsync(
         ReadOnlyMemory<byte> key, Timestamp? readAt, CancellationToken cancellationToken)
     {
@@ -56,7 +62,9 @@ internal sealed class SnapshotReads(TransactionContext context)
         return (response.Value, response.Timestamp);
     }
 
-    /// <summary>Reads the keys at some places, and puts their values to the same places. <paramref name="places"/>: changed.</summary>
+    /// <summary>
+    /// Reads the keys at the indexes in <paramref name="places"/> into the same indexes of the values. The index list is modified.
+    /// </summary>
     public ValueTask<byte[]?[]> FillAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
     {
@@ -72,7 +80,7 @@ internal sealed class SnapshotReads(TransactionContext context)
                 int place = places[first + i];
                 if (counts && batch.IsKnown(i))
                     values[place] = batch.TryGetValue(i, out ReadOnlySpan<byte> value) ? value.ToArray() : null;
-                else if (!TryGet(batch.KeyAt(i), readAt, out values[place]))      // large values fill a batch
+                else if (!TryGet(batch.KeyAt(i), readAt, out values[place]))      // a batch stops early at large values
                     places[openCount++] = place;
             }
         }
@@ -100,20 +108,23 @@ internal sealed class SnapshotReads(TransactionContext context)
         return values;
     }
 
-    /// <summary>The entries of a range in key order, with a transaction's own writes in the place of what they replace.</summary>
+    /// <summary>Scans a range in key order, merged with a transaction's own writes.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, Timestamp readAt, SortedMap own, ScanOptions options, CancellationToken cancellationToken) =>
         own.HasAny(range.Keys)
             ? OwnWritesMerge.RunAsync(ScanAsync(range, readAt, options.Reverse, limit: null, cancellationToken), own, range, options)
             : ScanAsync(range, readAt, options.Reverse, options.Limit, cancellationToken);
 
-    /// <summary>Runs a program over a range, in an order of its own.</summary>
+    /// <summary>Scans a range with pushdown. The results are not in key order.</summary>
     public IAsyncEnumerable<IScanResult> ComputeAsync(
         KeyRange range, Timestamp readAt, IScanProgram program, CancellationToken cancellationToken) =>
         new ComputedScan(context.Router, _settings, readAt, program).RunAsync(range, cancellationToken);
 
-    /// <summary>The same with a transaction's own writes: it runs over what lies between them, and over each of them here.</summary>
-    /// <returns>Null: they are too many.</returns>
+    /// <summary>
+    /// Scans with pushdown around a transaction's own writes. The shards evaluate the gaps between the written keys, and this node
+    /// evaluates the written values.
+    /// </summary>
+    /// <returns>Null if the range has too many buffered writes.</returns>
     public IAsyncEnumerable<IScanResult>? TryCompute(
         KeyRange range, Timestamp readAt, SortedMap own, IScanProgram program, CancellationToken cancellationToken) =>
         own.In(range, reverse: false).Take(OwnWritesOfProgramMax + 1).ToArray() is { Length: <= OwnWritesOfProgramMax } writes

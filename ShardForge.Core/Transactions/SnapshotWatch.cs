@@ -3,7 +3,7 @@ using Microsoft.Extensions.Logging;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Looks at the open snapshots of a node every few seconds, and tells of readers that stand still while history is kept for them.
+/// Reviews a node's open snapshots every few seconds, and warns about idle scans that keep old versions from being collected.
 /// </summary>
 internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string nodeId, ILogger logger)
 {
@@ -11,8 +11,8 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
 
     private bool _isTold;
 
-    /// <summary>How it is now.</summary>
-    /// <returns>How long the oldest open snapshot has been open, null: none is; and what is wrong, null: nothing.</returns>
+    /// <summary>Reviews the snapshots now.</summary>
+    /// <returns>How long the oldest snapshot has been open, and a description of the idle scans. Each is null if there is none.</returns>
     public (TimeSpan? OldestAge, string? Problem) Look()
     {
         SnapshotReview review = snapshots.Review();
@@ -34,7 +34,7 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
     private string? Describe(SnapshotReview review) => review.StillCount == 0 ? null
         : $"Scans on node {nodeId} whose readers stand still: {review.StillCount:N0}, for up to {review.StillLongest:d\\.hh\\:mm\\:ss}. "
             + $"Every version since {review.StillOldest.Time:O} is kept for them. "
-            + $"Go on with their enumerators or dispose of them; after {OpenScan.StillMax.TotalMinutes:0} minutes they end with an error.";
+            + $"Advance their enumerators or dispose of them; after {OpenScan.StillMax.TotalMinutes:0} minutes they end with an error.";
 
     [LoggerMessage(EventId = 8010, Level = LogLevel.Warning, Message = "{Problem}")]
     private static partial void LogStandsStill(ILogger logger, string problem);

@@ -10,17 +10,18 @@ using ShardForge.Routing.Feed;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Reads and writes the store. Whatever is above this layer (the public classes, SQL, backup, administration) goes through here. One for a
-/// node, safe for concurrent use.
+/// The entry point for reading and writing the store. The public API, SQL, backup and administration all use it. Each node has one
+/// instance, which is thread-safe.
 /// </summary>
-/// <remarks><code>
-/// call ─► check of the arguments ─► admission (so many calls at a time) ─► a timestamp, where needed ─► router ─► leader of the shard
+/// <remarks>
+/// <code>
+/// call ─► argument checks ─► admission control ─► a timestamp, if needed ─► router ─► leader of the shard
 /// </code>
-/// Keys and ranges are the user's, and reserved ones are refused. Rows of tables (<see cref="NamespaceKey"/>) are read and written in a
-/// transaction, and scanned and watched as a <see cref="PlacedRange"/>.
-/// <para>Each call has the operation timeout of the node as its deadline. Parts: <see cref="CallGates"/>,
-/// <see cref="ReadTimestamps"/>, <see cref="StoreScan"/>, <see cref="BatchCommit"/>, <see cref="RangeDelete"/>,
-/// <see cref="ClientTransaction"/>, <see cref="TransactionRetry"/>.</para>
+/// <para>Most methods take user keys and reject reserved ones. Table rows (<see cref="NamespaceKey"/>) are read and written in
+/// transactions, and scanned and watched through a <see cref="PlacedRange"/>.</para>
+/// <para>Each call's deadline is the node's operation timeout. The work is done by <see cref="CallGates"/>, <see cref="ReadTimestamps"/>,
+/// <see cref="StoreScan"/>, <see cref="BatchCommit"/>, <see cref="RangeDelete"/>, <see cref="ClientTransaction"/> and
+/// <see cref="TransactionRetry"/>.</para>
 /// </remarks>
 internal sealed class StoreClient
 {
@@ -29,10 +30,10 @@ internal sealed class StoreClient
     private readonly ReadTimestamps _timestamps;
     private readonly StoreScan _scan;
 
-    /// <param name="context">What the transactions of the node share: router, oracle, clock, limits, open snapshots.</param>
-    /// <param name="local">Answers where no request is needed.</param>
-    /// <param name="nearest">For reads that may be a little old.</param>
-    /// <param name="nodeId">Named in errors.</param>
+    /// <param name="context">The node's transaction context: router, oracle, clock, limits and open snapshots.</param>
+    /// <param name="local">Serves reads that need no request.</param>
+    /// <param name="nearest">Serves bounded-staleness reads.</param>
+    /// <param name="nodeId">This node, for error messages.</param>
     public StoreClient(TransactionContext context, ILocalReads local, NearestReads nearest, string nodeId)
     {
         _context = context;
@@ -41,12 +42,11 @@ internal sealed class StoreClient
         _scan = new StoreScan(context, _timestamps);
     }
 
-    /// <summary>What the transactions of the node share.</summary>
     public TransactionContext Context => _context;
 
     // ---- reads
 
-    /// <summary>Reads a key; null: it is absent.</summary>
+    /// <summary>Reads a key. Returns null if the key is absent.</summary>
     public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, ReadOptions? options, CancellationToken cancellationToken) =>
         options is null or { At: null, AtTimestamp: null, MaxStaleness: null } && !cancellationToken.IsCancellationRequested
             && !NamespaceKey.IsReserved(key.Span) && _local.TryGetNow(key.Span, out byte[]? value)
@@ -93,7 +93,7 @@ internal sealed class StoreClient
     }
 
     /// <summary>
-    /// Reads many keys at one timestamp, the shards side by side. Values in the order of the keys; null: the key is absent.
+    /// Reads many keys at one timestamp, with the shards in parallel. Returns the values in key-list order, with null for absent keys.
     /// </summary>
     public async ValueTask<byte[]?[]> GetManyAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, ReadOptions? options, CancellationToken cancellationToken)
@@ -132,18 +132,18 @@ internal sealed class StoreClient
         }
     }
 
-    /// <summary>The entries of a range in key order, over all shards, at one timestamp.</summary>
+    /// <summary>Scans a range of user keys in key order, over all shards, at one timestamp.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         KeyRange range, ScanOptions? options, CancellationToken cancellationToken) =>
         _scan.RunAsync<KeyValuePair<byte[], byte[]>, PlainEntry>(range, CheckScan(range, options), ScanContent.Values, cancellationToken);
 
-    /// <summary>The same of a range of whatever name space, in the slots that it names.</summary>
+    /// <summary>Scans a range of any namespace, within the slots that the range names.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
         _scan.RunAsync<KeyValuePair<byte[], byte[]>, PlainEntry>(range, options, ScanContent.Values, cancellationToken);
 
     /// <summary>As <see cref="ScanAsync(KeyRange, ScanOptions, CancellationToken)"/>, with the time at which each value expires.</summary>
-    /// <exception cref="FeatureNotReadyException">A node runs a build that does not know values that expire.</exception>
+    /// <exception cref="FeatureNotReadyException">A node runs a build that does not support expiry.</exception>
     public IAsyncEnumerable<ScanEntry> ScanEntriesAsync(KeyRange range, ScanOptions? options, CancellationToken cancellationToken)
     {
         ScanOptions checkedOptions = CheckScan(range, options);
@@ -151,15 +151,14 @@ internal sealed class StoreClient
         return _scan.RunAsync<ScanEntry, FullEntry>(range, checkedOptions, ScanContent.ValuesAndExpiries, cancellationToken);
     }
 
-    /// <summary>
-    /// The newest version of each key at a timestamp, as it lies in its shard: for backups. A replica of this node answers where it can.
-    /// </summary>
-    /// <param name="range">Of the user's keys or of a name space.</param>
-    /// <param name="after">Only keys that were written or deleted above it, deleted ones too; null: all keys that have a value.</param>
-    /// <param name="upTo">The moment.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="FeatureNotReadyException">A node runs a build that cannot send whole versions.</exception>
-    /// <exception cref="HistoryGoneException">What was deleted after <paramref name="after"/> may be gone.</exception>
+    /// <summary>Exports, for a backup, the newest version of each key at a timestamp. Local replicas answer where they can.</summary>
+    /// <param name="range">A range of user keys or of another namespace.</param>
+    /// <param name="after">For an incremental backup, exports only keys written or deleted after this timestamp. If null, exports all keys
+    /// that have a value.</param>
+    /// <param name="upTo">The read timestamp.</param>
+    /// <param name="cancellationToken">Cancels the export.</param>
+    /// <exception cref="FeatureNotReadyException">A node runs a build that cannot export versions.</exception>
+    /// <exception cref="HistoryGoneException">Tombstones written after <paramref name="after"/> may have been collected.</exception>
     public IAsyncEnumerable<(byte[] Key, StoredVersion Version, ReadOnlyMemory<byte> Value)> ExportAsync(
         KeyRange range, Timestamp? after, Timestamp upTo, CancellationToken cancellationToken)
     {
@@ -178,7 +177,9 @@ internal sealed class StoreClient
         return checkedOptions;
     }
 
-    /// <summary>A new timestamp of the oracle: a read at it sees every write that was acknowledged before this call.</summary>
+    /// <summary>
+    /// Takes a new timestamp from the oracle. A read at that timestamp sees every write that was acknowledged before this call.
+    /// </summary>
     /// <exception cref="ShardUnavailableException">The oracle did not answer in time.</exception>
     public async ValueTask<Timestamp> TakeTimestampAsync(CancellationToken cancellationToken)
     {
@@ -189,7 +190,7 @@ internal sealed class StoreClient
         return await _timestamps.TakeAsync(deadline).ConfigureAwait(false);
     }
 
-    /// <summary>Everything that is committed in a range behind a position, in the order of the commits, without an end.</summary>
+    /// <summary>Streams every change committed in a range after a position, in commit order, until cancelled.</summary>
     public IAsyncEnumerable<ChangeSet> WatchAsync(
         KeyRange range, FeedPosition from, WatchOptions? options, CancellationToken cancellationToken)
     {
@@ -200,7 +201,9 @@ internal sealed class StoreClient
         return WatchAsync((PlacedRange)range, from, checkedOptions, cancellationToken);
     }
 
-    /// <summary>The same of a range of whatever name space, in the slots that it names. Each enumeration is a feed of its own.</summary>
+    /// <summary>
+    /// Streams the changes of a range of any namespace, within the slots that it names. Each enumeration is a separate feed.
+    /// </summary>
     public async IAsyncEnumerable<ChangeSet> WatchAsync(
         PlacedRange range, FeedPosition from, WatchOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
@@ -251,8 +254,11 @@ internal sealed class StoreClient
         await WriteOneAsync(NewWrite(new KeyWrite(key, value) { LifeMilliseconds = life }), deadline).ConfigureAwait(false);
     }
 
-    /// <summary>Writes a value, or deletes the key, if the key holds what is expected; null: if the key is absent.</summary>
-    /// <returns>Whether it was written.</returns>
+    /// <summary>
+    /// Writes a value, or deletes the key if the value is null, provided that the key holds the expected value. A null expected value means
+    /// that the key must be absent.
+    /// </summary>
+    /// <returns>Whether the write happened.</returns>
     public async ValueTask<bool> CompareAndSetAsync(
         ReadOnlyMemory<byte> key, byte[]? expected, byte[]? value, WriteOptions? options, CancellationToken cancellationToken)
     {
@@ -277,8 +283,8 @@ internal sealed class StoreClient
         return response.Status == ShardStatus.Ok;
     }
 
-    /// <summary>Changes a number at the leader of its shard, by any <see cref="ValueChange"/> but an append.</summary>
-    /// <returns>The number as it is now.</returns>
+    /// <summary>Atomically changes a number at its shard's leader, with any <see cref="ValueChange"/> except an append.</summary>
+    /// <returns>The new number.</returns>
     public async ValueTask<long> ChangeNumberAsync(
         ReadOnlyMemory<byte> key, ValueChange change, long operand, CancellationToken cancellationToken)
     {
@@ -287,8 +293,8 @@ internal sealed class StoreClient
         return BinaryPrimitives.ReadInt64LittleEndian(await ChangeAsync(key, change, bytes, cancellationToken).ConfigureAwait(false));
     }
 
-    /// <summary>Puts bytes behind a value at the leader of its shard.</summary>
-    /// <returns>The length of the value now.</returns>
+    /// <summary>Atomically appends bytes to a value at its shard's leader.</summary>
+    /// <returns>The new length of the value.</returns>
     public async ValueTask<int> AppendAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> suffix, CancellationToken cancellationToken) =>
         (await ChangeAsync(key, ValueChange.Append, suffix, cancellationToken).ConfigureAwait(false)).Length;
 
@@ -325,7 +331,7 @@ internal sealed class StoreClient
         await gate.EnterAsync(bytes, deadline).ConfigureAwait(false);
         try
         {
-            // Copied: a write goes on when its caller has left (R09), and the caller may use the memory again.
+            // Copy the key and value, because the write continues after its caller has given up (R09) and may have reused the memory.
             request.Writes[0] = write with
             {
                 Key = write.Key.ToArray(),
@@ -339,7 +345,7 @@ internal sealed class StoreClient
         }
     }
 
-    /// <summary>Writes a batch, all or nothing, over any shards.</summary>
+    /// <summary>Writes a batch atomically, over any number of shards.</summary>
     public async ValueTask WriteAsync(WriteBatch batch, CancellationToken cancellationToken)
     {
         ArgumentNullException.ThrowIfNull(batch);
@@ -362,7 +368,7 @@ internal sealed class StoreClient
         }
     }
 
-    // Each key once, with the last operation on it, in key order.
+    // Returns the last operation on each key, in key order.
     private KeyWrite[] CollapseWrites(WriteBatch batch, out long bytes)
     {
         SortedDictionary<byte[], (byte[]? Value, long LifeMilliseconds)> last = new(ByteOrder.Instance);
@@ -391,13 +397,13 @@ internal sealed class StoreClient
                 + "(Limits.TransactionBytesMax). Nothing was written.");
     }
 
-    /// <summary>Deletes every key of a range, in atomic parts.</summary>
-    /// <returns>How many keys there were.</returns>
+    /// <summary>Deletes every key of a range. A large range is deleted in several atomic batches.</summary>
+    /// <returns>The number of keys deleted.</returns>
     public async ValueTask<long> DeleteRangeAsync(KeyRange range, CancellationToken cancellationToken)
     {
         Check(cancellationToken);
 
-        // The values are of no use here, but an older build can only scan with them.
+        // The values are not needed, but older builds cannot scan keys only.
         ScanContent content = _context.Features.AreKnown(FeatureLevels.Expiry) ? ScanContent.None : ScanContent.Values;
         ScanOptions options = CheckScan(range, options: null);
         IAsyncEnumerable<byte[]> keys = _scan.RunAsync<byte[], KeyAlone>(range, options, content, cancellationToken);
@@ -406,7 +412,7 @@ internal sealed class StoreClient
 
     // ---- transactions
 
-    /// <summary>Starts a transaction: takes its snapshot. The caller commits it or rolls it back.</summary>
+    /// <summary>Starts a transaction and takes its snapshot. The caller must commit it or roll it back.</summary>
     public ValueTask<ClientTransaction> BeginTransactionAsync(TransactionOptions? options, CancellationToken cancellationToken)
     {
         TransactionOptions checkedOptions = options ?? TransactionOptions.Default;
@@ -415,8 +421,9 @@ internal sealed class StoreClient
         return BeginAsync(checkedOptions, _context.TimeProvider.GetTimestamp(), age: null, cancellationToken);
     }
 
-    /// <summary>Starts a transaction that will only read. Where the oracle is on this node, nothing is waited for and it needs no
-    /// admission.</summary>
+    /// <summary>
+    /// Starts a transaction that will only read. If the oracle is on this node, the call is synchronous and bypasses admission.
+    /// </summary>
     public ValueTask<ClientTransaction> BeginReadingAsync(TransactionOptions options, CancellationToken cancellationToken)
     {
         Check(cancellationToken);
@@ -427,19 +434,19 @@ internal sealed class StoreClient
         return BeginTransactionAsync(options, cancellationToken);
     }
 
-    /// <summary>Runs work in a transaction and commits it; after a transient error again, in a new one.</summary>
-    /// <typeparam name="T">What the work gives.</typeparam>
-    /// <param name="work">Called once for each attempt, with the transaction of that attempt, which it does not commit.</param>
-    /// <param name="options">Isolation, attempts, and the time for all of them together; null: the defaults.</param>
-    /// <param name="cancellationToken">Ends it. Cancelled while a commit is in flight: the commit may still happen.</param>
+    /// <summary>Runs work in a transaction and commits it. After a transient error, the work is retried in a new transaction.</summary>
+    /// <typeparam name="T">The result of the work.</typeparam>
+    /// <param name="work">Called once per attempt with that attempt's transaction, which it must not commit.</param>
+    /// <param name="options">The isolation level, the number of attempts and their total timeout, or null for the defaults.</param>
+    /// <param name="cancellationToken">Cancels the call. A commit that is already in flight may still happen.</param>
     public Task<T> RunInTransactionAsync<T>(
         Func<ClientTransaction, CancellationToken, Task<T>> work, TransactionOptions? options, CancellationToken cancellationToken) =>
         new TransactionRetry(this, _context, options ?? TransactionOptions.Default).RunAsync(work, cancellationToken);
 
-    /// <summary>Starts one attempt of a call.</summary>
-    /// <param name="options">Checked.</param>
-    /// <param name="begun">When the call began, by the clock of the node.</param>
-    /// <param name="age">The first timestamp of the call; null: this is its first attempt.</param>
+    /// <summary>Starts the transaction for one attempt of a call.</summary>
+    /// <param name="options">The options, already validated.</param>
+    /// <param name="begun">When the call began, by the node's monotonic clock.</param>
+    /// <param name="age">The timestamp of the call's first attempt, or null if this is the first.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
     internal async ValueTask<ClientTransaction> BeginAsync(
         TransactionOptions options, long begun, Timestamp? age, CancellationToken cancellationToken)
@@ -447,7 +454,7 @@ internal sealed class StoreClient
         using Deadline deadline = _context.StartDeadline(options, begun, cancellationToken);
         Timestamp? at = await _timestamps.FindAsync(options.At, options.AtTimestamp, deadline).ConfigureAwait(false);
 
-        // A call that runs again is under way already.
+        // A retry is admitted as a call that is already in progress.
         CallGate gate = _context.Gates.Of(0);
         await gate.EnterAsync(0, deadline, isUnderWay: age is not null).ConfigureAwait(false);
         OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown, at);
@@ -474,6 +481,6 @@ internal sealed class StoreClient
         cancellationToken.ThrowIfCancellationRequested();
     }
 
-    // A null array would become an empty value.
+    // The implicit conversion would turn a null array into an empty value.
     private static ReadOnlyMemory<byte>? AsMemory(byte[]? bytes) => bytes is null ? null : (ReadOnlyMemory<byte>?)bytes;
 }

@@ -8,17 +8,17 @@ namespace ShardForge.Transactions;
 
 /// <summary>Scans a range over all its shards, at one timestamp, outside of a transaction.</summary>
 /// <remarks>
-/// The scan holds the history that it reads (<see cref="OpenScan"/>) until its enumerator is disposed of, or stands still for too long.
+/// The scan keeps its snapshot open (<see cref="OpenScan"/>) until its enumerator is disposed or has been idle for too long.
 /// </remarks>
 internal sealed class StoreScan(TransactionContext context, ReadTimestamps timestamps)
 {
-    /// <summary>The entries in key order. The snapshot is taken at the first move of the enumerator.</summary>
-    /// <typeparam name="TEntry">What the caller gets of each entry.</typeparam>
-    /// <typeparam name="TShape">Makes it.</typeparam>
-    /// <param name="range">Checked.</param>
-    /// <param name="options">Checked, but for <see cref="ScanOptions.MaxStaleness"/>.</param>
-    /// <param name="content">What the shards send of each entry.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <summary>Returns the entries in key order. The snapshot is taken at the enumerator's first move.</summary>
+    /// <typeparam name="TEntry">The type that the caller gets for each entry.</typeparam>
+    /// <typeparam name="TShape">Converts a raw entry to that type.</typeparam>
+    /// <param name="range">The range, already validated.</param>
+    /// <param name="options">The options, already validated except for <see cref="ScanOptions.MaxStaleness"/>.</param>
+    /// <param name="content">What the shards send for each entry.</param>
+    /// <param name="cancellationToken">Cancels the scan.</param>
     /// <param name="after">See <see cref="ScanRequest.After"/>.</param>
     public async IAsyncEnumerable<TEntry> RunAsync<TEntry, TShape>(
         PlacedRange range, ScanOptions options, ScanContent content, [EnumeratorCancellation] CancellationToken cancellationToken,
@@ -61,7 +61,7 @@ internal sealed class StoreScan(TransactionContext context, ReadTimestamps times
     }
 }
 
-/// <summary>A version of a key, whole.</summary>
+/// <summary>Yields each entry as a key with its complete version, for backups.</summary>
 internal readonly struct WholeVersion : IEntryShape<(byte[] Key, StoredVersion Version, ReadOnlyMemory<byte> Value)>
 {
     public static (byte[] Key, StoredVersion Version, ReadOnlyMemory<byte> Value) Make(
@@ -69,26 +69,26 @@ internal readonly struct WholeVersion : IEntryShape<(byte[] Key, StoredVersion V
         (entry.Key, StoredVersion.Decode(entry.Value, out ReadOnlyMemory<byte> value), value);
 }
 
-/// <summary>What a scan hands out of each entry.</summary>
+/// <summary>Converts a raw scan entry to the type that the scan yields.</summary>
 internal interface IEntryShape<TEntry>
 {
     static abstract TEntry Make(KeyValuePair<byte[], byte[]> entry, Timestamp expiry);
 }
 
-/// <summary>Key and value.</summary>
+/// <summary>Yields each entry as a key and a value.</summary>
 internal readonly struct PlainEntry : IEntryShape<KeyValuePair<byte[], byte[]>>
 {
     public static KeyValuePair<byte[], byte[]> Make(KeyValuePair<byte[], byte[]> entry, Timestamp expiry) => entry;
 }
 
-/// <summary>Key, value, and when the value expires.</summary>
+/// <summary>Yields each entry as a key, a value and the value's expiry.</summary>
 internal readonly struct FullEntry : IEntryShape<ScanEntry>
 {
     public static ScanEntry Make(KeyValuePair<byte[], byte[]> entry, Timestamp expiry) =>
         new(entry.Key, entry.Value) { ExpiresAt = expiry.IsZero ? null : expiry.Time };
 }
 
-/// <summary>The key alone.</summary>
+/// <summary>Yields only the key of each entry.</summary>
 internal readonly struct KeyAlone : IEntryShape<byte[]>
 {
     public static byte[] Make(KeyValuePair<byte[], byte[]> entry, Timestamp expiry) => entry.Key;

@@ -4,19 +4,19 @@ using System.Text;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// Small things that the library notes in the cluster about itself, by name. Replicated and durable as any key, and seen by no user's call.
+/// Small named records in which the library keeps its own state in the cluster. They are replicated and durable like any key, but invisible
+/// to users.
 /// </summary>
 internal sealed class SystemNotes(StoreClient client)
 {
     public async Task<byte[]?> ReadAsync(string name, CancellationToken cancellationToken) => await client.RunInTransactionAsync(
         (transaction, token) => transaction.GetAsync(KeyOf(name), token).AsTask(), options: null, cancellationToken).ConfigureAwait(false);
 
-    /// <summary>Changes a note in one step.</summary>
-    /// <param name="name">Which one.</param>
-    /// <param name="change">Given what is noted (null: nothing), gives what is to be noted (null: nothing). May be called more than
-    /// once.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <returns>What is noted now.</returns>
+    /// <summary>Atomically changes a note.</summary>
+    /// <param name="name">The note's name.</param>
+    /// <param name="change">Maps the current content to the new content; null stands for no note. May be called more than once.</param>
+    /// <param name="cancellationToken">Cancels the call.</param>
+    /// <returns>The new content.</returns>
     public Task<byte[]?> ChangeAsync(string name, Func<byte[]?, byte[]?> change, CancellationToken cancellationToken) =>
         client.RunInTransactionAsync(
         async (transaction, token) =>
@@ -29,7 +29,7 @@ internal sealed class SystemNotes(StoreClient client)
         },
         options: null, cancellationToken);
 
-    /// <summary>Where a note lies. A zero follows the name, so that no name is the beginning of another's key.</summary>
+    /// <summary>Returns a note's key. A zero byte follows the name, so that no note's key is a prefix of another's.</summary>
     public static byte[] KeyOf(string name)
     {
         byte[] bytes = Encoding.UTF8.GetBytes(name + "\0");

@@ -6,15 +6,15 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
-/// <summary>What the transactions of a node share.</summary>
+/// <summary>The services and state that all transactions of a node share: router, oracle, clock, limits and registries.</summary>
 internal sealed class TransactionContext
 {
     public const int PageEntriesMax = 4_096;
 
-    /// <summary>A call that queued for so long has met others that want the same keys.</summary>
+    /// <summary>A queue wait of at least this length counts as contention for the call's keys.</summary>
     public static readonly TimeSpan NoticeableWait = TimeSpan.FromMilliseconds(1);
 
-    // Each holds its keys in memory and a few locks at the shards.
+    // The limit on background tasks. Each holds its keys in memory and some locks at the shards.
     private const int BackgroundMax = 4_096;
 
     public required Router Router { get; init; }
@@ -25,26 +25,28 @@ internal sealed class TransactionContext
 
     public required ITimestampSource Timestamps { get; init; }
 
-    /// <summary>Starts the deadline of work that goes on behind its caller; ends with the node.</summary>
+    /// <summary>Starts the deadline of background work, which also ends when the node stops.</summary>
     public required Func<Deadline> StartBackground { get; init; }
 
     /// <summary>Whether this node leads the shard of a key, as far as it knows.</summary>
     public required Func<ReadOnlyMemory<byte>, bool> IsLocal { get; init; }
 
-    /// <summary>The short way to shards that this node leads; null: every read is a request.</summary>
+    /// <summary>The fast path for reads of shards that this node leads. If null, every read goes through the router.</summary>
     public LocalReads? Local { get; init; }
 
-    /// <summary>This node's replica of a shard, for a <see cref="JointCommit"/>; null: commits over shards always take locks.</summary>
+    /// <summary>
+    /// Finds this node's replica of a shard, for a <see cref="JointCommit"/>. If null, cross-shard commits always use prewrites.
+    /// </summary>
     public Func<ShardId, ShardReplica?>? FindLoneReplica { get; set; }
 
     public SnapshotReads Reads => field ??= new SnapshotReads(this);
 
-    /// <summary>Where the node records what happens.</summary>
+    /// <summary>The node's metrics.</summary>
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
     public ClusterFeatures Features { get; set; } = ClusterFeatures.All;
 
-    /// <summary>The holds on history that the cluster has; null: it has none, and none can be taken.</summary>
+    /// <summary>The cluster's holds on history, or null if this node does not support holds.</summary>
     public HoldList? Holds { get; init; }
 
 #if RULE_SWITCHES
@@ -60,7 +62,7 @@ internal sealed class TransactionContext
 
     public OpenRowLocks RowLocks { get; } = new();
 
-    /// <summary>Where conflicts were met a moment ago.</summary>
+    /// <summary>The keys that have recently had conflicts.</summary>
     public ContendedKeys Contended => field ??= new ContendedKeys(TimeProvider);
 
     public required OpenSnapshots Snapshots { get; init; }
@@ -71,39 +73,36 @@ internal sealed class TransactionContext
 
     public LockResolver Resolver => field ??= new LockResolver(this);
 
-    /// <summary>Decisions and resolutions that are behind their callers are fewer than their bound.</summary>
+    /// <summary>Whether the number of background decisions and resolutions is below its limit.</summary>
     public bool HasRoomInBackground => Background.Count < BackgroundMax;
 
-    /// <summary>Starts the deadline of one call: the given limit or the node's, whichever is shorter.</summary>
+    /// <summary>Starts the deadline of one call, with the given limit or the node's operation timeout, whichever is shorter.</summary>
     public required Func<TimeSpan, CancellationToken, Deadline> StartCall { get; init; }
 
-    /// <summary>The same with a later end, for <see cref="TransactionOptions.IsPatient"/>; null: the same end.</summary>
+    /// <summary>Starts a longer deadline, for <see cref="TransactionOptions.IsPatient"/>. If null, the normal deadline is used.</summary>
     public Func<TimeSpan, CancellationToken, Deadline>? StartLongCall { get; init; }
 
-    /// <summary>Where the calls of the node wait for their places.</summary>
+    /// <summary>The node's admission control.</summary>
     public required CallGates Gates { get; init; }
 
-    /// <summary>A new id, random over the cluster's life.</summary>
+    /// <summary>Returns a new random id, unique over the cluster's lifetime.</summary>
     public required Func<OperationId> NextId { get; init; }
 
     public EndedTransactions Ended { get; } = new();
 
-    /// <summary>From the node's seeded source; 0 to 1.</summary>
+    /// <summary>Returns a number from 0 to 1 from the node's seeded random source.</summary>
     public required Func<double> NextRandom { get; init; }
 
-    /// <summary>Throws <see cref="ObjectDisposedException"/> where the node is gone.</summary>
+    /// <summary>Throws <see cref="ObjectDisposedException"/> if the node has been disposed.</summary>
     public required Action ThrowIfDisposed { get; init; }
 
     /// <summary>Cancelled when the node stops.</summary>
     public CancellationToken Stopping { get; init; }
 
-    /// <summary>Starts the deadline of a call that has no limit of its own: the node's counts.</summary>
+    /// <summary>Starts a deadline with the node's operation timeout.</summary>
     public Deadline StartDeadline(CancellationToken cancellationToken) => StartCall(TimeSpan.MaxValue, cancellationToken);
 
-    /// <summary>
-    /// A pause in real time, since a test's clock may stand still. It ends early, with an error, where the caller cancels or the node
-    /// stops.
-    /// </summary>
+    /// <summary>Pauses in real time, since a test's clock may stand still. Throws if the caller cancels or the node stops.</summary>
     public async Task PauseAsync(TimeSpan pause, CancellationToken cancellationToken)
     {
         using Deadline either = Deadline.WithoutLimit(cancellationToken, Stopping);
@@ -118,7 +117,7 @@ internal sealed class TransactionContext
         }
     }
 
-    /// <summary>What is left of a transaction's time; never negative.</summary>
+    /// <summary>Returns a transaction's remaining time, which is never negative.</summary>
     public TimeSpan TimeLeft(TransactionOptions options, long begun)
     {
         TimeSpan left = options.Timeout - TimeProvider.GetElapsedTime(begun);
@@ -126,7 +125,7 @@ internal sealed class TransactionContext
     }
 
     /// <summary>Starts the deadline of one call of a transaction.</summary>
-    /// <exception cref="TransactionTimeoutException">The transaction's time is over.</exception>
+    /// <exception cref="TransactionTimeoutException">The transaction has timed out.</exception>
     public Deadline StartDeadline(TransactionOptions options, long begun, CancellationToken cancellationToken)
     {
         TimeSpan left = TimeLeft(options, begun);
@@ -141,15 +140,15 @@ internal sealed class TransactionContext
             $"The transaction's time of {options.Timeout.TotalSeconds:0.###} s (TransactionOptions.Timeout) was over before its commit. "
             + "Nothing was written.", inner);
 
-    /// <summary>Of a key that a user gave.</summary>
+    /// <summary>Validates a user's key, which must not be reserved.</summary>
     public void CheckKey(ReadOnlyMemory<byte> key)
     {
         NamespaceKey.RefuseReserved(key.Span);
         CheckAnyKey(key);
     }
 
-    /// <summary>Of a key of whatever name space.</summary>
-    /// <exception cref="FeatureNotReadyException">It is none of the user's, and a node runs a build that does not know others.</exception>
+    /// <summary>Validates a key of any namespace.</summary>
+    /// <exception cref="FeatureNotReadyException">The key is not a user key, and a node runs a build without namespaces.</exception>
     public void CheckAnyKey(ReadOnlyMemory<byte> key)
     {
         if (NamespaceKey.IsReserved(key.Span))
@@ -159,7 +158,7 @@ internal sealed class TransactionContext
 
     public void CheckValue(ReadOnlyMemory<byte> value) => Limits.CheckValue(value.Length);
 
-    /// <summary>Of a range that a user gave.</summary>
+    /// <summary>Validates a user's range, whose bounds must not be reserved.</summary>
     public void CheckRange(KeyRange range)
     {
         NamespaceKey.RefuseReserved(range.Start.Span);
@@ -167,7 +166,7 @@ internal sealed class TransactionContext
         Limits.CheckRange(range);
     }
 
-    /// <summary>A delete has no value that could expire.</summary>
+    /// <summary>Rejects a time to live on a delete, which has no value that could expire.</summary>
     public static void CheckDelete(WriteOptions? options)
     {
         if (options?.TimeToLive is not null)

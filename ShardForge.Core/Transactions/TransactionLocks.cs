@@ -5,17 +5,18 @@ using ShardForge.Routing;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// The pessimistic locks of one transaction, at its client: takes them at the leaders of their keys, keeps them alive, gives them back
-/// (R20).
+/// The client side of one transaction's pessimistic locks: takes them at the keys' leaders, renews them and releases them (R20).
 /// </summary>
-/// <remarks><code>
-/// ask the key's leader ── held: its newest value, and a timestamp at which it holds
-///                      ── queued behind another: tell who waits for whom ── no deadlock ─► ask again, the place is kept
-///                                                                       └─ the youngest of a circle ─► leave the queue
+/// <remarks>
+/// <code>
+/// ask the key's leader ─┬─ granted: the newest value, and a timestamp at which that value is current
+///                       └─ queued: report the wait to the deadlock detector ─┬─ no deadlock ─► ask again, keeping the queue position
+///                                                                            └─ youngest in a cycle ─► leave the queue and fail
 /// </code>
-/// They are in the leaders' memory alone (<see cref="PessimisticLockTable"/>). What was read under one is checked again at the commit, so
-/// one that got lost costs a conflict at most.
-/// <para>Threads: one taker; heartbeats come from another.</para></remarks>
+/// <para>The locks exist only in the leaders' memory (<see cref="PessimisticLockTable"/>). The commit validates every key that was read
+/// under a lock, so a lost lock costs at most a conflict.</para>
+/// <para>One thread takes locks, and another sends the heartbeats.</para>
+/// </remarks>
 internal sealed class TransactionLocks(TransactionContext context, OperationId id, Timestamp age, TimeSpan life)
 {
     private static readonly TimeSpan s_tellLimit = TimeSpan.FromMilliseconds(200);
@@ -23,17 +24,17 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     private readonly long _created = context.TimeProvider.GetTimestamp();
     private readonly Lock _gate = new();
     private readonly Dictionary<byte[], HeldKey> _held = new(KeyComparer.Instance);
-    private KeyMoments? _checkedFrom;       // held keys, and those read in the place of a lock
+    private KeyMoments? _checkedFrom;       // the timestamp from which each locked key is validated
     private bool _isOpen;
     private volatile ShardResponse? _met;
 
-    /// <summary>A key that is locked: what it held, and when.</summary>
+    /// <summary>A locked key's value, and the timestamp at which it was read.</summary>
     internal readonly record struct HeldKey(byte[]? Value, Timestamp At, bool IsShared);
 
-    /// <summary>None is held. Of the taker's thread.</summary>
+    /// <summary>Whether no lock is held. Only the transaction's thread may read this.</summary>
     public bool IsEmpty => _held.Count == 0;
 
-    /// <summary>Of the taker's thread.</summary>
+    /// <summary>The held locks. Only the transaction's thread may read them.</summary>
     public IReadOnlyDictionary<byte[], HeldKey> Held => _held;
 
     /// <summary>The transaction whose lock this one waits for. Other threads read it, for the wait-for graph of SQL.</summary>
@@ -41,20 +42,21 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     public bool TryGet(byte[] key, out HeldKey held) => _held.TryGetValue(key, out held);
 
-    /// <summary>Notes from when on a key is checked at the commit. The first moment counts.</summary>
+    /// <summary>Records the timestamp from which the commit validates a key. The first timestamp recorded for a key stays.</summary>
     private void CheckFrom(ReadOnlyMemory<byte> key, Timestamp readAt) => (_checkedFrom ??= new()).Add(key, readAt);
 
-    /// <summary>Once, at the commit: <see cref="CommitSpec.LockedAt"/> of the writes.</summary>
-    /// <param name="writes">All of the transaction, in the order of their keys.</param>
-    /// <param name="unwritten">The other keys, by the moments at which they were read; null: there are none.</param>
+    /// <summary>Returns <see cref="CommitSpec.LockedAt"/> for the writes. Call this once, at the commit.</summary>
+    /// <param name="writes">All writes of the transaction, in key order.</param>
+    /// <param name="unwritten">The locked keys that are not written, grouped by read timestamp, or null if there are none.</param>
     public Timestamp[] MomentsOf(KeyWrite[] writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten)
     {
         unwritten = null;
         return _checkedFrom?.Take(writes, out unwritten) ?? [];
     }
 
-    /// <summary>Takes a lock that this node keeps and that nobody has.</summary>
-    /// <returns>Null: <see cref="TakeAsync"/> has to follow, which also gives up the place that this may have taken in a queue.</returns>
+    /// <summary>Takes a lock synchronously, if this node leads the key's shard and the lock is free.</summary>
+    /// <returns>The key, or null. After null the caller must call <see cref="TakeAsync"/>, since this attempt may have joined the
+    /// queue.</returns>
     public HeldKey? TryTakeNow(byte[] key, Timestamp start, bool mayMove) =>
         _held.Count < context.Limits.TransactionLocksMax
         && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared: false)) is { } response
@@ -63,16 +65,16 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
         new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove, IsShared = isShared };
 
-    /// <summary>Takes a lock, behind who came before.</summary>
-    /// <param name="key">Owned by the locks from now on.</param>
-    /// <param name="start">The snapshot.</param>
-    /// <param name="mayMove">The snapshot may move to a newer version; else one is a conflict.</param>
-    /// <param name="waits">Whether it waits for another transaction.</param>
-    /// <param name="isShared">Others may hold it in the same way.</param>
-    /// <param name="deadline">Bound.</param>
-    /// <returns>Null: it does not wait, and another transaction has the key, or is before this one in its queue.</returns>
-    /// <exception cref="DeadlockException">This one is the youngest of transactions that wait in a circle.</exception>
-    /// <exception cref="TransactionConflictException">A version above the snapshot; or others held the key for all of the time.</exception>
+    /// <summary>Takes a lock, queueing behind earlier requests.</summary>
+    /// <param name="key">The key, which the caller must not change afterwards.</param>
+    /// <param name="start">The snapshot timestamp.</param>
+    /// <param name="mayMove">Whether the snapshot may move up to a newer version. If not, a newer version is a conflict.</param>
+    /// <param name="waits">Whether to wait for other transactions.</param>
+    /// <param name="isShared">Whether to take the lock in shared mode.</param>
+    /// <param name="deadline">The deadline of the wait.</param>
+    /// <returns>The key, or null if the request does not wait and another transaction holds the lock or is ahead in its queue.</returns>
+    /// <exception cref="DeadlockException">This transaction is the youngest in a deadlock.</exception>
+    /// <exception cref="TransactionConflictException">The key has a version above the snapshot, or the wait timed out.</exception>
     public async ValueTask<HeldKey?> TakeAsync(byte[] key, Timestamp start, bool mayMove, bool waits, bool isShared, Deadline deadline)
     {
         if (_held.Count >= context.Limits.TransactionLocksMax)
@@ -98,7 +100,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                     case ShardStatus.Overloaded:
                         throw new OverloadedException(response.Message!) { Reason = response.OverloadReason };
                     case ShardStatus.PessimisticallyLocked when response.Lock!.Transaction == id:
-                        // It gave the key back a moment ago, and this question was taken for one from before that: the next one is not.
+                        // This transaction released the key a moment ago, and the leader took this request for an older, delayed one. Ask
+                        // again.
                         break;
                     case ShardStatus.PessimisticallyLocked when !waits:
                         if (!context.Ended.Contains(response.Lock!.Transaction))
@@ -124,7 +127,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             if (met is not null)
                 context.Background.Track(EndWaitAsync(met.Lock!.Transaction, key));
 
-            // A release would take the shared lock along. A position that nobody asks for again ends by itself.
+            // Leave the queue, unless this was an upgrade: a release would drop the shared lock too, and the queue position times out
+            // anyway.
             if (!isHeld && !_held.ContainsKey(key))
                 context.Background.Track(ReleaseAsync([key]));
         }
@@ -139,13 +143,12 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     private static TransactionConflictException NotToBeHad(byte[] key, ShardResponse met, Deadline deadline, Exception error) =>
         new(
-            $"The lock of key {ByteOrder.Show(key)} was not to be had within {deadline.Limit.TotalSeconds:0.###} s: {met.Message} Nothing "
+            $"The lock of key {ByteOrder.Show(key)} could not be taken within {deadline.Limit.TotalSeconds:0.###} s: {met.Message} Nothing "
             + "was written.", error);
 
-    /// <summary>Gives back what is held.</summary>
-    /// <param name="committed">
-    /// What the transaction wrote: the shards in which it did are told of its end, and its locks there end with that. Empty: nothing, or
-    /// that is not known.</param>
+    /// <summary>Releases all locks.</summary>
+    /// <param name="committed">The committed writes, whose shards have already released the locks as part of the commit. Empty if nothing
+    /// was committed or the outcome is unknown.</param>
     public void Release(KeyWrite[] committed)
     {
         if (!_isOpen)
@@ -153,7 +156,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         _isOpen = false;
         context.Ended.Add(id);
         context.OpenLocks.TryRemove(id, out _);
-        // Each key that is written is one fewer to check, so none is left where all locked keys were written.
+        // The commit removed each written key from _checkedFrom. If none is left, every lock was released by the commit.
         if (committed.Length > 0 && _checkedFrom is { Count: 0 })
             return;
         Dictionary<ShardId, List<ReadOnlyMemory<byte>>> left = ByShard();
@@ -165,10 +168,10 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     }
 
     /// <summary>
-    /// Tells every shard in which there are locks that their owner is alive (R19), unless they are so young that it was heard of not long
-    /// ago, or the transaction's time is over.
+    /// Tells each shard that holds locks of this transaction that their owner is alive (R19). Nothing is sent if the transaction has just
+    /// begun or has timed out.
     /// </summary>
-    /// <param name="young">What counts as young.</param>
+    /// <param name="young">The age below which a transaction needs no heartbeat.</param>
     public void SendHeartbeats(TimeSpan young)
     {
         TimeSpan old = context.TimeProvider.GetElapsedTime(_created);
@@ -215,7 +218,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         return byShard;
     }
 
-    // One shard's leader looks for deadlocks over all of them: that of the first one. Without it the wait goes on, within its time.
+    // Reports the wait to the first shard's leader, which detects deadlocks for the whole cluster. If that leader is unreachable, the wait
+    // continues until its deadline.
     private async ValueTask TellAsync(OperationId holder, byte[] key, Deadline deadline)
     {
         try
@@ -225,11 +229,11 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                 telling).ConfigureAwait(false);
             if (response.Status == ShardStatus.Deadlock)
                 throw new DeadlockException(
-                    $"Deadlock: {response.Message}. This one, {id}, is the youngest and gives up. Nothing was written.");
+                    $"Deadlock: {response.Message}. Transaction {id} is the youngest and was aborted. Nothing was written.");
         }
         catch (Exception error) when (error is OperationCanceledException or ShardUnavailableException)
         {
-            // It is told again soon; whoever cancelled ends the next question.
+            // The wait is reported again soon. If the caller cancelled, the next lock request throws.
         }
     }
 
@@ -244,7 +248,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
         {
-            // What is not told again is forgotten.
+            // The detector forgets a wait that is not reported again.
         }
     }
 
@@ -255,7 +259,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
 
     private async Task SendAsync(TransactionQuestion question, IReadOnlyList<ReadOnlyMemory<byte>> keys)
     {
-        // Its caller goes on first.
+        // Let the caller continue first.
         await Task.Yield();
         TransactionRequest request = new() { Question = question, Transaction = id, Keys = keys };
         try
@@ -266,7 +270,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
         {
-            // A lock whose owner is silent ends by itself.
+            // A lock expires when its owner's heartbeats stop.
         }
     }
 }

@@ -1,36 +1,34 @@
 namespace ShardForge.Transactions;
 
-/// <summary>
-/// What a transaction has read: for the check at its commit, and for a next attempt that reads the same keys. Not thread-safe.
-/// </summary>
-/// <param name="isSerializable">What is read must not change until the commit.</param>
+/// <summary>A transaction's read set, used to validate its commit and to prefetch keys for a retry. Not thread-safe.</summary>
+/// <param name="isSerializable">Whether every read must be validated at the commit.</param>
 internal sealed class TransactionReads(bool isSerializable)
 {
-    // Hardly anybody reads more than that one by one.
+    // Few transactions read more keys than this one at a time.
     private const int KeysReadAheadMax = 32;
 
-    // Null: none so far. Most transactions of SQL read past all this.
+    // Allocated on first use, because most SQL transactions read the snapshot directly and never need these.
     private HashSet<byte[]>? _unchanged;
     private List<PlacedRange>? _ranges;
     private List<byte[]>? _oneByOne;
     private Dictionary<byte[], byte[]?>? _ahead;
 
-    /// <summary>Something was read from the snapshot, so that it cannot move any more.</summary>
+    /// <summary>Whether the snapshot has been read from, so that it can no longer move freely.</summary>
     public bool HasRead { get; set; }
 
-    /// <summary>The first keys that were read one after the other, for a next attempt that reads them side by side.</summary>
+    /// <summary>The first keys that were read one at a time, which a retry prefetches in parallel.</summary>
     public IReadOnlyList<byte[]> OneByOne => (IReadOnlyList<byte[]>?)_oneByOne ?? [];
 
     /// <summary>Keys that must not change until the commit.</summary>
     public IReadOnlyCollection<byte[]> Keys => (IReadOnlyCollection<byte[]>?)_unchanged ?? [];
 
-    /// <summary>Ranges in which nothing may change until the commit. A scan that is still open narrows its own.</summary>
+    /// <summary>Ranges that must not change until the commit. A scan that stops early narrows its range when it ends.</summary>
     public IReadOnlyList<PlacedRange> Ranges => (IReadOnlyList<PlacedRange>?)_ranges ?? [];
 
-    /// <summary>Keys whose values may expire before the commit, which the check of a written key would not notice.</summary>
+    /// <summary>Keys whose values may expire before the commit, which the write-conflict check alone would miss.</summary>
     public HashSet<byte[]> Expiring => field ??= new(ByteOrder.Instance);
 
-    /// <summary>A key is read by itself.</summary>
+    /// <summary>Records a single-key read, and remembers the key for prefetching.</summary>
     public void NoteOne(byte[] key)
     {
         HasRead = true;
@@ -39,29 +37,30 @@ internal sealed class TransactionReads(bool isSerializable)
         Note(key);
     }
 
-    /// <summary>A key was read.</summary>
+    /// <summary>Records a read, which is validated only if the transaction is serializable.</summary>
     public void Note(byte[] key)
     {
         if (isSerializable)
             MustNotChange(key);
     }
 
-    /// <summary>A key must not change until the commit, whatever the isolation.</summary>
+    /// <summary>Has the commit validate a key at any isolation level.</summary>
     public void MustNotChange(byte[] key) => (_unchanged ??= new(ByteOrder.Instance)).Add(key);
 
-    /// <summary>A range is read from now on.</summary>
-    /// <returns>Its place, for <see cref="Narrow"/>.</returns>
+    /// <summary>Records that a range is about to be read.</summary>
+    /// <returns>The range's index, for <see cref="Narrow"/>.</returns>
     public int Note(PlacedRange range)
     {
         (_ranges ??= []).Add(range);
         return _ranges.Count - 1;
     }
 
-    /// <summary>Only a part of the range was read.</summary>
+    /// <summary>Replaces a recorded range with the part of it that was actually read.</summary>
     public void Narrow(int place, PlacedRange range) => _ranges![place] = range;
 
     /// <summary>
-    /// The keys that are checked at the commit. One that is written as well is checked against the start anyway, unless it may expire.
+    /// Returns the read keys that the commit must validate. Written keys are left out, because the write-conflict check covers them, unless
+    /// their values may expire.
     /// </summary>
     public List<ReadOnlyMemory<byte>> ToCheck(TransactionWrites writes)
     {
@@ -77,7 +76,7 @@ internal sealed class TransactionReads(bool isSerializable)
         return keys;
     }
 
-    /// <summary>Values that were read ahead. They count as read when they are asked for.</summary>
+    /// <summary>Stores prefetched values. A key joins the read set only when it is asked for.</summary>
     public void SetAhead(IReadOnlyList<byte[]> keys, byte[]?[] values)
     {
         _ahead = new Dictionary<byte[], byte[]?>(ByteOrder.Instance);
@@ -85,7 +84,7 @@ internal sealed class TransactionReads(bool isSerializable)
             _ahead[keys[i]] = values[i];
     }
 
-    /// <summary>The snapshot has moved: what was read ahead is of the old one.</summary>
+    /// <summary>Discards the prefetched values, because the snapshot has moved.</summary>
     public void DropAhead() => _ahead = null;
 
     public bool TryTakeAhead(byte[] key, out byte[]? value)

@@ -3,21 +3,21 @@ using ShardForge.Common;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// One call that runs its work in a transaction and commits it; after a transient error it does so again, in a new transaction. Used once.
+/// Runs one call's work in a transaction and commits it, and retries it in a new transaction after a transient error. Used once.
 /// </summary>
 /// <remarks>
-/// What an attempt has learnt helps the next one. All attempts have the age of the first, so that the call is the oldest at some time and
-/// others give way to it (R20). The next attempt queues for the keys that were in conflict (<see cref="RetryAdmission"/>); since others
-/// wait behind it, it first reads, side by side, the keys that the work has read one after the other before.
+/// All attempts keep the age of the first, so the call eventually becomes the oldest and others give way to it (R20). A retry queues for
+/// the keys that were in conflict (<see cref="RetryAdmission"/>). Because others then wait behind it, the retry first prefetches in
+/// parallel the keys that the previous attempt read one at a time.
 /// </remarks>
 internal sealed class TransactionRetry(StoreClient client, TransactionContext context, TransactionOptions options)
 {
-    // With more keys it does not queue: they would keep others waiting for longer than the conflict does.
+    // The most keys to queue for. Queueing for more would delay other calls longer than a conflict does.
     internal const int ContendedKeysMax = 256;
 
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(32));
 
-    // How long a new attempt waits for the locks of the failed one to go. They would be in its way.
+    // How long a retry waits for the failed attempt's locks to be removed, which would otherwise block it.
     private static readonly TimeSpan s_rollbackWaitMax = TimeSpan.FromMilliseconds(200);
 
     private readonly long _begun = context.TimeProvider.GetTimestamp();
@@ -26,7 +26,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private Timestamp? _age;
     private RetryAdmission? _admission;
 
-    /// <summary>Runs the work until it is committed, or fails for good.</summary>
+    /// <summary>Runs the work until it commits or fails permanently.</summary>
     public async Task<T> RunAsync<T>(Func<ClientTransaction, CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
         options.Validate();
@@ -87,7 +87,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     {
         context.Instruments.Retried();
 
-        // A random part of a pause that doubles: those that met in a conflict drift apart instead of meeting again.
+        // Exponential backoff with jitter, so that conflicting transactions drift apart instead of colliding again.
         TimeSpan pause = s_backoff.After(attempt) * context.NextRandom();
         TimeSpan left = options.Timeout - context.TimeProvider.GetElapsedTime(_begun);
         if (left <= pause)
@@ -112,8 +112,8 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         await WaitShortlyAsync(rollback, left - pause, cancellationToken).ConfigureAwait(false);
     }
 
-    // Others have met conflicts a moment ago on a key that it writes: it would meet them at its commit, and make one of them run once more.
-    // So it runs again behind them. Nothing was sent yet.
+    // Whether the transaction writes a hot key. Committing now would probably conflict and force some call to retry, so this call restarts
+    // through the queue instead. Nothing has been sent yet.
     private bool GivesWay(ClientTransaction transaction)
     {
         foreach (byte[] key in options is { MaxAttempts: > 1, IsPatient: false } && transaction.IsOpen ? transaction.Writes.Keys : [])
@@ -147,7 +147,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         }
         catch (TimeoutException)
         {
-            // Locks that are left are found and ended by whoever meets them.
+            // Locks that are left are resolved by the requests that meet them.
         }
     }
 }

@@ -4,19 +4,22 @@ using ShardForge.Replication.RowLocks;
 
 namespace ShardForge.Transactions;
 
-/// <summary>What a transaction has on one key: its lock, and the moment from which the commit validates the key (R62).</summary>
-/// <remarks>A key that is written is always validated from <paramref name="Moment"/>. One that is only locked or read is validated if
-/// <paramref name="IsValidatedUnwritten"/> is set.</remarks>
+/// <summary>A transaction's claim on one key: its lock, and the timestamp from which the commit validates the key (R62).</summary>
+/// <remarks>
+/// A key that is written is always validated from <paramref name="Moment"/>. One that is only locked or read is validated if
+/// <paramref name="IsValidatedUnwritten"/> is set.
+/// </remarks>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct KeyClaim(RowLockLevel Level, Timestamp Moment, bool IsValidatedUnwritten);
 
-/// <summary>The row locks of one SQL transaction as its own node knows them, with the moments at which its keys were read.</summary>
-/// <remarks>This is the record from which a new leader rebuilds its lock table (R60), and which a savepoint takes back.
-/// <see cref="RowLockCalls"/> sends the requests. The transaction's thread changes the record, and other threads read it under the
-/// gate.</remarks>
+/// <summary>The client-side record of one SQL transaction's row locks, with the timestamps at which their keys were read.</summary>
+/// <remarks>
+/// A new leader rebuilds its lock table from this record (R60), and a rollback to a savepoint undoes changes to it.
+/// <see cref="RowLockCalls"/> sends the requests. Only the transaction's thread changes the record; other threads read it under the gate.
+/// </remarks>
 internal sealed class TransactionRowLocks
 {
-    // What a lock counts against Limits.TransactionBytesMax, besides its key.
+    // The bytes that each lock counts against Limits.TransactionBytesMax, in addition to its key.
     private const int OverheadBytes = 8;
 
     private readonly Lock _gate = new();
@@ -34,7 +37,7 @@ internal sealed class TransactionRowLocks
         _calls = new RowLockCalls(context, transaction, this, pessimistic);
     }
 
-    /// <summary>The latest moment of any key. Keys that are derived from a locked row are validated from it.</summary>
+    /// <summary>The latest timestamp of any key. Keys derived from a locked row, such as index entries, are validated from it.</summary>
     public Timestamp Newest { get; private set; }
 
     /// <summary>The number of locks in the shard that answered last, which tells how many rows SKIP LOCKED may have to pass.</summary>
@@ -42,12 +45,12 @@ internal sealed class TransactionRowLocks
 
     public bool IsEmpty => _lockedBytes == 0;
 
-    /// <summary>The transaction has read at this moment, so what it derives is not validated from an earlier one.</summary>
+    /// <summary>Records that the transaction has read at a timestamp, so that derived keys are not validated from an earlier one.</summary>
     public void NoteRead(Timestamp moment) => Newest = Timestamp.Later(Newest, moment);
 
     public KeyClaim Find(byte[] key) => _claims.GetValueOrDefault(key);
 
-    /// <summary>Notes the moment at which a key was read without a lock. The first moment of a key counts.</summary>
+    /// <summary>Records the timestamp at which a key was read without a lock. The first timestamp recorded for a key stays.</summary>
     public void ValidateFrom(byte[] key, Timestamp moment, bool evenUnwritten)
     {
         KeyClaim before = Find(key);
@@ -121,7 +124,7 @@ internal sealed class TransactionRowLocks
         };
         try
         {
-            // R60: a new leader that has asked for the locks meanwhile has not heard of these, so they are asked for again.
+            // If a new leader collected this node's locks meanwhile, the report lacked these grants, so request them again (R60).
             while (true)
             {
                 long recoveries = _context.RowLocks.Recoveries;
@@ -176,12 +179,12 @@ internal sealed class TransactionRowLocks
             _lockedBytes += (before.Level.IsNone ? 1 : -1) * (key.Length + OverheadBytes);
     }
 
-    // ---- giving locks back
+    // ---- releasing locks
 
     /// <summary>Completes when the leaders have heard of every release so far, or could not be reached.</summary>
     public Task Released => _calls.Released;
 
-    /// <summary>Puts keys back to what <see cref="Find"/> gave for them earlier, or to something weaker than they are now.</summary>
+    /// <summary>Resets keys to claims that <see cref="Find"/> returned earlier, or to weaker ones, and downgrades their locks.</summary>
     public void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims) => Restore(claims, isUndone: true);
 
     private void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims, bool isUndone)
@@ -202,7 +205,7 @@ internal sealed class TransactionRowLocks
             _calls.Lower([.. lowered.Values], mayBeOvertaken: false);
     }
 
-    /// <summary>Leaves the queue in which <see cref="WaitAsync"/> has left the transaction.</summary>
+    /// <summary>Leaves the lock queue after a <see cref="WaitAsync"/> call that ended without the lock.</summary>
     public void StopWaiting()
     {
         if (_waiting is not var (wish, _))
@@ -212,7 +215,7 @@ internal sealed class TransactionRowLocks
         _calls.Lower([wish with { Held = Find(wish.Key).Level }], mayBeOvertaken: true);
     }
 
-    /// <summary>The position to which <see cref="RollbackTo"/> goes back.</summary>
+    /// <summary>Sets a savepoint, and returns the position to pass to <see cref="RollbackTo"/>.</summary>
     public int Mark() => (_undo ??= []).Count;
 
     public void RollbackTo(int mark)
@@ -223,12 +226,12 @@ internal sealed class TransactionRowLocks
         _undo.RemoveRange(mark, _undo.Count - mark);
     }
 
-    /// <summary>Releases everything. <paramref name="committedIn"/> is a shard that has done so with the commit.</summary>
+    /// <summary>Releases all locks. <paramref name="committedIn"/> names a shard whose commit has already released them, if any.</summary>
     public void End(ShardId? committedIn = null) => _calls.End(committedIn);
 
     // ---- for other threads
 
-    /// <summary>The locks within some slots, for a leader that rebuilds its table.</summary>
+    /// <summary>Reports the locks and the wait within some slots, for a leader that is rebuilding its lock table.</summary>
     public void Report(SlotRange slots, List<ReportedRowLock> target, int heldMax = int.MaxValue)
     {
         lock (_gate)

@@ -2,20 +2,20 @@ namespace ShardForge.Transactions;
 
 #if RULE_SWITCHES
 /// <summary>
-/// A switch for each rule that a coordinator or resolver keeps, as <see cref="Replication.ReplicationRules"/> for leaders. All are on; a
-/// test turns one off to show what it prevents. Only in builds with the symbol <c>RULE_SWITCHES</c>.
+/// Test switches for the protocol rules that coordinators and resolvers follow, like <see cref="Replication.ReplicationRules"/> for
+/// leaders. All are on by default; a test turns one off to show the anomaly that it prevents. Compiled only with <c>RULE_SWITCHES</c>.
 /// </summary>
 internal sealed record TransactionRules
 {
     public static TransactionRules All { get; } = new();
 
-    /// <summary>R14: C is the largest M. Off: the primary's.</summary>
+    /// <summary>R14: the commit timestamp is the largest minimum commit timestamp. If off, the primary's is used.</summary>
     public bool R14LargestM { get; init; } = true;
 
-    /// <summary>R15: acknowledged once every prewrite is durable. Off: once the primary's is.</summary>
+    /// <summary>R15: a commit is acknowledged once every prewrite is durable. If off, the primary's prewrite is enough.</summary>
     public bool R15WaitsForAll { get; init; } = true;
 
-    /// <summary>R15: the decision is durable before another lock is touched. Off: they go first.</summary>
+    /// <summary>R15: the decision is durable before any other lock is resolved. If off, the other locks are resolved first.</summary>
     public bool R15DecidesFirst { get; init; } = true;
 
     /// <summary>R16: reads over shards are validated.</summary>
@@ -24,14 +24,16 @@ internal sealed record TransactionRules
     /// <summary>R16: explicit locks are never inferred as committed.</summary>
     public bool R16RollsBackExplicit { get; init; } = true;
 
-    /// <summary>R20: only the older one waits. Off: away from its primary it waits for anybody.</summary>
+    /// <summary>R20: only the older transaction waits for a lock. If off, prewrites outside the primary's shard wait for anybody.</summary>
     public bool R20OldestWaits { get; init; } = true;
 
-    /// <summary>R21: once an attempt is in doubt, only the primary's durable abort says that nothing was written.</summary>
+    /// <summary>R21: once an attempt is in doubt, only the primary's durable abort proves that nothing was written.</summary>
     public bool R21AsksPrimary { get; init; } = true;
 }
 #else
-/// <summary>The rules that a coordinator or resolver keeps, all of them, always: see <see cref="Replication.Rules"/>.</summary>
+/// <summary>
+/// The rules of coordinators and resolvers as constants, always on, for builds without switches. See <see cref="Replication.Rules"/>.
+/// </summary>
 internal static class Rules
 {
     public const bool

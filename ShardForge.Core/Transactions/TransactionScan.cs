@@ -4,14 +4,16 @@ using ShardForge.Storage;
 
 namespace ShardForge.Transactions;
 
-/// <summary>Scans a range inside a transaction: its snapshot, merged with the own writes that were made before the first move.</summary>
+/// <summary>
+/// Scans a range inside a transaction: the snapshot, merged with the transaction's own writes as of the enumerator's first move.
+/// </summary>
 internal sealed class TransactionScan(
     ClientTransaction transaction, TransactionContext context, TransactionWrites writes, TransactionReads reads)
 {
-    /// <summary>As <see cref="RunAsync"/>, and notes what was shown, which must not change until the commit.</summary>
+    /// <summary>Scans like <see cref="RunAsync"/>, and adds the scanned part of the range to the read set.</summary>
     /// <remarks>
-    /// That is everything up to the last key that was shown, and the whole range only where its end was reached: the rest may be large, and
-    /// others may write there.
+    /// If the scan stops early, only the range up to the last returned key is validated, so that writes to the unread rest cause no
+    /// conflict.
     /// </remarks>
     public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> RunAndNoteAsync(
         PlacedRange range, ScanOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
@@ -23,13 +25,13 @@ internal sealed class TransactionScan(
             yield return entry;
     }
 
-    /// <summary>Passes on the entries of a scan, and notes the part of its range that they cover.</summary>
+    /// <summary>Forwards the entries of a scan, and adds the part of the range that they cover to the read set.</summary>
     public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> NoteAsync(
         PlacedRange whole, ScanOptions options, IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries)
     {
         transaction.CheckOpen();
         int place = reads.Note(whole);
-        byte[] last = [];       // copied: those that are shown are the caller's
+        byte[] last = [];       // a copy, because the caller owns the returned keys
         int lastBytes = 0, count = 0;
         bool isWhole = false;
         try
@@ -60,7 +62,7 @@ internal sealed class TransactionScan(
         return range.HasEnd ? KeyRange.Between(last, range.End) : KeyRange.From(last);
     }
 
-    /// <summary>The entries in key order.</summary>
+    /// <summary>Returns the entries in key order, without adding the range to the read set.</summary>
     public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> RunAsync(
         PlacedRange range, ScanOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
@@ -93,7 +95,7 @@ internal sealed class TransactionScan(
         return hasOwn ? OwnWritesMerge.RunAsync(entries, own, range, options) : entries;
     }
 
-    // It is validated at the commit: the caller may use its memory again after the scan.
+    // The range is kept until the commit validates it, and the caller may reuse its memory after the scan.
     private static KeyRange Copy(KeyRange range) =>
         range.HasEnd ? KeyRange.Between(range.Start.ToArray(), range.End.ToArray()) : KeyRange.From(range.Start.ToArray());
 }

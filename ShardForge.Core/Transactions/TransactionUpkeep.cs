@@ -5,13 +5,13 @@ using ShardForge.Replication;
 namespace ShardForge.Transactions;
 
 /// <summary>
-/// What a node does for transactions in the background: heartbeats of its own, resolution of locks that nobody meets, removal of old marks
-/// and decisions.
+/// A node's background work for transactions: sending heartbeats, resolving abandoned locks, raising the history limit, and removing old
+/// versions, rollback marks and decisions.
 /// </summary>
 /// <remarks>
-/// Nothing here is needed for a right answer: whoever meets a lock resolves it. It keeps the limit of history moving (R28), memory and disk
-/// bounded (R18), and the owners of long commits alive (R19). A loop for each, since some wait for shards that may be out of reach: nobody
-/// else is to be silent, or forgets nothing, meanwhile. An error ends a round, not its loop.
+/// Correctness does not depend on this work, because any request that meets a lock resolves it. The work advances the history limit (R28),
+/// bounds memory and disk use (R18), and keeps long commits from being rolled back (R19). Each job has its own loop, so that one that waits
+/// for an unreachable shard does not delay the others. An error ends one round, not the loop.
 /// </remarks>
 internal sealed partial class TransactionUpkeep(TransactionContext context, Func<IEnumerable<ShardReplica>> replicas,
     Func<Timestamp> oldestOpenSnapshot, Func<TimeSpan> historyWindow, TimeSpan horizon,
@@ -23,7 +23,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
 
     private readonly RecordSweep _records = new(context, replicas, horizon, logger);
 
-    // A short window is kept to within a quarter of it.
+    // The history limit is raised about four times per window, so that a short window is honoured to within a quarter.
     private TimeSpan RaisePause()
     {
         TimeSpan pause = historyWindow() / 4;
@@ -67,7 +67,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         }
     }
 
-    // Not awaited: one primary out of reach must not keep the others' owners silent.
+    // The heartbeats are not awaited, so that one unreachable primary does not delay those of other transactions.
     private Task SendHeartbeatsAsync()
     {
         long moment = context.TimeProvider.GetTimestamp() - (long)(s_round.TotalSeconds * context.TimeProvider.TimestampFrequency);
@@ -90,7 +90,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         }
     }
 
-    // Apart from the rest: a compaction may take long.
+    // This has its own loop, because a compaction may take long.
     private async Task CollectVacantAsync(CancellationToken cancellationToken)
     {
         foreach (ShardReplica replica in replicas())
@@ -115,7 +115,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
         {
-            // The next one is on its way soon; without any, others roll the transaction back.
+            // The next heartbeat follows soon. If none arrives, others roll the transaction back.
         }
     }
 
@@ -135,7 +135,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         await Task.WhenAll(resolving).ConfigureAwait(false);
     }
 
-    // What a transaction has left in one shard: together, as its owner would have ended them, for there may be a hundred thousand.
+    // Resolves all locks of one transaction in one shard together, as its owner would have, since there may be a hundred thousand.
     private async Task ResolveAsync(HeldLock[] left)
     {
         try
@@ -152,8 +152,8 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         }
     }
 
-    // R28: the oracle's leader knows the oldest snapshot of all nodes, and tells every shard. Everybody asks for a timestamp, and so
-    // reports its own.
+    // Every node takes a timestamp, which reports its oldest open snapshot to the oracle. The oracle's leader then knows the oldest
+    // snapshot of the cluster, and sends the new history limit to every shard (R28).
     private async Task RaiseLimitsAsync()
     {
         using Deadline deadline = context.StartBackground();
@@ -180,6 +180,6 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         await Task.WhenAll(raising).ConfigureAwait(false);
     }
 
-    [LoggerMessage(EventId = 8001, Level = LogLevel.Warning, Message = "Upkeep of transactions: a round failed")]
+    [LoggerMessage(EventId = 8001, Level = LogLevel.Warning, Message = "Background transaction maintenance failed and will be retried")]
     private static partial void LogRoundFailed(ILogger logger, Exception error);
 }

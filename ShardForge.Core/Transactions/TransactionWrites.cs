@@ -3,53 +3,51 @@ using ShardForge.Storage;
 
 namespace ShardForge.Transactions;
 
-/// <summary>
-/// The writes of a transaction, which stay at its client until the commit. Savepoints can take them back. Not thread-safe.
-/// </summary>
-/// <remarks>A savepoint is a version of the map, so one that nobody has any more costs nothing.</remarks>
+/// <summary>A transaction's write buffer, which stays on the client until the commit and supports savepoints. Not thread-safe.</summary>
+/// <remarks>A savepoint is a version of a persistent map, so an unreferenced savepoint costs nothing.</remarks>
 internal sealed class TransactionWrites(Limits limits)
 {
     private SortedMapEditor? _writes;
-    private SortedMap? _current = SortedMap.Empty;      // null: written since it was last asked for
+    private SortedMap? _current = SortedMap.Empty;      // null after a write, until Current is read again
     private long _savepointCount;
 
-    // Savepoints that a rollback has passed: those with numbers above the first and up to the second. Ascending, without overlaps.
+    // The savepoints that rollbacks have invalidated, as sorted, disjoint number ranges (After, Last].
     private List<(long After, long Last)>? _passed;
 
-    // In milliseconds, by the array of the value that expires.
+    // The time to live, in milliseconds, of each value that expires, keyed by the identity of the value's array.
     private Dictionary<byte[], long>? _lives;
 
     public int Count => _writes?.Count ?? 0;
 
-    /// <summary>Keys and values together.</summary>
+    /// <summary>The total size of the buffered keys and values.</summary>
     public long Bytes => _writes?.Bytes ?? 0;
 
-    /// <summary>Whether something was written outside of the user's name space, be it that it was taken back.</summary>
+    /// <summary>Whether a key outside the user's namespace was ever written, even if the write was rolled back.</summary>
     public bool HasNamespaces { get; private set; }
 
-    /// <summary>Rises with each write, and never falls.</summary>
+    /// <summary>The number of writes so far. A rollback does not lower it.</summary>
     public long PutCount { get; private set; }
 
-    /// <summary>The writes as they are now, whatever is written later; a null value deletes.</summary>
+    /// <summary>An immutable snapshot of the buffered writes, in which a null value is a delete.</summary>
     public SortedMap Current => _current ??= _writes!.ToMap();
 
-    /// <summary>In key order.</summary>
+    /// <summary>The written keys, in key order.</summary>
     public byte[][] Keys => Count == 0 ? [] : Array.ConvertAll(Current.ToArray(), static write => write.Key);
 
     public bool Contains(ReadOnlySpan<byte> key) => TryGet(key, out _);
 
-    /// <summary>What was written to a key; null: it was deleted.</summary>
+    /// <summary>Looks up the buffered write of a key. A null value means that the key was deleted.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value)
     {
         value = null;
         return _writes is not null && _writes.TryGet(key, out value);
     }
 
-    /// <summary>Adds a write; null: a delete.</summary>
-    /// <param name="key">Taken over.</param>
-    /// <param name="value">Taken over.</param>
-    /// <param name="lifeMilliseconds">After how long the value expires; 0: never.</param>
-    /// <exception cref="LimitExceededException">All writes together would be too large. This one was not added.</exception>
+    /// <summary>Buffers a write.</summary>
+    /// <param name="key">The key, which the buffer takes ownership of.</param>
+    /// <param name="value">The value, which the buffer takes ownership of, or null for a delete.</param>
+    /// <param name="lifeMilliseconds">The value's time to live, or 0 for no expiry.</param>
+    /// <exception cref="LimitExceededException">The buffer would exceed its size limit. This write was not added.</exception>
     public void Put(byte[] key, byte[]? value, long lifeMilliseconds)
     {
         long total = Bytes + key.Length + (value?.Length ?? 0);
@@ -68,7 +66,7 @@ internal sealed class TransactionWrites(Limits limits)
         PutCount++;
     }
 
-    // An array of its own, empty or not: a savepoint brings it back as it was, and its life with it.
+    // The value gets its own array, even if it is empty, so that a rollback to a savepoint restores its time to live along with it.
     private byte[] CopyWithLife(byte[] value, long lifeMilliseconds)
     {
         byte[] copy = new byte[value.Length];
@@ -77,7 +75,7 @@ internal sealed class TransactionWrites(Limits limits)
         return copy;
     }
 
-    /// <summary>All writes, in key order, as the shards take them.</summary>
+    /// <summary>Returns all writes in key order, in the form that shards accept.</summary>
     public KeyWrite[] ToArray()
     {
         KeyWrite[] writes = new KeyWrite[Count];
@@ -86,7 +84,7 @@ internal sealed class TransactionWrites(Limits limits)
         return writes;
     }
 
-    // Returns what is left of the target.
+    // Returns the unused rest of the target.
     private Span<KeyWrite> CopyTo(SortedMapNode node, Span<KeyWrite> target)
     {
         if (node is SortedMapInner inner)
@@ -107,11 +105,11 @@ internal sealed class TransactionWrites(Limits limits)
         return target[node.Count..];
     }
 
-    /// <summary>Remembers what is written now.</summary>
+    /// <summary>Sets a savepoint at the current writes.</summary>
     public Savepoint SetSavepoint() => new(Current, ++_savepointCount);
 
-    /// <summary>Takes back what was written since.</summary>
-    /// <returns>False: the transaction went back to before the savepoint, which is gone.</returns>
+    /// <summary>Discards the writes made since a savepoint.</summary>
+    /// <returns>False if the savepoint is gone, because the transaction has rolled back to an earlier one.</returns>
     public bool TryRollbackTo(Savepoint savepoint)
     {
         _passed ??= [];
@@ -126,6 +124,6 @@ internal sealed class TransactionWrites(Limits limits)
 
     public void Clear() => (_writes, _current) = (null, SortedMap.Empty);
 
-    /// <summary>The writes of one moment. <paramref name="Number"/> rises from one savepoint to the next.</summary>
+    /// <summary>The buffered writes at a savepoint. <paramref name="Number"/> rises from one savepoint to the next.</summary>
     public sealed record Savepoint(SortedMap Writes, long Number);
 }
