@@ -4,12 +4,12 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>How far the replica has applied its log, and what that says about reads: below which timestamp history is gone, and up to which
-/// one no write will come any more.</summary>
+/// <summary>A replica's applied index, and the two bounds that it sets for reads: the history limit and the closed timestamp.</summary>
 /// <remarks>
-/// The engine keeps all of it but promises in one record (<see cref="ReplicaStateRecord"/>), written in one batch with the entries that it
-/// counts.
-/// <para>Threads: the apply loop writes, under the gate where a member is named <c>…Locked</c>; any thread reads.</para></remarks>
+/// <para>The engine stores this state in one <see cref="ReplicaStateRecord"/>, written atomically with the entries that it covers. Only
+/// closed timestamps that a leader promised outside the log are not stored.</para>
+/// <para>Threads: the apply loop writes, holding the replica's gate for members named <c>…Locked</c>; any thread reads.</para>
+/// </remarks>
 internal sealed class AppliedState
 {
     private sealed record ClosePromise(LogIndex Index, Timestamp Closed);
@@ -17,32 +17,32 @@ internal sealed class AppliedState
     private long _index;
     private ulong _historyLimit, _closed, _promised;
     private StrongBox<HeldHistory> _held = new();
-    private ClosePromise? _promise;         // under the gate: one whose index is not applied yet
+    private ClosePromise? _promise;         // a promise whose index is not applied yet; guarded by the gate
 
-    /// <summary>Highest index whose entry is in the engine.</summary>
+    /// <summary>The highest log index whose entry is in the engine.</summary>
     public LogIndex Index => new(Interlocked.Read(ref _index));
 
-    /// <summary>The term of that entry. For the apply loop, and under the gate.</summary>
+    /// <summary>The term of the last applied entry. Read it in the apply loop or under the gate.</summary>
     public Term Term { get; private set; }
 
-    /// <summary>What holds on history keep here. Under the gate, and for the apply loop.</summary>
+    /// <summary>The holds on history that this shard has confirmed.</summary>
     public HeldHistory Held
     {
         get => Volatile.Read(ref _held).Value;
         private set => Volatile.Write(ref _held, new StrongBox<HeldHistory>(value));
     }
 
-    /// <summary>Delete marks above it are there (R55).</summary>
+    /// <summary>The timestamp above which no tombstone has been collected (R55).</summary>
     public Timestamp DeletesLimit => Held.DeletesLimitAt(HistoryLimit);
 
-    /// <summary>Reads below it fail (R28).</summary>
-    /// <remarks>Every read asks, so no interlocked read: that would take the cache line from all other readers.</remarks>
+    /// <summary>The history limit: reads below it fail (R28).</summary>
+    /// <remarks>Every read checks this. An interlocked read would take the cache line away from all other readers.</remarks>
     public Timestamp HistoryLimit => new(Volatile.Read(ref _historyLimit));
 
-    /// <summary>The closed timestamp (R13): no write at or below it comes in an entry that is not applied here.</summary>
+    /// <summary>The closed timestamp (R13): no entry that is still unapplied here contains a new write at or below it.</summary>
     public Timestamp Closed => new(Math.Max(Interlocked.Read(ref _closed), Interlocked.Read(ref _promised)));
 
-    /// <summary>Reads what an engine's content covers; all zero in a new one.</summary>
+    /// <summary>Reads the state record from an engine. In a new engine, all its fields are zero.</summary>
     public static ReplicaStateRecord ReadRecord(IStorageEngine engine)
     {
         VersionBuffer value = VersionBuffer.Rent();
@@ -56,7 +56,7 @@ internal sealed class AppliedState
         }
     }
 
-    /// <summary>Reads what holds on history keep in an engine.</summary>
+    /// <summary>Reads the confirmed holds on history from an engine.</summary>
     public static HeldHistory ReadHeld(IStorageEngine engine)
     {
         VersionBuffer value = VersionBuffer.Rent();
@@ -70,7 +70,7 @@ internal sealed class AppliedState
         }
     }
 
-    /// <summary>Begins with what an engine says that was just opened. Nobody reads through the replica meanwhile.</summary>
+    /// <summary>Initializes the state from a newly opened engine. No reads may run on the replica meanwhile.</summary>
     public void Load(ReplicaStateRecord state, HeldHistory held)
     {
         Held = held;
@@ -81,7 +81,8 @@ internal sealed class AppliedState
     }
 
     /// <summary>
-    /// Before the engine has the batch that says so: a compaction may act on it at once, and no read may miss what that drops (R28).
+    /// Raises the history limit. Call this before the engine gets the new limit, because a compaction may act on it at once, and reads of
+    /// the dropped versions must fail (R28).
     /// </summary>
     public void RaiseHistoryLimit(Timestamp limit, HeldHistory held)
     {
@@ -89,7 +90,7 @@ internal sealed class AppliedState
         Interlocked.Exchange(ref _historyLimit, limit.Value);
     }
 
-    /// <summary>The engine has the entries up to an index.</summary>
+    /// <summary>Records that the engine has all entries up to an index.</summary>
     public void AdvanceLocked(LogIndex index, Term term)
     {
         Invariant.Check(index >= Index);
@@ -97,22 +98,22 @@ internal sealed class AppliedState
         Term = term;
     }
 
-    /// <summary>An entry closed a timestamp; it counts once that entry and all before it are applied.</summary>
+    /// <summary>Sets the closed timestamp from an entry, once that entry and all before it are applied.</summary>
     public void Close(Timestamp closed) => Interlocked.Exchange(ref _closed, closed.Value);
 
-    /// <summary>Takes down a leader's promise that no write at or below a timestamp comes behind an index of the log.</summary>
+    /// <summary>Records a leader's promise that no entry after a log index will write at or below a timestamp.</summary>
     public void NotePromiseLocked(LogIndex index, Timestamp closed)
     {
         TakePromiseLocked();
 
-        // One at a time: those of a later index would keep a replica that is always a little behind from ever reaching one.
+        // Keep the pending promise. If each new one replaced it, a replica that always lags a little would never reach any of them.
         if (_promise is not null || closed <= Closed)
             return;
         _promise = new ClosePromise(index, closed);
         TakePromiseLocked();
     }
 
-    /// <summary>A promise counts once its index is applied.</summary>
+    /// <summary>Adopts the pending promise if its index has been applied.</summary>
     public void TakePromiseLocked()
     {
         if (_promise is not { } promise || promise.Index > Index)

@@ -7,24 +7,26 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>Puts committed entries into the engine, in the order of the log, and tells whoever waits for them.</summary>
-/// <remarks><code>
-/// entries → one batch with the applied index → tables of locks and of ended operations, before the engine has it → the engine
-///         → change feeds → the table of locks again → fates of proposals, latches → whoever waits for a lock
+/// <summary>Applies committed Raft entries to the engine in log order, and wakes whoever waits for them.</summary>
+/// <remarks>
+/// <code>
+/// entries → one batch with the applied index → add new locks and aborted ids to the in-memory tables → write the engine
+///         → change feeds → remove ended locks from the table → complete proposals, release latches → wake lock waiters
 /// </code>
-/// Entries that follow each other share one batch. A split is alone in its entry, and applied alone.
-/// <para>Threads: the group calls, one call at a time.</para></remarks>
+/// Consecutive entries form a group that shares one batch. A split has its own entry and is applied alone. The Raft group makes one call at
+/// a time.
+/// </remarks>
 internal sealed class ApplyLoop(
     ReplicaCore core, ReplicaLocks locks, CommitHints hints, EndedOperations ended, ChangeBuffer changes, VacancySurveyor surveyor,
     ExpiredDeletes expired, ReplicaSplits splits, EngineStall stall, Proposals proposals, Leadership leadership) : ReplicaPart(core)
 {
-    // Entries that share one engine write: large enough to spread its cost, small enough that the first caller does not wait for the last.
+    // The size of one engine write: large enough to amortize its cost, and small enough that the first entry's caller is not kept waiting.
     private const int ApplyBytesTarget = 4 * 1024 * 1024;
 
     private readonly StorageBatch _batch = new();
     private readonly List<HeldLock> _goneLocks = [];
 
-    /// <summary>Applies entries, the next ones of the log.</summary>
+    /// <summary>Applies the next entries of the log.</summary>
     public async ValueTask ApplyAsync(ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken)
     {
         try
@@ -40,13 +42,14 @@ internal sealed class ApplyLoop(
 
                 int count = CollectGroup(entries.Span, out ReplicaStateRecord state, out HeldHistory held);
 
-                // Before the engine has it: a compaction may act on it at once, and no read may miss what that drops (R28).
+                // Raise the limit before the engine has it: a compaction may act on it at once, and reads of the dropped versions must fail
+                // (R28).
                 Core.Applied.RaiseHistoryLimit(state.HistoryLimit, held);
                 surveyor.BeginGroup(_batch.Encoded);
                 expired.Mark(_batch);
                 await WriteGroupAsync(state, cancellationToken).ConfigureAwait(false);
                 surveyor.EndGroup(_batch.Encoded);
-                _batch.Clear(2 * ApplyBytesTarget);        // one large value would be held for good
+                _batch.Clear(2 * ApplyBytesTarget);        // release the memory that a large value needed
                 CompleteGroup(entries.Span[..count], state);
                 entries = entries[count..];
             }
@@ -59,7 +62,7 @@ internal sealed class ApplyLoop(
         }
     }
 
-    // Puts entries and the state that counts them into one batch.
+    // Puts a group of entries and the new applied state into one batch, and returns the number of entries.
     private int CollectGroup(ReadOnlySpan<CommittedEntry> entries, out ReplicaStateRecord state, out HeldHistory held)
     {
         _batch.Clear();
@@ -113,7 +116,7 @@ internal sealed class ApplyLoop(
                 }
 
                 if (reader.Kind == ShardCommandKind.Split)
-                    throw new InvalidDataException("a split behind other commands.");
+                    throw new InvalidDataException("a split follows other commands in the same entry.");
 
                 if (reader.Kind == ShardCommandKind.WritesWithLocks)
                 {
@@ -136,7 +139,7 @@ internal sealed class ApplyLoop(
         }
     }
 
-    // A write that had an effect although it failed may come twice: it has the same keys and values.
+    // Retries until the engine accepts the batch. Repeating a write that took effect despite its error is harmless.
     private async ValueTask WriteGroupAsync(ReplicaStateRecord state, CancellationToken cancellationToken)
     {
         for (int failures = 1; ; failures++)
@@ -169,8 +172,8 @@ internal sealed class ApplyLoop(
         _batch.Clear();
         _batch.Put(ReplicaStateRecord.Key, value);
 
-        // A leader proposes a split once, since the next one finds it in its log. Should it come twice all the same, the first counts, on
-        // every replica.
+        // A split is normally proposed once, because the next leader finds it in its log. If it still appears twice, every replica ignores
+        // the second.
         bool isFirst = split.Epoch > before.Epoch;
         ShardShape after = isFirst ? before.Below(split) : before;
         if (isFirst)
@@ -189,7 +192,7 @@ internal sealed class ApplyLoop(
         {
             lock (Core.Gate)
             {
-                // A leader that narrowed it before keeps the object: reads under it go on.
+                // If this leader narrowed its range before proposing, keep that object, so that reads that started under it stay valid.
                 Core.ReshapeLocked(Core.Shape.Epoch == after.Epoch ? Core.Shape : after);
             }
 
@@ -207,7 +210,7 @@ internal sealed class ApplyLoop(
         LeaderState? begun = null, leader;
         bool hasQueued;
 
-        // Before locks go and whoever waits goes on: see ChangeBuffer.
+        // Feeds must have the changes before the locks are removed and the waiters continue; see ChangeBuffer.
         if (changes.IsActive)
             AddChanges(entries);
         locks.Settle(_goneLocks);
@@ -223,7 +226,7 @@ internal sealed class ApplyLoop(
             hasQueued = leader is { ToPropose.Count: > 0 } or { Lingering.Count: > 0 };
         }
 
-        // R13: it counts once the entries up to the one that names it are applied.
+        // The closed timestamp takes effect only after the entry that carries it is applied (R13).
         Core.Applied.Close(state.Closed);
         released.Wake();
         WakeLockWaiters();
@@ -265,7 +268,8 @@ internal sealed class ApplyLoop(
         _goneLocks.Clear();
     }
 
-    // R13: no earlier entry promised that this write would not come. A lock's commit may come below; it is not of this kind.
+    // Asserts that no new write lies at or below a timestamp that an earlier entry closed (R13). Lock resolutions may lie below it, but
+    // they are in another kind of command.
     private static void CheckAboveClosed(ReadOnlySpan<byte> encodedBatch, Timestamp closed)
     {
         StorageBatchReader reader = new(encodedBatch);

@@ -2,14 +2,19 @@ using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
-/// <summary>The end of a command, or of all parts of a joint write, whose caller is so woken once.</summary>
-/// <remarks>It is <see cref="CommandFate.Applied"/> if all are, else the fate of one that is not. Threads: any adds; one waits.</remarks>
+/// <summary>
+/// The outcome of a proposed command, or the combined outcome of all parts of a one-phase commit, so that the caller is woken once.
+/// </summary>
+/// <remarks>
+/// The result is <see cref="CommandFate.Applied"/> if all commands were applied, and otherwise the outcome of one that was not. Any thread
+/// may add outcomes; one waits.
+/// </remarks>
 internal sealed class AwaitedFate(TaskCreationOptions continuations, int commandCount = 1) : Promise<CommandFate>(continuations)
 {
     private int _openCount = commandCount;
     private volatile CommandFate _fate = CommandFate.Applied;
 
-    /// <summary>One of the commands has ended.</summary>
+    /// <summary>Records the outcome of one of the commands.</summary>
     public void Add(CommandFate fate)
     {
         if (fate != CommandFate.Applied)

@@ -4,32 +4,32 @@ using ShardForge.Mvcc;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Transactions that are committed for good while their locks are still here: told by their owners, kept in memory, so that reads pass the
-/// locks before they are resolved (R15).
+/// An in-memory table of transactions that have irrevocably committed but still have locks in this shard. Their owners send these hints, so
+/// that reads can read through the locks before they are resolved (R15).
 /// </summary>
-/// <remarks>Threads: safe for concurrent use. A lost hint costs a question at the transaction's primary, nothing else.</remarks>
+/// <remarks>Thread-safe. A lost hint costs only a status query at the transaction's primary.</remarks>
 internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : ReplicaPart(core)
 {
-    // A hint only saves questions: what is above this is asked for.
+    // At this size the table is cleared. Hints only save status queries, so that is safe.
     private const int HintsMax = 65_536;
 
     private readonly ConcurrentDictionary<OperationId, Timestamp> _hints = new();
-    private int _count;     // the dictionary would take all its locks to tell
+    private int _count;     // ConcurrentDictionary.Count would take all its locks
 
     /// <summary>Whether a transaction is known to be committed.</summary>
     public bool Contains(OperationId transaction) => _hints.ContainsKey(transaction);
 
-    /// <summary>When it was committed; zero: not known.</summary>
+    /// <summary>Returns a transaction's commit timestamp, or zero if it is not known.</summary>
     public Timestamp Find(OperationId transaction) => _hints.GetValueOrDefault(transaction);
 
-    /// <summary>One of its locks is gone. It may have more here; those are asked for.</summary>
+    /// <summary>Drops a hint when one of the transaction's locks is resolved. Reads that meet its other locks ask the primary.</summary>
     public void Forget(OperationId transaction)
     {
         if (_hints.TryRemove(transaction, out _))
             Interlocked.Decrement(ref _count);
     }
 
-    /// <summary>As the other one, for the keys of a resolution.</summary>
+    /// <summary>Records a hint for the keys of a resolution request.</summary>
     public void Hint(OperationId transaction, Timestamp commit, KeyWrite[] writes)
     {
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[writes.Length];
@@ -38,10 +38,10 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
         Hint(transaction, commit, keys);
     }
 
-    /// <summary>A transaction is committed for good: whoever waits for one of its locks on these keys looks again.</summary>
+    /// <summary>Records that a transaction has committed, and wakes the requests that wait for its locks on these keys.</summary>
     public void Hint(OperationId transaction, Timestamp commit, IReadOnlyList<ReadOnlyMemory<byte>> keys)
     {
-        // It ends here: whoever waits for its keys reads what it wrote through its locks.
+        // Release the transaction's pessimistic locks now. Their waiters can read its writes through the prewrite locks.
         Core.Leader?.PessimisticLocks.Release(transaction);
         if (Volatile.Read(ref _count) >= HintsMax)
         {
@@ -61,12 +61,12 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
             }
         }
 
-        // Resolved meanwhile: nobody would take the hint out again.
+        // If the locks were resolved meanwhile, nothing else would remove the hint.
         if (isHeld && !IsLocked(keys, transaction))
             Forget(transaction);
     }
 
-    /// <summary>What is known of a transaction: by the reader, or here.</summary>
+    /// <summary>Looks up a transaction's outcome among those that the reader knows, and then among the hints.</summary>
     public DecidedTransaction? FindDecided(OperationId transaction, IReadOnlyList<DecidedTransaction> known)
     {
         foreach (DecidedTransaction decided in known)
@@ -78,11 +78,11 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
         return _hints.TryGetValue(transaction, out Timestamp commit) ? new DecidedTransaction(transaction, commit) : null;
     }
 
-    /// <summary>What a read sees of a key with a lock.</summary>
+    /// <summary>Decides how a lock affects a read of its key.</summary>
     /// <param name="met">The lock.</param>
     /// <param name="readAt">The read's timestamp.</param>
-    /// <param name="decided">What the reader knows.</param>
-    /// <param name="commit">When the lock's transaction was committed, if it was.</param>
+    /// <param name="decided">The outcomes that the reader knows.</param>
+    /// <param name="commit">The commit timestamp of the lock's transaction, if it is known to have committed.</param>
     public LockSight LookAt(LockRecord met, Timestamp readAt, IReadOnlyList<DecidedTransaction> decided, out Timestamp commit)
     {
         commit = default;
@@ -106,15 +106,15 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
     }
 }
 
-/// <summary>What a read sees of a key with a lock.</summary>
+/// <summary>How a prewrite lock affects a read of its key.</summary>
 internal enum LockSight : byte
 {
-    /// <summary>Nothing of it, the versions alone count: the transaction was aborted, or commits above the read.</summary>
+    /// <summary>The read ignores the lock, because its transaction aborted or commits above the read's timestamp.</summary>
     Nothing = 0,
 
-    /// <summary>The lock's value.</summary>
+    /// <summary>The read returns the lock's value.</summary>
     Committed,
 
-    /// <summary>It has to ask what becomes of the transaction.</summary>
+    /// <summary>The read must first find out the transaction's outcome.</summary>
     Undecided,
 }

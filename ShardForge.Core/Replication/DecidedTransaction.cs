@@ -1,8 +1,8 @@
 namespace ShardForge.Replication;
 
-/// <summary>What became of a transaction whose locks are still there. Final.</summary>
+/// <summary>The final outcome of a transaction that may still have unresolved locks.</summary>
 /// <param name="Id">The transaction.</param>
-/// <param name="Commit">When it was committed; zero: it was aborted.</param>
+/// <param name="Commit">The commit timestamp, or zero if the transaction aborted.</param>
 internal readonly record struct DecidedTransaction(OperationId Id, Timestamp Commit)
 {
     public bool IsCommitted => !Commit.IsZero;

@@ -6,22 +6,23 @@ using ShardForge.Storage;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Ids that may write nothing here any more: those with a mark or an abort in the space of operations (R17, R21). In memory, so that a
-/// write looks at no engine for it.
+/// The ids that may no longer write in this shard, because they have a rollback mark or an abort decision here (R17, R21). The set is kept
+/// in memory, so that a write needs no engine read to check it.
 /// </summary>
-/// <remarks>Bounded by the horizon, for which marks and decisions are kept. Threads: changed by the apply loop alone, read by
-/// any.</remarks>
+/// <remarks>
+/// The set is bounded by the horizon, after which the records are removed. Only the apply loop changes it; any thread reads.
+/// </remarks>
 internal sealed class EndedOperations
 {
     private volatile ConcurrentDictionary<OperationId, int> _counts = new();
     private long _recordCount;
 
-    /// <summary>About how many records are in the space of operations, those of committed transactions too.</summary>
+    /// <summary>The approximate number of operation records in the shard, including those of committed transactions.</summary>
     public long RecordCount => Volatile.Read(ref _recordCount);
 
     public bool Contains(OperationId id) => _counts.ContainsKey(id);
 
-    /// <summary>Fills it from the engine, but for what the shard hides.</summary>
+    /// <summary>Loads the set from the engine, skipping keys that a split has moved away.</summary>
     public void Load(IStorageEngine engine, ShardShape shape)
     {
         ConcurrentDictionary<OperationId, int> counts = new();
@@ -42,7 +43,7 @@ internal sealed class EndedOperations
         Volatile.Write(ref _recordCount, recordCount);
     }
 
-    /// <summary>Takes over what a batch does to marks and decisions.</summary>
+    /// <summary>Updates the set from the marks and decisions that a batch writes or deletes.</summary>
     public void Apply(ReadOnlySpan<byte> encodedBatch, ShardShape shape)
     {
         StorageBatchReader reader = new(encodedBatch);
@@ -51,7 +52,7 @@ internal sealed class EndedOperations
             if (MvccKey.SpaceOf(reader.Key) != KeySpace.Operation || shape.HidesEngineKey(reader.Key))
                 continue;
 
-            // Each is written once, and removed once but for a removal that two leaders propose.
+            // The count is approximate: each record is written once, but two leaders may both propose its removal.
             Volatile.Write(ref _recordCount, Math.Max(0, _recordCount + (reader.Kind == StorageOperationKind.Put ? 1 : -1)));
             if (reader.Kind == StorageOperationKind.Put && Ends(reader.Key, reader.Value))
                 Add(_counts, reader.Key);

@@ -5,22 +5,25 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>The engine of a replica: one open generation, which an installed snapshot replaces by the next (R33).</summary>
+/// <summary>
+/// Owns a replica's storage engine. Installing a Raft snapshot replaces the engine's directory with a new generation (R33).
+/// </summary>
 /// <remarks><code>
-/// shards/&lt;replica&gt;/1/     the engine that counts; the node log says which one that is
+/// shards/&lt;replica&gt;/1/     the current engine; the node log records its generation
 /// shards/&lt;replica&gt;/2/     a snapshot that is being received, or was not installed before a crash: removed at the next open
 /// </code>
-/// Threads: any thread may enter the engine and read it; only the apply loop replaces it.</remarks>
+/// Threads: any thread may enter the engine and read it; only the apply loop replaces it.
+/// </remarks>
 internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandle first)
 {
     private EngineHandle _handle = first;
 
     /// <summary>
-    /// The present generation, for work that may take long: it does not enter it, and has to expect that the engine is closed.
+    /// The current generation, without entering it. Long-running work uses this and must expect the engine to be closed under it.
     /// </summary>
     public EngineHandle Handle => Volatile.Read(ref _handle);
 
-    /// <summary>The present generation's engine, for the apply loop, under which nobody closes it.</summary>
+    /// <summary>The current engine, for the apply loop, during which nobody closes it.</summary>
     public IStorageEngine Present => _handle.Engine;
 
     /// <summary>
@@ -28,10 +31,12 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
     /// </summary>
     public bool CollectsInCompactions => Present is Storage.Lsm.LsmEngine;
 
-    /// <summary>False: it is being closed. Otherwise <see cref="EngineHandle.Exit"/> must follow.</summary>
+    /// <summary>
+    /// Enters the engine for a read. Returns false if it is being closed; otherwise call <see cref="EngineHandle.Exit"/> afterwards.
+    /// </summary>
     public bool TryEnter([NotNullWhen(true)] out EngineHandle? engine)
     {
-        // The handle is replaced at most once between two looks: by a snapshot, and then this replica does not lead.
+        // No retry is needed: the handle closes only for a snapshot or at shutdown, and then this replica is not the leader.
         engine = Volatile.Read(ref _handle);
         if (engine.TryEnter())
             return true;
@@ -39,13 +44,13 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         return false;
     }
 
-    /// <summary>Readers are let in again, to another generation.</summary>
+    /// <summary>Switches to a new generation, which admits readers again.</summary>
     public void Replace(EngineHandle next) => Volatile.Write(ref _handle, next);
 
-    /// <summary>Refuses readers from here on, waits for those inside, closes the engine.</summary>
+    /// <summary>Refuses new readers, waits for the current ones, and closes the engine.</summary>
     public ValueTask CloseAsync() => _handle.CloseAsync();
 
-    /// <summary>Makes what is applied durable.</summary>
+    /// <summary>Makes all applied entries durable in the engine.</summary>
     public async ValueTask FlushAsync(CancellationToken cancellationToken)
     {
         if (!TryEnter(out EngineHandle? engine))
@@ -60,7 +65,7 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         }
     }
 
-    /// <summary>What the engine has made durable without being asked, at the least. Zero: it does not tell.</summary>
+    /// <summary>Returns the applied index that the engine has already made durable on its own, or zero if the engine cannot tell.</summary>
     public async ValueTask<LogIndex> ReadFlushedIndexAsync(CancellationToken cancellationToken)
     {
         if (!TryEnter(out EngineHandle? engine))
@@ -78,7 +83,7 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         }
     }
 
-    /// <summary>Null: the engine is closed.</summary>
+    /// <summary>Returns the engine's statistics, or null if it is closed.</summary>
     public StorageStatistics? GetStatistics()
     {
         if (!TryEnter(out EngineHandle? engine))
@@ -93,10 +98,10 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         }
     }
 
-    /// <summary>Null: the engine lives in memory.</summary>
+    /// <summary>Returns a generation's directory, or null if the engine is in memory.</summary>
     public string? GetDirectory(long generation) => DirectoryOf(options, generation);
 
-    /// <summary>Removes the folders of generations that count no more.</summary>
+    /// <summary>Deletes the directories of obsolete generations.</summary>
     public void Remove(Func<long, bool> isOver)
     {
         if (options.Directory is not { } directory)

@@ -2,7 +2,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>One generation of a replica's engine. Readers enter it, so that a snapshot that replaces it waits for them.</summary>
+/// <summary>One generation of a replica's engine, with a count of its readers, so that closing the engine can wait for them.</summary>
 internal sealed class EngineHandle(IStorageEngine engine, long generation)
 {
     private const long Closing = 1L << 62;
@@ -14,7 +14,7 @@ internal sealed class EngineHandle(IStorageEngine engine, long generation)
 
     public long Generation { get; } = generation;
 
-    /// <summary>False: it is being closed; otherwise <see cref="Exit"/> must follow.</summary>
+    /// <summary>Registers a reader. Returns false if the engine is being closed; otherwise call <see cref="Exit"/> afterwards.</summary>
     public bool TryEnter()
     {
         if (Interlocked.Increment(ref _users) < Closing)
@@ -29,7 +29,7 @@ internal sealed class EngineHandle(IStorageEngine engine, long generation)
             _left.TrySetResult();
     }
 
-    /// <summary>Refuses new readers, waits for those inside (a page of a scan at most), disposes the engine.</summary>
+    /// <summary>Refuses new readers, waits for the current ones (at most one scan page each), and disposes the engine.</summary>
     public async ValueTask CloseAsync()
     {
         if (Interlocked.Add(ref _users, Closing) != Closing)

@@ -2,11 +2,11 @@ using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
-/// <summary>Whether the engine takes anything at the moment (R34).</summary>
+/// <summary>Tracks whether the engine is rejecting writes for a transient reason (R34).</summary>
 /// <remarks>
-/// While it does not (a full disk, no memory, no file descriptors), committed entries wait, new ones are refused but for those that only
-/// delete, and reads go on.
-/// <para>Threads: the apply loop writes, any thread reads.</para></remarks>
+/// Causes are a full disk and a lack of memory or file descriptors. During a stall, committed entries wait, new writes other than deletes
+/// are refused, and reads continue. Only the apply loop writes this state; any thread reads.
+/// </remarks>
 internal sealed class EngineStall(ReplicaCore core) : ReplicaPart(core)
 {
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(20), TimeSpan.FromSeconds(1));
@@ -14,19 +14,19 @@ internal sealed class EngineStall(ReplicaCore core) : ReplicaPart(core)
     private volatile Exception? _cause;
     private volatile int _count;
 
-    /// <summary>Why the engine takes nothing; null: it does.</summary>
+    /// <summary>The error that stalls the engine, or null if it accepts writes.</summary>
     public Exception? Cause => _cause;
 
-    /// <summary>How often it has refused the same entry by now.</summary>
+    /// <summary>How often the engine has rejected the current entry.</summary>
     public int Count => _count;
 
-    /// <summary>Waits before the next try.</summary>
-    /// <param name="failures">In a row, so far.</param>
-    /// <param name="cancellationToken">The replica is being closed.</param>
+    /// <summary>Backs off before the next attempt.</summary>
+    /// <param name="failures">The number of consecutive failures so far.</param>
+    /// <param name="cancellationToken">Cancelled when the replica closes.</param>
     public Task PauseAsync(int failures, CancellationToken cancellationToken) =>
         s_backoff.WaitAsync(failures, Options.TimeProvider, cancellationToken);
 
-    /// <summary>An entry could not be applied.</summary>
+    /// <summary>Records that an entry could not be applied.</summary>
     public void Note(Exception error, LogIndex index)
     {
         if (_cause is null)
@@ -34,13 +34,13 @@ internal sealed class EngineStall(ReplicaCore core) : ReplicaPart(core)
         _cause = error;
         _count++;
 
-        // An engine says it in its own words, with the cause inside. The disk's reserve helps only against a full disk.
+        // Engines wrap the original error. Report a full disk, which frees the disk reserve, unless the cause is clearly another shortage.
         Exception cause = error.InnerException ?? error;
         if (DiskErrors.IsDiskFull(cause) || !Faults.Passes(cause))
             Options.DiskIsFull?.Invoke();
     }
 
-    /// <summary>An entry was applied.</summary>
+    /// <summary>Records that an entry was applied, which ends a stall.</summary>
     public void End(LogIndex index)
     {
         if (_cause is null)

@@ -3,24 +3,26 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>Puts a round of commands into one entry of the log (<see cref="ShardEntry"/>). Threads: any.</summary>
+/// <summary>Encodes a round of commands as one Raft log entry (<see cref="ShardEntry"/>). Thread-safe.</summary>
 internal static class EntryEncoder
 {
-    // The pool would keep the buffer of one large value for long.
+    // Larger buffers are not pooled, because the pool would hold on to them for a long time.
     private const int PooledBytesMax = 4 * 1024 * 1024;
 
-    // Up to so many bytes a round is encoded in batches that its thread keeps.
+    // Rounds up to this size are encoded in thread-local batches.
     private const int SmallBytesMax = 8 * 1024;
 
     [ThreadStatic]
     private static (StorageBatch? Versions, StorageBatch? Locks) s_small;
 
-    /// <summary>Encodes a round. Versions come apart from what touches locks.</summary>
-    /// <remarks>That keeps the order in which a key is written: commands of one key exclude each other, but for blind writes, which are all
-    /// in the first part.</remarks>
-    /// <param name="round">The commands. A split is alone.</param>
+    /// <summary>Encodes a round as two batches: plain versions first, then everything that touches locks.</summary>
+    /// <remarks>
+    /// This preserves the write order of each key. Latches keep two commands for one key out of the same round, except for blind writes,
+    /// and those are all in the first batch.
+    /// </remarks>
+    /// <param name="round">The commands. A split is always alone in its round.</param>
     /// <param name="closed">The closed timestamp (R13).</param>
-    /// <param name="epoch">Under which the round was evaluated (R11).</param>
+    /// <param name="epoch">The epoch under which the round was evaluated (R11).</param>
     public static ReadOnlyMemory<byte> Encode(ReadOnlySpan<PendingCommand> round, Timestamp closed, Epoch epoch)
     {
         if (round is [SplitCommand split])
@@ -76,7 +78,7 @@ internal static class EntryEncoder
             }
             else if (command is LimitCommand other && (held is null || other.Held.Number >= held.Held.Number))
             {
-                // The one of the newest list; what another one raises comes with the next round.
+                // Keep only the limit computed from the newest list of holds. A dropped limit is sent again later.
                 held = other;
             }
         }
@@ -93,11 +95,11 @@ internal static class EntryEncoder
             at += ShardEntry.WriteLimit(entry.AsSpan(at), limit);
         if (held is not null)
             at += ShardEntry.WriteLimit(entry.AsSpan(at), held.Limit, held.Held);
-        Invariant.Check(ShardEntry.IsValid(entry.AsSpan(0, at), epoch, closed));        // its pair is in ApplyLoop
+        Invariant.Check(ShardEntry.IsValid(entry.AsSpan(0, at), epoch, closed));        // ApplyLoop checks it again
         return entry.AsMemory(0, at);
     }
 
-    // Mostly enough: what a command is charged for a key is above what its version or lock takes beside keys and values.
+    // The estimate is usually enough, because a command's charge per key exceeds the overhead of a version or lock.
     private static (long VersionBytes, long LockBytes) Estimate(ReadOnlySpan<PendingCommand> round)
     {
         long versionBytes = 0, lockBytes = 0;
@@ -124,7 +126,7 @@ internal static class EntryEncoder
         byte[] entry = new byte[ShardEntry.HeaderBytes + ShardEntry.CommandHeaderBytesMax + payload.Length];
         ShardEntry.WriteHeader(entry, epoch, closed);
         int bytes = ShardEntry.HeaderBytes + WriteBatch(entry.AsSpan(ShardEntry.HeaderBytes), ShardCommandKind.Split, payload);
-        Invariant.Check(ShardEntry.IsValid(entry.AsSpan(0, bytes), epoch, closed));     // its pair is in ReplicaSplits
+        Invariant.Check(ShardEntry.IsValid(entry.AsSpan(0, bytes), epoch, closed));     // ReplicaSplits checks it again
         return entry[..bytes];
     }
 

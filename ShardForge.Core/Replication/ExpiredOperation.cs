@@ -1,9 +1,9 @@
 namespace ShardForge.Replication;
 
-/// <summary>A mark or decision whose horizon has passed.</summary>
-/// <param name="EngineKey">Where it lies.</param>
-/// <param name="Transaction">Whose it is.</param>
-/// <param name="Written">When it was written, for the horizon.</param>
-/// <param name="Commit">Of a committed decision: C; else zero.</param>
-/// <param name="Others">Of a committed decision: keys whose locks must be gone before it goes.</param>
+/// <summary>A rollback mark or transaction decision that is older than the horizon and may be removed.</summary>
+/// <param name="EngineKey">The record's engine key.</param>
+/// <param name="Transaction">The transaction that it belongs to.</param>
+/// <param name="Written">When the record was written.</param>
+/// <param name="Commit">The commit timestamp, or zero for a mark or an abort.</param>
+/// <param name="Others">For a commit, the secondary keys, whose locks must be resolved before the record is removed.</param>
 internal sealed record ExpiredOperation(byte[] EngineKey, OperationId Transaction, Timestamp Written, Timestamp Commit, byte[][] Others);

@@ -4,18 +4,20 @@ using ShardForge.Mvcc;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// What the shard has been told of holds on history (R54, R55): up to which change of their list, and which delete marks stay for them.
+/// The holds on history that a shard has confirmed (R54, R55): the number of the list, and the limit for collecting tombstones.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// key    the replica-local key number 5, once a hold was confirmed
-/// value  | version 1 | number of the list 8 | limit of delete marks 8 |          little-endian
+/// value  | version 1 | number of the list 8 | tombstone limit 8 |          little-endian
 /// </code>
-/// A limit of history that was computed from an older list could drop what a hold is there for. It is ignored where it is applied, on every
-/// replica: a question would be no promise. Delete marks above their limit stay, though the limit of history has passed them, so that an
-/// increment of a backup knows what was deleted. A split's child has its parent's, as all that lies in the engine.
-/// <para>Versions of the format: 1 (this one).</para></remarks>
-/// <param name="Number">Rises with every change of the list of holds; 0: there never was one.</param>
-/// <param name="DeletesLimit">Delete marks above it stay.</param>
+/// <para>A history limit computed from an older list could drop versions that a hold protects. Every replica ignores such a limit when it
+/// applies the entry, because a check before proposing could be overtaken.</para>
+/// <para>Tombstones above the tombstone limit are kept even below the history limit, so that an incremental backup sees what was deleted. A
+/// split's child inherits this record with the rest of the engine. This is format version 1.</para>
+/// </remarks>
+/// <param name="Number">Rises with every change of the list of holds. Zero if there has never been a hold.</param>
+/// <param name="DeletesLimit">Tombstones above this timestamp are kept.</param>
 internal readonly record struct HeldHistory(ulong Number, Timestamp DeletesLimit)
 {
     public const int Bytes = 17;
@@ -24,8 +26,8 @@ internal readonly record struct HeldHistory(ulong Number, Timestamp DeletesLimit
 
     public static byte[] Key { get; } = MvccKey.Local(LocalNumber);
 
-    /// <summary>Delete marks at or below it may go.</summary>
-    /// <param name="historyLimit">The shard's limit of history.</param>
+    /// <summary>Returns the timestamp at or below which tombstones may be collected.</summary>
+    /// <param name="historyLimit">The shard's history limit.</param>
     public Timestamp DeletesLimitAt(Timestamp historyLimit) => Number == 0 ? historyLimit : Timestamp.Earlier(DeletesLimit, historyLimit);
 
     public void Write(Span<byte> target)
@@ -36,7 +38,7 @@ internal readonly record struct HeldHistory(ulong Number, Timestamp DeletesLimit
         Invariant.Check(Read(target[..Bytes]) == this);
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Write"/> writes.</exception>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown version.</exception>
     public static HeldHistory Read(ReadOnlySpan<byte> value)
     {
         if (value.IsEmpty)
@@ -44,20 +46,20 @@ internal readonly record struct HeldHistory(ulong Number, Timestamp DeletesLimit
         return value.Length == Bytes && value[0] == Version
             ? new(BinaryPrimitives.ReadUInt64LittleEndian(value[1..]), new(BinaryPrimitives.ReadUInt64LittleEndian(value[9..])))
             : throw new InvalidDataException(
-                $"What is held of history has {value.Length} bytes and version {value[0]}; this build reads {Bytes} of version {Version}.");
+                $"The history hold record has {value.Length} bytes and version {value[0]}; this build reads {Bytes} of version {Version}.");
     }
 
-    /// <summary>What a limit that comes with the log changes.</summary>
-    /// <param name="told">From which list it was computed, and its limit of delete marks.</param>
-    /// <param name="wanted">Its limit of history.</param>
-    /// <param name="limit">The shard's limit of history.</param>
-    /// <returns>The same: it was computed from an older list, and is ignored.</returns>
+    /// <summary>Applies a history limit command from the log.</summary>
+    /// <param name="told">The list that the command was computed from, and its tombstone limit.</param>
+    /// <param name="wanted">The command's history limit.</param>
+    /// <param name="limit">The shard's history limit, which is raised.</param>
+    /// <returns>The new state, which is unchanged if the command was computed from an older list.</returns>
     public HeldHistory After(HeldHistory told, Timestamp wanted, ref Timestamp limit)
     {
         if (told.Number < Number)
             return this;
 
-        // Marks up to the first hold's limit may be gone already.
+        // The tombstone limit never falls, because tombstones up to the previous limit may already be gone.
         Timestamp before = DeletesLimitAt(limit);
         limit = Timestamp.Later(limit, wanted);
         return told.Number == 0 ? this : new(told.Number, Timestamp.Later(before, Timestamp.Earlier(told.DeletesLimit, limit)));

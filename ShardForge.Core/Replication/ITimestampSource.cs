@@ -1,14 +1,16 @@
 namespace ShardForge.Replication;
 
-/// <summary>Where a replica gets timestamps: the oracle, as this node reaches it. The root wires it.</summary>
+/// <summary>A node's client of the timestamp oracle, from which its replicas and transactions get timestamps.</summary>
 internal interface ITimestampSource
 {
-    /// <summary>Highest timestamp that this node knows the oracle to have given out, to whomever.</summary>
+    /// <summary>The highest timestamp that this node knows the oracle has issued, to any node.</summary>
     Timestamp LastKnown { get; }
 
-    /// <summary>A fresh timestamp: asked for after the call began, joined only to a request that was not yet sent (R02).</summary>
+    /// <summary>Returns a fresh timestamp. Calls are batched, but a call joins only a request that has not been sent yet (R02).</summary>
     ValueTask<Timestamp> NextAsync(CancellationToken cancellationToken);
 
-    /// <summary>A fresh timestamp where one is to be had at once; zero: ask <see cref="NextAsync"/>.</summary>
+    /// <summary>
+    /// Returns a fresh timestamp if one is available without waiting, and otherwise zero; then use <see cref="NextAsync"/>.
+    /// </summary>
     Timestamp NextAtOnce() => default;
 }

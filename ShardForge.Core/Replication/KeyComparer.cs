@@ -3,7 +3,7 @@ using System.IO.Hashing;
 
 namespace ShardForge.Replication;
 
-/// <summary>Keys as dictionary keys, looked up by span without a copy.</summary>
+/// <summary>Compares byte-array keys by content, and supports dictionary lookups by span without a copy.</summary>
 internal sealed class KeyComparer : IEqualityComparer<byte[]>, IAlternateEqualityComparer<ReadOnlySpan<byte>, byte[]>
 {
     public static KeyComparer Instance { get; } = new();

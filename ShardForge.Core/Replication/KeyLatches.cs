@@ -1,15 +1,19 @@
 namespace ShardForge.Replication;
 
-/// <summary>Which writes are registered on which keys, and which of them hold the latches (R09). Guarded by the replica's gate.</summary>
+/// <summary>
+/// Tracks the writes registered on each key, and which of them hold the key's latch (R09). Guarded by the replica's gate.
+/// </summary>
 /// <remarks>
-/// Keys are known by their 64-bit hashes alone. Two keys with one hash share a latch, which makes somebody wait without need and is never
-/// wrong. Most keys have one write, which stands in the table itself; a <see cref="KeyQueue"/> takes its place when a second one comes.
+/// Keys are identified only by their 64-bit hashes. Colliding keys share a latch, which causes a needless wait but no error. Most keys have
+/// one write, which is stored directly in the table; a <see cref="KeyQueue"/> replaces it when a second write arrives.
 /// </remarks>
 internal sealed class KeyLatches
 {
     private readonly LatchTable _byHash = new();
 
-    /// <summary>Queues a write for all its keys; <see cref="RegisteredWrite.BlockedKeyCount"/> says for how many it has to wait.</summary>
+    /// <summary>
+    /// Queues a write on all its keys. Afterwards, <see cref="RegisteredWrite.BlockedKeyCount"/> is the number of latches that it awaits.
+    /// </summary>
     public void Add(RegisteredWrite write)
     {
         for (int i = 0; i < write.KeyHashes.Length; i++)
@@ -24,7 +28,7 @@ internal sealed class KeyLatches
         }
     }
 
-    /// <summary>Takes a write out, and passes its latches on.</summary>
+    /// <summary>Removes a write, and grants its latches to the next writes.</summary>
     public void Remove(RegisteredWrite write, ReleasedWaiters released)
     {
         for (int i = 0; i < write.KeyHashes.Length; i++)
@@ -43,7 +47,7 @@ internal sealed class KeyLatches
         }
     }
 
-    /// <summary>The write has got its commit timestamp.</summary>
+    /// <summary>Records that a write has been assigned its commit timestamp.</summary>
     public void NoteFixed(RegisteredWrite write)
     {
         if (!write.IsQueued)
@@ -55,7 +59,7 @@ internal sealed class KeyLatches
         }
     }
 
-    /// <summary>The highest commit timestamp that was fixed on a key since it last had no write.</summary>
+    /// <summary>Returns the highest commit timestamp assigned on a key since the key last had no registered write.</summary>
     public Timestamp HighestFixed(ulong hash) => _byHash[hash] switch
     {
         KeyQueue queue => queue.HighestFixed,
@@ -65,7 +69,7 @@ internal sealed class KeyLatches
 
     public bool Contains(ulong hash) => _byHash[hash] is not null;
 
-    /// <summary>The writes on a key, in their order.</summary>
+    /// <summary>Returns the writes registered on a key, in arrival order.</summary>
     public IReadOnlyList<RegisteredWrite> On(ReadOnlySpan<byte> key) => _byHash[KeyComparer.Hash(key)] switch
     {
         KeyQueue queue => queue.Writes,

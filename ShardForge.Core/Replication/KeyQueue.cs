@@ -1,17 +1,16 @@
 namespace ShardForge.Replication;
 
-/// <summary>
-/// The writes registered on one key, in the order in which they came: the first holds the key's latch, or several that share it. Guarded by
-/// the gate.
-/// </summary>
-/// <remarks>Invariant: the first <see cref="_grantedCount"/> hold the key; they are one write, or all shared. The queue lives as long as it
-/// has a write.</remarks>
+/// <summary>The FIFO latch queue of the writes registered on one key. Guarded by the replica's gate.</summary>
+/// <remarks>
+/// Invariant: the first <see cref="_grantedCount"/> writes hold the latch, and are either one exclusive write or all shared. The queue
+/// exists as long as it has a write.
+/// </remarks>
 internal sealed class KeyQueue
 {
     private readonly List<RegisteredWrite> _writes = [];
     private int _grantedCount;
 
-    /// <param name="holder">The write that had the key for itself so far.</param>
+    /// <param name="holder">The write that was alone on the key until now.</param>
     public KeyQueue(RegisteredWrite holder)
     {
         Add(holder);
@@ -19,8 +18,8 @@ internal sealed class KeyQueue
     }
 
     /// <summary>
-    /// Highest M fixed on this key while the queue lives: holders that share the key may not be applied yet, so the engine does not know
-    /// it.
+    /// The highest commit timestamp assigned on this key during the queue's life. Shared holders may be unapplied, so the engine cannot
+    /// tell.
     /// </summary>
     public Timestamp HighestFixed { get; set; }
 
@@ -30,7 +29,7 @@ internal sealed class KeyQueue
 
     public void Add(RegisteredWrite write)
     {
-        // Two keys of one write with the same hash: it must not wait for itself.
+        // Two keys of this write have the same hash, and the write must not wait for itself.
         if (!IsEmpty && _writes[^1] == write)
             return;
         write.IsQueued = true;
@@ -41,9 +40,9 @@ internal sealed class KeyQueue
             write.BlockedKeyCount++;
     }
 
-    /// <summary>Takes a write out, and grants the key to those who are first now.</summary>
-    /// <param name="write">Nothing happens if it has left already, for another key with the same hash.</param>
-    /// <param name="released">Gets the writes that now hold all their keys.</param>
+    /// <summary>Removes a write, and grants the latch to the writes that are now first.</summary>
+    /// <param name="write">The write. Nothing happens if it was already removed through another key with the same hash.</param>
+    /// <param name="released">Receives the writes that now hold all their latches.</param>
     public void Remove(RegisteredWrite write, ReleasedWaiters released)
     {
         int at = _writes.IndexOf(write);

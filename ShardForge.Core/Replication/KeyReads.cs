@@ -1,8 +1,11 @@
 namespace ShardForge.Replication;
 
-/// <summary><c>highestRead</c> for single keys, as if each bucket of them were a shard of its own. Guarded by the replica's gate.</summary>
-/// <remarks>Locks and validations read at the oracle's last timestamp. Counted for the whole shard, each of them would send every write
-/// that validates, and is open at that moment, to the oracle once more (R06, R16). Two keys that share a bucket cost that at worst.
+/// <summary>
+/// A timestamp cache for single keys: the highest read timestamp (<c>highestRead</c>) per hash bucket. Guarded by the replica's gate.
+/// </summary>
+/// <remarks>
+/// Locking reads and validations read at the oracle's latest timestamp. If they raised <c>highestRead</c> for the whole shard, every
+/// concurrent validating write would need a second oracle request (R06, R16). With buckets, only keys that collide pay that cost.
 /// </remarks>
 internal sealed class KeyReads
 {
@@ -17,7 +20,7 @@ internal sealed class KeyReads
         (bucket, _highest) = (Timestamp.Later(bucket, readAt), Timestamp.Later(_highest, readAt));
     }
 
-    /// <summary>The lowest timestamp from a given one on that is above every read of the write's keys.</summary>
+    /// <summary>Returns the lowest timestamp, at least <paramref name="from"/>, that is above every read of the write's keys.</summary>
     public Timestamp Above(RegisteredWrite write, Timestamp from)
     {
         for (int i = 0; i < write.KeyHashes.Length && _buckets is not null && from <= _highest; i++)

@@ -3,12 +3,14 @@ using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
-/// <summary>What stands on the hashes of keys: open addressing, linear probing. Not thread-safe.</summary>
-/// <remarks>A large write comes with a thousand hashes to a table that has left the processor's cache. Here a hash has one line, which can
-/// be fetched ahead; in a <see cref="Dictionary{TKey, TValue}"/> it has two, one found through the other.</remarks>
+/// <summary>A hash table from key hashes to latch holders, with open addressing and linear probing. Not thread-safe.</summary>
+/// <remarks>
+/// A large write looks up a thousand hashes in a table that has left the CPU cache. Here a lookup touches one cache line, which can be
+/// prefetched; in a <see cref="Dictionary{TKey, TValue}"/> it touches two, and the second depends on the first.
+/// </remarks>
 internal sealed class LatchTable
 {
-    // After a larger transaction the table gives its memory back.
+    // A table that has grown beyond PlacesKeptMax releases its memory when it becomes empty.
     private const int FirstPlaces = 64, PlacesKeptMax = 64 * 1024;
 
     private const int Ahead = 8;
@@ -16,10 +18,10 @@ internal sealed class LatchTable
     private (ulong Hash, object? Value)[] _places = new (ulong, object?)[FirstPlaces];
     private int _count;
 
-    /// <summary>Null: nothing.</summary>
+    /// <summary>The value for a hash, or null.</summary>
     public object? this[ulong hash] => _places[Find(hash)].Value;
 
-    /// <summary>For a walk over hashes that stands at one of them: has the place of a later one fetched.</summary>
+    /// <summary>Prefetches the slot of a hash a few positions after <paramref name="at"/>, for a loop over the hashes.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public unsafe void PrefetchAhead(ulong[] hashes, int at)
     {
@@ -27,8 +29,8 @@ internal sealed class LatchTable
             Prefetch.Line(Unsafe.AsPointer(ref _places[HomeOf(hashes[at + Ahead])].Hash));
     }
 
-    /// <summary>Puts a value on a hash that has none.</summary>
-    /// <returns>The place of the hash's value, until the next change.</returns>
+    /// <summary>Adds a value for a hash, unless the hash already has one.</summary>
+    /// <returns>A reference to the hash's value, valid until the table next changes.</returns>
     public ref object? GetOrAdd(ulong hash, object value)
     {
         if (2 * _count >= _places.Length)
@@ -39,7 +41,7 @@ internal sealed class LatchTable
         return ref place.Value;
     }
 
-    /// <returns>What stood on it; null: nothing.</returns>
+    /// <returns>The removed value, or null if the hash had none.</returns>
     public object? Remove(ulong hash)
     {
         (ulong Hash, object? Value)[] places = _places;
@@ -47,7 +49,7 @@ internal sealed class LatchTable
         if (places[hole].Value is not { } removed)
             return null;
 
-        // Whatever was pushed past the hole moves back, or a search would end before it.
+        // Backward-shift deletion: entries that probed past the hole move back, or a search would stop before reaching them.
         for (int at = (hole + 1) & mask; places[at].Value is not null; at = (at + 1) & mask)
         {
             if (((at - HomeOf(places[at].Hash)) & mask) >= ((at - hole) & mask))
@@ -62,7 +64,7 @@ internal sealed class LatchTable
 
     private int HomeOf(ulong hash) => (int)(hash >> 33) & (_places.Length - 1);
 
-    // Its place, or the free one that it would get.
+    // Returns the hash's slot, or the free slot where it would be inserted.
     private int Find(ulong hash)
     {
         (ulong Hash, object? Value)[] places = _places;

@@ -3,52 +3,57 @@ using System.Diagnostics;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// What a replica keeps while it leads in one term: <c>highestRead</c>, registered writes with their latches, and what waits to be proposed
-/// (R06-R13).
+/// The in-memory state of a shard's leader for one term: the highest read timestamp (<c>highestRead</c>), the registered writes with their
+/// latches, and the proposal queue (R06-R13).
 /// </summary>
 /// <remarks>
-/// Decides only: no clock, engine, oracle or consensus. Every member named <c>…Locked</c> wants the replica's gate; what they hand out to
-/// be completed is completed outside of it.
-/// <para>A write is put into the queues of all its keys in one critical section, so queues agree on the order of any two writes and no
-/// latch is waited for in a circle. Fixing M and taking a place in the proposal queue are one critical section too, so versions of a key
-/// are proposed in ascending order; only a validating transaction is fixed before it is queued (<see cref="Validating"/>), and it holds its
-/// keys alone.</para>
+/// <para>A write is first <i>registered</i> on its keys with an open timestamp. Its commit timestamp M is <i>fixed</i> later, above all
+/// reads of those keys. A read at R waits for the registered writes with M at or below R; writes that are still open will land above
+/// R.</para>
+/// <para>This type uses no engine, oracle or consensus. Members named <c>…Locked</c> require the replica's gate, and the waiters that they
+/// release are woken outside it.</para>
+/// <para>A write joins the queues of all its keys in one critical section, so all queues agree on the order of any two writes and latches
+/// cannot deadlock. Fixing M and joining the proposal queue are also one critical section, so a key's versions are proposed in ascending
+/// order. Only a validating transaction is fixed before it is queued (<see cref="Validating"/>), and it holds its latches
+/// exclusively.</para>
 /// </remarks>
 internal sealed class LeaderState(
     Term term, PessimisticLockTable pessimisticLocks, WaitGraph waits, RetryOrder retryOrder, TaskCreationOptions continuations)
 {
-    // More keys are not hashed under the gate.
+    // A validation of more keys raises HighestRead instead, to avoid hashing them all under the gate.
     private const int SingleReadsMax = 16;
 
     private static readonly TimeSpan s_gapMax = TimeSpan.FromMilliseconds(100);
 
     private readonly KeyLatches _latches = new();
     private readonly TaskCompletionSource<bool> _serving = new(continuations);
-    // Bounds what dead transactions can leave here until their locks expire.
+    // Bounds the heartbeat entries that dead transactions leave until their locks expire.
     private const int HeardMax = 65_536;
     private readonly Dictionary<OperationId, long> _heard = [];
     private RegisteredWrite? _first;
     private int _registeredCount;
-    private ulong _registeredKeys;      // the bits of all writes that have registered since there last was none
+    private ulong _registeredKeys;      // a 64-bit filter of the keys registered since the leader was last idle
     private long? _handOverWantedAt;
     private volatile bool _isServing, _isLost;
 
     public Term Term { get; } = term;
 
-    /// <summary>Highest timestamp at which something was read here, apart from <see cref="KeyReads"/>.</summary>
+    /// <summary>The highest timestamp at which the shard has been read, apart from the per-key reads in <see cref="KeyReads"/>.</summary>
     public Timestamp HighestRead { get; set; }
 
     public KeyReads KeyReads { get; } = new();
 
     public RecentVersions Recent { get; } = new();
 
-    /// <summary>The pessimistic locks (R20). They have a gate of their own.</summary>
+    /// <summary>The pessimistic locks (R20). The table has its own lock.</summary>
     public PessimisticLockTable PessimisticLocks { get; } = pessimisticLocks;
 
-    /// <summary>The row locks of SQL transactions. It is null until a request of this leadership needs them.</summary>
+    /// <summary>The row locks of SQL transactions, or null until a request in this term needs them.</summary>
     public RowLocks.RowLockTable? RowLocks { get; set; }
 
-    /// <summary>How long ago it was first asked to hand over to another and had locks in its way.</summary>
+    /// <summary>
+    /// Returns the time since a leadership transfer was first delayed by pessimistic locks. The first call starts the clock.
+    /// </summary>
     public TimeSpan HandOverWantedFor(TimeProvider timeProvider)
     {
         long now = timeProvider.GetTimestamp();
@@ -56,35 +61,39 @@ internal sealed class LeaderState(
         return timeProvider.GetElapsedTime(_handOverWantedAt.Value, now);
     }
 
-    /// <summary>Who waits for whose, of all shards, where this one is asked to keep it.</summary>
+    /// <summary>The cluster-wide wait-for graph of pessimistic locks. Used only at the first shard's leader.</summary>
     public WaitGraph Waits { get; } = waits;
 
-    /// <summary>In which order transactions run again after conflicts, of all shards, where this one is asked to keep it.</summary>
+    /// <summary>The cluster-wide queue of transactions that retry after conflicts. Used only at the first shard's leader.</summary>
     public RetryOrder RetryOrder { get; } = retryOrder;
 
-    /// <summary>Evaluated commands that are in no entry yet, in the order in which they will be proposed.</summary>
+    /// <summary>The evaluated commands that are not in a log entry yet, in proposal order.</summary>
     public Queue<PendingCommand> ToPropose { get; } = new();
 
-    /// <summary>Ends of committed transactions' locks that wait for an entry to share; they are evaluated when it is made.</summary>
+    /// <summary>
+    /// Deferred decisions and lock resolutions that wait to share a log entry with other commands. They are evaluated when it is built.
+    /// </summary>
     public List<LingeringStep> Lingering { get; private set; } = [];
 
-    /// <summary>They get an entry of their own: their time is over, or somebody waits.</summary>
+    /// <summary>Whether the deferred steps must get their own entry now, because their delay is over or a request waits for them.</summary>
     public bool IsLingerOver { get; set; }
 
-    /// <summary>Transactions whose M is fixed and that are not queued: their reads are being validated (R16), or they are appended jointly
-    /// (R57).</summary>
+    /// <summary>
+    /// Writes whose commit timestamp is fixed but that are not in the proposal queue, because their reads are being validated (R16) or they
+    /// are part of a one-phase commit (R57).
+    /// </summary>
     public List<RegisteredWrite> Validating { get; } = [];
 
-    /// <summary>Entries of the queue that are proposed and not yet applied.</summary>
+    /// <summary>The number of entries from the proposal queue that are proposed but not yet applied.</summary>
     public int EntriesInFlight { get; set; }
 
-    /// <summary>Entries of joint writes that are being appended, past the queue. A split waits for them (R11).</summary>
+    /// <summary>The number of one-phase commit entries being appended outside the proposal queue. A split waits for them (R11).</summary>
     public int JointAppendCount { get; set; }
 
-    /// <summary>When the last entry of the queue was proposed, as <see cref="Stopwatch"/> counts.</summary>
+    /// <summary>When the last entry from the queue was proposed, as a <see cref="Stopwatch"/> timestamp.</summary>
     public long ProposedAt { get; private set; }
 
-    /// <summary>The time from one entry to the next: a running mean, in which a lull counts as a tenth of a second.</summary>
+    /// <summary>A moving average of the time between entries, in which each gap is capped at 100 ms.</summary>
     public TimeSpan EntryGap { get; private set; } = s_gapMax;
 
     public void NoteProposingLocked(long now)
@@ -95,25 +104,25 @@ internal sealed class LeaderState(
         EntriesInFlight++;
     }
 
-    /// <summary>Somebody is proposing: commands that come meanwhile are left to it.</summary>
+    /// <summary>Whether a thread is proposing. That thread also takes the commands that are queued meanwhile.</summary>
     public bool IsProposing { get; set; }
 
-    /// <summary>Highest timestamp closed by an entry of this leader (R13).</summary>
+    /// <summary>The highest timestamp that an entry of this leader has closed (R13).</summary>
     public Timestamp Closed { get; set; }
 
-    /// <summary>R10: an own entry is applied and <c>highestRead</c> has started.</summary>
+    /// <summary>Whether the leader may serve: an entry of its term is applied, and <c>highestRead</c> is initialized (R10).</summary>
     public bool IsServing => _isServing && !_isLost;
 
-    /// <summary>Another term began, or the replica stopped.</summary>
+    /// <summary>Whether the leadership has ended, because another term began or the replica stopped.</summary>
     public bool IsLost => _isLost;
 
-    /// <summary>True once it serves, false once it is lost.</summary>
+    /// <summary>Completes with true when the leader starts serving, or with false if the leadership is lost first.</summary>
     public Task<bool> Serving => _serving.Task;
 
-    /// <summary>No write at all is registered: a read that sees this came before those that follow.</summary>
+    /// <summary>Whether no write is registered. A read that sees this is ordered before all later writes.</summary>
     public bool IsIdle => Volatile.Read(ref _registeredCount) == 0;
 
-    /// <summary>Writes from their registration to their end.</summary>
+    /// <summary>The number of writes that are registered and have not ended.</summary>
     public int RegisteredCount => Volatile.Read(ref _registeredCount);
 
     public void StartServingLocked(Timestamp fresh)
@@ -123,11 +132,13 @@ internal sealed class LeaderState(
         _isServing = true;
     }
 
-    /// <summary>R06: the lowest timestamp from a given one on that is above all reads of a write's keys.</summary>
+    /// <summary>Returns the lowest timestamp, at least <paramref name="from"/>, that is above all reads of a write's keys (R06).</summary>
     public Timestamp AboveReadsLocked(RegisteredWrite write, Timestamp from) =>
         KeyReads.Above(write, Timestamp.Later(from, HighestRead.Next));
 
-    /// <summary>R16: what a transaction has read is read once more, at its commit.</summary>
+    /// <summary>
+    /// Records a transaction's reads as reads at its commit timestamp, so that later writes of those keys land above it (R16).
+    /// </summary>
     public void NoteValidationLocked(WriteRequest request, Timestamp commit)
     {
         if (request.ReadRanges.Count > 0 || request.ReadKeys.Count > SingleReadsMax)
@@ -142,11 +153,9 @@ internal sealed class LeaderState(
 
     public void CompleteServing(bool serving) => _serving.TrySetResult(serving);
 
-    // ---- what lingers
+    // ---- deferred lock resolutions
 
-    /// <summary>
-    /// Takes what lingers, where there is an entry that it can share, or where it has lingered long enough; null: nothing.
-    /// </summary>
+    /// <summary>Takes the deferred steps if there is an entry for them to share or their delay is over. Otherwise returns null.</summary>
     public List<LingeringStep>? TakeLingeringLocked()
     {
         if (Lingering.Count == 0 || (ToPropose.Count == 0 && !IsLingerOver))
@@ -159,8 +168,8 @@ internal sealed class LeaderState(
 
     // ---- registration and latches
 
-    /// <summary>Registers a write, open, on its keys (R06), and queues it for them (R09).</summary>
-    /// <returns>Whether it holds all of them at once.</returns>
+    /// <summary>Registers a write on its keys with an open timestamp (R06), and queues it for their latches (R09).</summary>
+    /// <returns>Whether the write got all its latches at once.</returns>
     public bool RegisterLocked(RegisteredWrite write)
     {
         _latches.Add(write);
@@ -176,9 +185,9 @@ internal sealed class LeaderState(
         return false;
     }
 
-    /// <summary>Ends latches and registration of a write.</summary>
-    /// <param name="write">Registered; nothing happens if it is not any more.</param>
-    /// <param name="released">Gets whom to wake.</param>
+    /// <summary>Unregisters a write and releases its latches.</summary>
+    /// <param name="write">The write. Nothing happens if it was already removed.</param>
+    /// <param name="released">Receives the waiters to wake.</param>
     public void RemoveLocked(RegisteredWrite write, ReleasedWaiters released)
     {
         if (write.IsRemoved)
@@ -192,7 +201,7 @@ internal sealed class LeaderState(
         if (write.Next is not null)
             write.Next.Previous = write.Previous;
 
-        // Once it has grown old, it would keep its neighbours and theirs through the young collections.
+        // A write that was promoted to an old GC generation would otherwise keep the whole chain alive through young collections.
         write.Previous = write.Next = null;
         if (_first is null)
             Volatile.Write(ref _registeredKeys, 0);
@@ -208,14 +217,18 @@ internal sealed class LeaderState(
 
     public Timestamp HighestFixedLocked(ulong keyHash) => _latches.HighestFixed(keyHash);
 
-    /// <summary>Locks become versions at C: later writes of the keys land above it (R06).</summary>
+    /// <summary>
+    /// Records that locks become versions at their commit timestamp, so that later writes of the keys land above it (R06).
+    /// </summary>
     public void NoteResolvedLocked(RegisteredWrite write, Timestamp commit)
     {
         Invariant.Check(!write.IsRemoved && write.BlockedKeyCount == 0);
         Recent.Note(write, commit);
     }
 
-    /// <summary>Fixes M; that of a joint write may rise once more. From now on reads at or above it wait.</summary>
+    /// <summary>
+    /// Fixes a write's commit timestamp; from now on, reads at or above it wait for the write. A one-phase commit may raise it again.
+    /// </summary>
     public void FixLocked(RegisteredWrite write, Timestamp commit)
     {
         Invariant.Check(write.CommitTimestamp < commit && !write.IsRemoved && write.BlockedKeyCount == 0);
@@ -223,20 +236,24 @@ internal sealed class LeaderState(
         Recent.Note(write, commit);
         _latches.NoteFixed(write);
 
-        // No latch tells a later write of a packed key about this one (R58).
+        // Packed keys have no latches, so only highestRead can push later writes of those keys above this one (R58).
         if (write.Request.Packed is not null)
             HighestRead = Timestamp.Later(HighestRead, commit);
     }
 
-    // ---- reads meet writes
+    // ---- reads that wait for writes
 
     /// <summary>Whether any write is registered on a key.</summary>
     public bool IsRegisteredLocked(ulong keyHash) => _latches.Contains(keyHash);
 
-    /// <summary>The same without the gate. False: none is, and a read that sees this came before those that follow.</summary>
+    /// <summary>
+    /// Checks for a registered write without the gate, with false positives. A read that sees false is ordered before all later writes.
+    /// </summary>
     public bool MayBeRegistered(ulong keyHash) => (Volatile.Read(ref _registeredKeys) & RegisteredWrite.BitOf(keyHash)) != 0;
 
-    /// <summary>R08: those that a plain get waits for; null: none.</summary>
+    /// <summary>
+    /// Returns a waiter for all writes registered on a key, which a plain get must await (R08), or null if there are none.
+    /// </summary>
     public ReadWaiter? WaitForKeyLocked(ReadOnlySpan<byte> key)
     {
         ReadWaiter? waiter = null;
@@ -245,7 +262,7 @@ internal sealed class LeaderState(
         return waiter;
     }
 
-    /// <summary>R07: those that a read at R waits for; null: none.</summary>
+    /// <summary>Returns a waiter for the key's writes fixed at or below a read's timestamp (R07), or null if there are none.</summary>
     public ReadWaiter? WaitForKeyLocked(ReadOnlySpan<byte> key, Timestamp readAt)
     {
         ReadWaiter? waiter = null;
@@ -258,7 +275,7 @@ internal sealed class LeaderState(
         return waiter;
     }
 
-    /// <summary>R07: those that a scan at R waits for; null: none.</summary>
+    /// <summary>Returns a waiter for the range's writes fixed at or below a scan's timestamp (R07), or null if there are none.</summary>
     public ReadWaiter? WaitForRangeLocked(KeyRange range, Timestamp readAt)
     {
         ReadWaiter? waiter = null;
@@ -266,7 +283,9 @@ internal sealed class LeaderState(
         return waiter;
     }
 
-    /// <summary>R16: those that a validation at C waits for; null: none.</summary>
+    /// <summary>
+    /// Returns a waiter for the writes fixed at or below a validation's timestamp on what it reads (R16), or null if there are none.
+    /// </summary>
     public ReadWaiter? WaitForReadsLocked(IReadOnlyList<ReadOnlyMemory<byte>> keys, IReadOnlyList<KeyRange> ranges, Timestamp readAt)
     {
         ReadWaiter? waiter = null;
@@ -294,8 +313,8 @@ internal sealed class LeaderState(
     }
 
     /// <summary>
-    /// R16: another write, fixed at or below <paramref name="readAt"/>, on what a transaction read. It is above the transaction's start, so
-    /// if it commits it is a conflict.
+    /// Whether another write, fixed at or below <paramref name="readAt"/>, touches something that a transaction read (R16). Such a write is
+    /// above the transaction's start, so it is a conflict if it commits.
     /// </summary>
     public bool HasFixedLocked(RegisteredWrite own, Timestamp readAt)
     {
@@ -322,7 +341,9 @@ internal sealed class LeaderState(
         return false;
     }
 
-    /// <summary>Lowest M that is fixed and in no entry yet; <see cref="Timestamp.Max"/>: none.</summary>
+    /// <summary>
+    /// Returns the lowest fixed commit timestamp that is not in an entry yet, or <see cref="Timestamp.Max"/> if there is none.
+    /// </summary>
     public Timestamp LowestUnproposedLocked()
     {
         Timestamp lowest = Timestamp.Max;
@@ -337,7 +358,9 @@ internal sealed class LeaderState(
         return lowest;
     }
 
-    /// <summary>Lowest M that is fixed and not applied; <see cref="Timestamp.Max"/>: none.</summary>
+    /// <summary>
+    /// Returns the lowest fixed commit timestamp that is not applied yet, or <see cref="Timestamp.Max"/> if there is none.
+    /// </summary>
     public Timestamp LowestFixedLocked()
     {
         Timestamp lowest = Timestamp.Max;
@@ -350,14 +373,15 @@ internal sealed class LeaderState(
         return lowest;
     }
 
-    // ---- owners of locks
+    // ---- heartbeats of lock owners
 
     /// <summary>
-    /// R19: when the owner of a transaction was last heard of, on this leader's clock; the counting starts with the first question.
+    /// Returns when a transaction's owner was last heard from, on this leader's clock (R19). For an unknown transaction, the time starts
+    /// now.
     /// </summary>
     /// <param name="id">The transaction.</param>
-    /// <param name="now">The present moment.</param>
-    /// <param name="isHeard">It is the owner that speaks.</param>
+    /// <param name="now">The current monotonic time.</param>
+    /// <param name="isHeard">Whether this call is a heartbeat from the owner.</param>
     public long HeardLocked(OperationId id, long now, bool isHeard)
     {
         ref long heard = ref System.Runtime.InteropServices.CollectionsMarshal.GetValueRefOrAddDefault(_heard, id, out bool exists);
@@ -371,7 +395,7 @@ internal sealed class LeaderState(
 
     public void ForgetHeardLocked(OperationId id) => _heard.Remove(id);
 
-    // A forgotten one is counted afresh, so its locks live a little longer.
+    // Evicts the older half. An evicted transaction's time starts again, so its locks only live a little longer.
     private void ForgetOldestHeardLocked()
     {
         long[] moments = [.. _heard.Values];
@@ -384,12 +408,12 @@ internal sealed class LeaderState(
         }
     }
 
-    // ---- the end
+    // ---- losing leadership
 
     /// <summary>
-    /// Ends the leadership (R09): whoever waits here goes to the next leader. What waits in <see cref="ToPropose"/> is left to the caller.
+    /// Ends the leadership, and sends all waiters on to the next leader (R09). The caller deals with <see cref="ToPropose"/>.
     /// </summary>
-    /// <param name="released">Gets whom to wake.</param>
+    /// <param name="released">Receives the waiters to wake.</param>
     public void LoseLocked(ReleasedWaiters released)
     {
         if (_isLost)

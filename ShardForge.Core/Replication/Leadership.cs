@@ -5,10 +5,12 @@ using ShardForge.Replication.Feed;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Begins and ends what the replica keeps as the leader of a term (<see cref="LeaderState"/>), and says when it may serve (R10).
+/// Creates and ends a replica's <see cref="LeaderState"/> as Raft leadership changes, and decides when a new leader may serve (R10).
 /// </summary>
-/// <remarks>Threads: the group tells of a change at any moment. What begins with it, the take-over, runs on the pool; it ends with the
-/// leadership or the replica.</remarks>
+/// <remarks>
+/// The Raft group may report a change at any time, on any thread. The takeover that follows is asynchronous, and is abandoned if the
+/// leadership or the replica ends.
+/// </remarks>
 internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBuffer changes) : ReplicaPart(core)
 {
     private static readonly Backoff s_oracleBackoff = new(TimeSpan.FromMilliseconds(20), TimeSpan.FromMilliseconds(500));
@@ -17,7 +19,8 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
     private Term _lastLedTerm;              // under the gate
 
     /// <summary>
-    /// Begins or ends the leadership of a term. May come under the group's own locks: it wakes nobody inline unless a test asked for that.
+    /// Starts or ends the leadership of a term. May be called under the Raft group's locks, so waiters are never run inline except in
+    /// tests.
     /// </summary>
     public void OnStatusChanged(RaftStatus status)
     {
@@ -57,7 +60,7 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
             BeginTakeOver(begun);
     }
 
-    /// <summary>Whether the replica leads and serves, for whoever asks.</summary>
+    /// <summary>Answers a ping: succeeds if this replica is a serving leader.</summary>
     public async ValueTask<ShardResponse> PingAsync(CancellationToken cancellationToken)
     {
         (LeaderState? leader, ShardResponse? refusal) = await EnterAsync(cancellationToken).ConfigureAwait(false);
@@ -69,11 +72,12 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
     }
 
     /// <summary>
-    /// An entry of the own term is applied, so everything committed before it is (R10): <c>highestRead</c> starts, and the leader serves.
+    /// Starts the takeover once an entry of the leader's own term is applied, and with it everything committed earlier (R10). The takeover
+    /// initializes <c>highestRead</c> and then lets the leader serve.
     /// </summary>
     /// <remarks>
-    /// <c>highestRead</c> starts at a fresh timestamp. Fresh means asked for now: whatever an earlier leader answered to a read is below
-    /// it, and so is every M that it fixed.
+    /// <c>highestRead</c> starts at a timestamp requested now, which is above every read that an earlier leader served and every commit
+    /// timestamp that it fixed.
     /// </remarks>
     public void BeginTakeOver(LeaderState leader)
     {
@@ -85,7 +89,7 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
         }
     }
 
-    /// <summary>Waits for what has begun, once the replica stops.</summary>
+    /// <summary>Waits for the running takeovers when the replica stops.</summary>
     public async Task EndTakeOversAsync()
     {
         Task[] left;
@@ -121,8 +125,8 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
             }
             catch (Exception error)
             {
-                // Without the oracle nothing is served; its group may be electing too. The loop ends with the leadership, and with nothing
-                // else: a leader that does not serve keeps the others from it.
+                // Nothing can be served without the oracle, whose group may be electing too. Keep retrying for as long as this replica
+                // leads, because no other replica can serve meanwhile.
                 if (Core.Stopping.IsCancellationRequested)
                     return;
                 if (error is not (OperationCanceledException or ShardForgeException or ObjectDisposedException))

@@ -1,19 +1,21 @@
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Lets transactions give back their pessimistic locks (R20) before the leadership goes elsewhere on purpose: the locks are in the
-/// leader's memory alone, and who loses one may meet a conflict at the commit.
+/// Gives transactions time to release their pessimistic locks (R20) before a leadership transfer. The locks exist only in the leader's
+/// memory, and a transaction that loses one may get a conflict at its commit.
 /// </summary>
-/// <remarks>Transactions that hold none here yet wait for the next leader meanwhile. Where somebody keeps a lock for long, a hand-over that
-/// can wait does so, for a while.</remarks>
+/// <remarks>
+/// Meanwhile, transactions that hold no lock here wait for the next leader. If a lock is held for long, a transfer that is not urgent is
+/// postponed, for up to 30 seconds.
+/// </remarks>
 internal sealed class LockDrain(ReplicaCore core) : ReplicaPart(core)
 {
     private static readonly TimeSpan s_drainMax = TimeSpan.FromMilliseconds(250), s_patience = TimeSpan.FromSeconds(30);
 
-    /// <summary>Who has held a lock for so long does not give it back in a moment.</summary>
+    /// <summary>A lock held for this long is unlikely to be released within the drain.</summary>
     private static readonly TimeSpan s_longHeld = TimeSpan.FromMilliseconds(100);
 
-    /// <returns>False: the hand-over should come later. Only where it can wait.</returns>
+    /// <returns>False if the transfer should be postponed, which happens only if it can wait.</returns>
     public async ValueTask<bool> RunAsync(bool canWait, CancellationToken cancellationToken)
     {
         if (Core.Leader is not { } leader)

@@ -2,11 +2,11 @@ using System.Numerics;
 
 namespace ShardForge.Replication;
 
-/// <summary>Locks by their keys: a hash table with one writer, whose readers take no lock. Nothing is allocated for an entry.</summary>
+/// <summary>A hash table of prewrite locks by key, with a single writer and lock-free readers. Adding an entry does not allocate.</summary>
 /// <remarks>
-/// Open addressing with linear probing. A slot is free (no hash), taken (hash and lock) or vacated (a hash and no lock). A search ends at
-/// a free slot, so a slot becomes free again only where the next one is free. Entries never move within an array: a table that fills up
-/// is copied, and a reader who still walks the old array sees the table as it was at a moment during that reader's call.
+/// The table uses open addressing with linear probing. A slot is free (no hash), taken (hash and lock) or vacated (hash but no lock). A
+/// search ends at a free slot, so a vacated slot is freed only if the next one is free. Entries never move within an array. A table that
+/// fills up is copied, and a reader still in the old array sees the table as it was at some moment during its call.
 /// </remarks>
 internal sealed class LockIndex
 {
@@ -15,10 +15,12 @@ internal sealed class LockIndex
     private volatile Slot[] _slots = new Slot[SlotsMin];
     private int _usedCount;     // taken and vacated; at most half of all
 
-    /// <summary>For the writer.</summary>
+    /// <summary>The number of locks. Only the writer may read this.</summary>
     public int Count { get; private set; }
 
-    /// <summary>Every lock that is there from the beginning of the walk to its end, and some of the others.</summary>
+    /// <summary>
+    /// Enumerates every lock that is present throughout the enumeration, and possibly some that are added or removed during it.
+    /// </summary>
     public IEnumerable<HeldLock> All()
     {
         Slot[] slots = _slots;
@@ -31,7 +33,7 @@ internal sealed class LockIndex
 
     public HeldLock? Find(ReadOnlySpan<byte> key) => Find(_slots, key, HashOf(key), out _);
 
-    /// <summary>Adds a lock, or puts it in the place of the one that its key has.</summary>
+    /// <summary>Adds a lock, replacing any lock on the same key.</summary>
     public void Put(HeldLock held)
     {
         ulong hash = HashOf(held.Key);
@@ -47,7 +49,7 @@ internal sealed class LockIndex
         Count++;
     }
 
-    /// <summary>False: its key has no lock, or another one.</summary>
+    /// <summary>Removes a lock. Returns false if its key has no lock or a different one.</summary>
     public bool Remove(HeldLock held)
     {
         Slot[] slots = _slots;

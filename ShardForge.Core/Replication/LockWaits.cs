@@ -4,26 +4,28 @@ using ShardForge.Replication.Writes;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Lets requests that met a lock wait here for a moment and tries them again, before their senders are told. They hold nothing meanwhile
-/// (R20).
+/// Lets a request that met a lock wait briefly at the leader and retries it, before its sender is told. The request holds no latch while it
+/// waits (R20).
 /// </summary>
 /// <param name="core">The replica.</param>
-/// <param name="locks">The locks.</param>
-/// <param name="hints">Transactions that are committed.</param>
-/// <param name="lockEnds">Ends of locks that are in no hurry, until somebody waits.</param>
+/// <param name="locks">The shard's prewrite locks.</param>
+/// <param name="hints">The transactions known to have committed.</param>
+/// <param name="lockEnds">The deferred lock resolutions, which are hurried when a request waits for one.</param>
 /// <param name="pessimistic">The pessimistic locks.</param>
 /// <param name="execute">Executes a request once.</param>
 internal sealed class LockWaits(
     ReplicaCore core, ReplicaLocks locks, CommitHints hints, LockEnds lockEnds, PessimisticLocks pessimistic,
     Func<ShardCall, CancellationToken, ValueTask<ShardResponse>> execute) : ReplicaPart(core)
 {
-    /// <summary>Reads do not wait here: the primary knows of a commit before the other leaders do, so they are sooner through by asking
-    /// there. Hints and heartbeats meet no lock.</summary>
+    /// <summary>
+    /// Whether a request may wait here. Reads do not: the primary learns of a commit first, so asking there is faster. Hints and heartbeats
+    /// never meet a lock.
+    /// </summary>
     public static bool Concerns(ShardRequest request) => request is not (GetRequest or GetManyRequest or ScanRequest
         or TransactionRequest { Question: TransactionQuestion.Hint or TransactionQuestion.Heartbeat });
 
-    /// <summary>Answers a request, after it was tried again where that helps.</summary>
-    /// <param name="first">The first try.</param>
+    /// <summary>Returns a request's response, after waiting and retrying if it met a lock.</summary>
+    /// <param name="first">The first attempt.</param>
     /// <param name="call">The request.</param>
     /// <param name="cancellationToken">Ends the waits.</param>
     public async ValueTask<ShardResponse> WaitAsync(
@@ -66,8 +68,8 @@ internal sealed class LockWaits(
         return response;
     }
 
-    // A put that meets a pessimistic lock takes one itself, and holds it until it has written. It locks one key at a time, so it is in no
-    // deadlock.
+    // A put that meets a pessimistic lock queues for that lock, and holds it until it has written. It holds only one key at a time, so it
+    // cannot deadlock.
     private async ValueTask<ShardResponse> WriteUnderLockAsync(
         ShardCall call, WriteRequest request, ShardResponse first, CancellationToken cancellationToken)
     {
@@ -80,7 +82,7 @@ internal sealed class LockWaits(
                 return leader.IsLost ? NotLeader() : Responses.TooManyLocks(Options.Limits.ShardLocksMax, leader.PessimisticLocks.Count);
             if (!await pessimistic.WaitAsync(leader, position, cancellationToken).ConfigureAwait(false))
             {
-                // Its place is kept for when it is sent again.
+                // Unless the request was cancelled, it keeps its queue position for the sender's retry.
                 if (cancellationToken.IsCancellationRequested)
                     leader.PessimisticLocks.Release(request.Id);
                 return leader.IsLost ? NotLeader() : response;
@@ -99,8 +101,8 @@ internal sealed class LockWaits(
         return response;
     }
 
-    // A put that was sent again may have got the lock in between, and needs it no more. A transaction over shards ends with its decision at
-    // the primary, and with the resolution elsewhere.
+    // Whether this step ends the request's pessimistic locks. A retried put may have been granted its lock between attempts. A cross-shard
+    // transaction ends with its decision in the primary's shard, and with its resolution in the others.
     private static bool EndsPessimisticLocks(WriteRequest request, ShardResponse response) => request.Step switch
     {
         WriteStep.Commit => request.Start is null,
@@ -109,7 +111,7 @@ internal sealed class LockWaits(
         _ => false,
     };
 
-    // R20: who holds locks elsewhere waits only for a younger transaction, or for one that is decided.
+    // A transaction that holds locks elsewhere may wait only for a younger or a decided transaction, which rules out deadlocks (R20).
     private bool MayWait(ShardRequest request, LockRecord met) => request switch
     {
         WriteRequest { Step: WriteStep.Prewrite } prewrite =>

@@ -1,6 +1,6 @@
 namespace ShardForge.Replication;
 
-/// <summary>Keys in borrowed memory as dictionary keys.</summary>
+/// <summary>Compares <c>ReadOnlyMemory</c> keys by content, so that a dictionary can use them without a copy.</summary>
 internal sealed class MemoryKeyComparer : IEqualityComparer<ReadOnlyMemory<byte>>
 {
     public static MemoryKeyComparer Instance { get; } = new();

@@ -3,14 +3,15 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Replication;
 
-/// <summary>Keys and values of one shard for a table or an index that is being filled, and that nobody but its builder knows.</summary>
+/// <summary>A sorted run of one shard's keys and values, for bulk-filling a table or index that only its builder can see yet.</summary>
 /// <remarks><code>
-/// entry | key length 4 | value length 4 | key | value |        in blocks of the builder's, which stay as they are
+/// entry | key length 4 | value length 4 | key | value |        in the builder's blocks, which must not change
 /// </code>
-/// A leader on the builder's node takes them as one blind write, without a latch or an id for each key (R58). Filled by one thread, and
-/// only read from then on.</remarks>
-/// <param name="blocks">Where the entries lie.</param>
-/// <param name="expectedCount">For how many it has room at first.</param>
+/// A leader on the builder's node applies the run as one blind write, without a latch or an operation id per key (R58). One thread fills
+/// the run; afterwards it is read-only.
+/// </remarks>
+/// <param name="blocks">The blocks that hold the entries.</param>
+/// <param name="expectedCount">The initial capacity, in entries.</param>
 internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
 {
     public const int HeadBytes = 8;
@@ -19,10 +20,12 @@ internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
 
     public int Count => _places.Count;
 
-    /// <summary>Of all keys and values.</summary>
+    /// <summary>The total size of the keys and values.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>The key of the entry at a place: the number of its block in the upper half, its offset in the lower.</summary>
+    /// <summary>
+    /// Returns the key and value at a position, whose upper 32 bits are the block number and whose lower 32 bits are the offset.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static ReadOnlySpan<byte> Read(ReadOnlySpan<byte[]> blocks, long place, out ReadOnlySpan<byte> value)
     {
@@ -32,7 +35,7 @@ internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
         return entry.Slice(HeadBytes, keyBytes);
     }
 
-    /// <summary>The same as memory.</summary>
+    /// <summary>Returns the entry at a position as a write that references the block's memory.</summary>
     public static KeyWrite WriteAt(ReadOnlySpan<byte[]> blocks, long place)
     {
         int keyBytes = Read(blocks, place, out ReadOnlySpan<byte> value).Length;
@@ -40,7 +43,9 @@ internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
         return new KeyWrite(entry[..keyBytes], entry.Slice(keyBytes, value.Length));
     }
 
-    /// <summary>Adds an entry whose key is above those before, and within the limits.</summary>
+    /// <summary>
+    /// Adds an entry. The caller guarantees that its key is above all earlier keys, and that it is within the size limits.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void Add(long place, int bytes)
     {
@@ -53,7 +58,7 @@ internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
 
     public KeyWrite WriteAt(int index) => WriteAt(blocks, _places[index]);
 
-    /// <summary>As any other write has them.</summary>
+    /// <summary>Converts the entries to ordinary writes.</summary>
     public KeyWrite[] Unpack()
     {
         KeyWrite[] writes = new KeyWrite[Count];
@@ -62,7 +67,7 @@ internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
         return writes;
     }
 
-    /// <summary>Whether a key lies in a range.</summary>
+    /// <summary>Whether any of the keys lies in a range.</summary>
     public bool Meets(KeyRange range)
     {
         int low = 0;

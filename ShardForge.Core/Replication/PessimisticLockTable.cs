@@ -1,59 +1,60 @@
 namespace ShardForge.Replication;
 
 /// <summary>
-/// The pessimistic locks of a shard (R20): which transaction holds a key, and which ones are queued for it. In the leader's memory alone.
+/// A shard's pessimistic locks (R20): the holders and the wait queue of each key. The table exists only in the leader's memory.
 /// </summary>
-/// <remarks><code>
-/// key | holder | waiter | waiter ...        a queue position for each; the first one holds the key
-/// key | shared | shared | waiter ...        several hold it together; one of them that wants it alone queues a second position
+/// <remarks>
+/// <code>
+/// key | holder | waiter | waiter ...        one queue position each; the first holds the lock
+/// key | shared | shared | waiter ...        several share the lock; one that upgrades to exclusive queues a second position
 /// </code>
-/// Waiters are served in the order in which they came, but for two kinds that are queued by their age, the oldest first: transactions that
-/// run again, and those that hold another key already. The oldest never gives up in a deadlock, so what a younger one lets go of there has
-/// to come to it, not to those who came to that one key earlier and are in the next deadlock with it.
-/// <para>Pessimistic locks make conflicts rare, they do not rule them out: what was read under one is checked again at the commit. So a
-/// lock that is lost (with the leadership, or because its owner was silent for too long) costs a conflict at most, and nothing of this
-/// table is replicated.</para>
-/// <para>Invariants: no queue is empty; held positions come first; a position is in its key's queue and with its owner, or in
+/// <para>Waiters are served in arrival order, except that retried transactions and those that already hold another key queue by age, oldest
+/// first. The oldest transaction never loses a deadlock, so a lock that a younger victim releases must go to it. Giving that lock to an
+/// earlier arrival would only start the next deadlock.</para>
+/// <para>Pessimistic locks make conflicts rare, but the commit still validates what was read under them. A lock that is lost, through a
+/// leader change or because its owner fell silent, therefore costs at most a conflict, and the table need not be replicated.</para>
+/// <para>Invariants: no queue is empty; held positions come first; a position is in both its key's queue and its owner's list, or in
 /// neither.</para>
-/// <para>Threads: safe for concurrent use. Under the table's lock only memory is touched; whoever gets a key is woken outside of it. There
-/// is no timer: whoever waits asks again before long, and that is when an owner's silence is noticed.</para></remarks>
+/// <para>Thread-safe; waiters are woken outside the table's lock. There is no timer: waiters ask again regularly, and silent owners are
+/// detected then.</para>
+/// </remarks>
 internal sealed class PessimisticLockTable(
     TimeProvider timeProvider, TimeSpan ownerLife, int positionsMax, TaskCreationOptions continuations)
 {
-    // A waiter asks again far more often. One that has left loses its position, or the lock where it has just got it, so that nobody waits
-    // for its silence as for a holder's.
+    // Waiters ask again far more often than this. A waiter that has gone away loses its position, or a lock it was just granted, sooner
+    // than a holder would.
     private static readonly TimeSpan s_waiterLife = TimeSpan.FromSeconds(1), s_untakenLife = TimeSpan.FromMilliseconds(250);
 
-    // What comes later than so many releases is noticed by its owner's silence.
+    // The number of releases remembered. A request delayed past this many takes a lock, which then expires with its owner's silence.
     private const int ReleasedMax = 4_096;
 
     private readonly Lock _gate = new();
     private readonly Dictionary<byte[], List<QueuePosition>> _queues = new(KeyComparer.Instance);
     private readonly Dictionary<OperationId, LockOwner> _owners = [];
 
-    // A cancelled request for a lock may come after the release that its sender sent behind it. By hash: one that is taken for another
-    // asks once more, that is all.
+    // Recent releases, because a cancelled lock request may arrive after the release that was sent behind it. Keys are stored as hashes; a
+    // collision only costs a repeated request.
     private readonly HashSet<(OperationId Id, int KeyHash)> _released = [];
     private readonly Queue<(OperationId Id, int KeyHash)> _releasedInOrder = [];
     private int _count;
     private bool _isLost;
     private Drain? _drain;
 
-    /// <summary>Nobody holds or waits.</summary>
+    /// <summary>Whether no lock is held or awaited.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
 
-    /// <summary>See <see cref="WaitForDrainAsync"/>.</summary>
+    /// <summary>Whether new transactions are being held up for a leadership transfer; see <see cref="WaitForDrainAsync"/>.</summary>
     public bool IsDraining => Volatile.Read(ref _drain) is not null;
 
-    /// <summary>Locks that are held or waited for.</summary>
+    /// <summary>The number of queue positions, held or waiting.</summary>
     public int Count => Volatile.Read(ref _count);
 
-    /// <summary>Queues for a key, or finds the position that the transaction has already.</summary>
+    /// <summary>Queues a transaction for a key, or finds the position that it already has.</summary>
     /// <param name="key">The key.</param>
     /// <param name="id">The transaction.</param>
-    /// <param name="age">Its age.</param>
-    /// <param name="order">Behind whom it comes: behind those with the same or a lower one.</param>
-    /// <returns>The position; null: there are too many.</returns>
+    /// <param name="age">The transaction's age.</param>
+    /// <param name="order">The sort key in the queue. The position goes behind those with an equal or lower order.</param>
+    /// <returns>The position, or null if the table is full or the leadership is lost.</returns>
     public QueuePosition? Enter(ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order)
     {
         List<QueuePosition>? granted = null;
@@ -65,15 +66,15 @@ internal sealed class PessimisticLockTable(
     }
 
     /// <summary>
-    /// As <see cref="Enter"/>, for a request whose sender gives the lock back by <see cref="Release(OperationId, ReadOnlySpan{byte})"/>.
+    /// Like <see cref="Enter"/>, for a request that its sender's <see cref="Release(OperationId, ReadOnlySpan{byte})"/> may overtake.
     /// </summary>
     /// <param name="key">The key.</param>
     /// <param name="id">The transaction.</param>
-    /// <param name="age">Its age.</param>
-    /// <param name="order">As there.</param>
-    /// <param name="wasReleased">A release was here first: nothing was entered, since nobody may be there to hold it. Who is there asks
+    /// <param name="age">The transaction's age.</param>
+    /// <param name="order">The sort key in the queue.</param>
+    /// <param name="wasReleased">Whether a release arrived first. Nothing is queued then; a sender that still wants the lock asks
     /// again.</param>
-    /// <param name="isShared">Others may hold it in the same way.</param>
+    /// <param name="isShared">Whether to take the lock in shared mode.</param>
     public QueuePosition? EnterUnlessReleased(
         ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, out bool wasReleased, bool isShared = false)
     {
@@ -89,14 +90,16 @@ internal sealed class PessimisticLockTable(
         return position;
     }
 
-    /// <summary>Somebody begins or ends to wait for a lock here, and will take it at once.</summary>
+    /// <summary>
+    /// Counts a request that starts or stops waiting on a position. A lock granted to an active waiter counts as taken at once.
+    /// </summary>
     public void NoteWaiter(QueuePosition position, int change)
     {
         lock (_gate)
             position.WaiterCount += change;
     }
 
-    /// <summary>Whose lock keeps others from writing a key; null: nobody's, or the transaction's own.</summary>
+    /// <summary>Returns another transaction whose lock blocks a write of the key, or null if there is none.</summary>
     public LockOwner? FindHolder(ReadOnlySpan<byte> key, OperationId id)
     {
         if (IsEmpty)
@@ -118,9 +121,9 @@ internal sealed class PessimisticLockTable(
     }
 
     /// <summary>
-    /// Whom a waiter waits for: who holds the key; null: the waiter itself, or it is gone. Not who is before it in the queue: one that
-    /// waits there and holds nothing would be in circles that its giving up does not end, and whoever holds what a circle needs is found
-    /// through the holders alone.
+    /// Returns the holder that a waiter waits for, or null if the position is granted or gone. Waiters further ahead in the queue are not
+    /// reported. One that holds nothing would appear in deadlock cycles that aborting it cannot break, and every real cycle can be found
+    /// through holders alone.
     /// </summary>
     public LockOwner? FindHolder(QueuePosition position)
     {
@@ -132,13 +135,13 @@ internal sealed class PessimisticLockTable(
         }
     }
 
-    /// <summary>Gives up a transaction's lock on a key, held, waited for, or still on its way here.</summary>
+    /// <summary>Releases a transaction's lock on a key, whether it is held, awaited, or its request has not arrived yet.</summary>
     public void Release(OperationId id, ReadOnlySpan<byte> key)
     {
         List<QueuePosition>? granted = null;
         lock (_gate)
         {
-            // Where there is one, too: its owner may have asked for it once more.
+            // Remember the release even if a position exists, because a repeated request may still be in flight.
             NoteReleasedLocked((id, KeyComparer.Instance.GetHashCode(key)));
             while (FindLocked(id, key) is { } position)
             {
@@ -151,7 +154,7 @@ internal sealed class PessimisticLockTable(
         Wake(granted);
     }
 
-    /// <summary>Gives up all locks of a transaction.</summary>
+    /// <summary>Releases all locks of a transaction.</summary>
     public void Release(OperationId id)
     {
         if (IsEmpty)
@@ -167,7 +170,7 @@ internal sealed class PessimisticLockTable(
         Wake(granted);
     }
 
-    /// <summary>R19: the owner is alive.</summary>
+    /// <summary>Records a heartbeat from a lock owner (R19).</summary>
     public void Heard(OperationId id)
     {
         if (IsEmpty)
@@ -179,9 +182,9 @@ internal sealed class PessimisticLockTable(
         }
     }
 
-    // ---- before the leadership goes elsewhere
+    // ---- draining before a leadership transfer
 
-    /// <summary>Whether somebody has held a lock for longer than that.</summary>
+    /// <summary>Whether any live owner has held a lock for longer than the given time.</summary>
     public bool IsHeldLongerThan(TimeSpan time)
     {
         long now = timeProvider.GetTimestamp();
@@ -198,8 +201,8 @@ internal sealed class PessimisticLockTable(
     }
 
     /// <summary>
-    /// Waits until all locks are given back, or that long. Who has none here waits meanwhile, and as long again for the leadership to go:
-    /// see <see cref="WaitForDrainAsync"/>.
+    /// Waits until all locks are released, or for at most <paramref name="longest"/>. Transactions without a lock here are held up for
+    /// twice that time, to cover the transfer too; see <see cref="WaitForDrainAsync"/>.
     /// </summary>
     public async ValueTask DrainAsync(TimeSpan longest, CancellationToken cancellationToken)
     {
@@ -215,7 +218,7 @@ internal sealed class PessimisticLockTable(
         await WaitAsync(drain.Drained, longest, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Holds up a transaction that has no lock here while the others give theirs back.</summary>
+    /// <summary>Holds up a transaction that has no lock here while a drain is in progress.</summary>
     public async ValueTask WaitForDrainAsync(OperationId id, CancellationToken cancellationToken)
     {
         Drain? drain = Volatile.Read(ref _drain);
@@ -239,8 +242,8 @@ internal sealed class PessimisticLockTable(
         cancellationToken.ThrowIfCancellationRequested();
     }
 
-    /// <summary>The leadership, or the range that it is of, is no more: whoever waits looks elsewhere.</summary>
-    /// <param name="isFinal">Nobody can queue from now on.</param>
+    /// <summary>Drops all locks because the leadership or the shard's range has changed. Waiters are woken to retry.</summary>
+    /// <param name="isFinal">Whether the table refuses all further requests.</param>
     public void Lose(bool isFinal)
     {
         QueuePosition[] lost;
@@ -313,14 +316,14 @@ internal sealed class PessimisticLockTable(
 
         if (_count >= positionsMax || _isLost)
             return null;
-        // The key's last lock may just have gone, and the asker's with it.
+        // Dropping silent holders may have removed the key's queue, and this transaction's owner entry too.
         owner = CountInLocked(id, age, now);
         if (queue is null or [])
             return AddFirstLocked(key.ToArray(), owner, order, now, isShared);
 
         QueuePosition entered = new(queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
 
-        // As in PostgreSQL, who can join the holders, or is one of them, passes those who wait.
+        // As in PostgreSQL, a request that can join the shared holders, or that upgrades a held lock, goes ahead of the waiters.
         bool passes = queue[0].IsShared && (isShared || FindOwn(queue, owner, mayBeShared: true) is { IsHeld: true });
         int place = queue.Count;
         while (place > 0 && !queue[place - 1].IsHeld && (passes || queue[place - 1].Order > order))
@@ -332,7 +335,7 @@ internal sealed class PessimisticLockTable(
         return entered;
     }
 
-    /// <summary>A transaction is about to get one more position.</summary>
+    /// <summary>Counts a new position, and returns its owner's entry, which is created if needed.</summary>
     private LockOwner CountInLocked(OperationId id, Timestamp age, long now)
     {
         if (!_owners.TryGetValue(id, out LockOwner? owner))
@@ -409,7 +412,7 @@ internal sealed class PessimisticLockTable(
         }
     }
 
-    /// <summary>The first waiter, if the holders leave room for it. The only holder of a shared lock comes before it.</summary>
+    /// <summary>Returns the first waiter if it is compatible with the holders. An upgrade by the only shared holder goes first.</summary>
     private static QueuePosition? NextToGrant(List<QueuePosition> queue)
     {
         int held = queue.FindIndex(static position => !position.IsHeld);
@@ -442,7 +445,7 @@ internal sealed class PessimisticLockTable(
 
     private static void Wake(List<QueuePosition>? granted) => granted?.ForEach(static position => position.Complete(isHeld: true));
 
-    /// <summary>From the wish to have no locks until the leadership has gone, or will not go.</summary>
+    /// <summary>The state of a drain, from its start until the leadership transfer has happened or timed out.</summary>
     private sealed class Drain(long begunAt, TimeSpan longest)
     {
         private readonly TaskCompletionSource _drained = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -466,8 +469,8 @@ internal sealed class PessimisticLockTable(
     }
 }
 
-/// <summary>A transaction's place in the queue of a key; the first one holds the key.</summary>
-/// <remarks><paramref name="continuations"/>: how its waiter is woken; null: it holds the key from the start.</remarks>
+/// <summary>A transaction's position in a key's lock queue, either holding the lock or waiting for it.</summary>
+/// <remarks><paramref name="continuations"/> says how the waiter is woken, and is null if the lock is held from the start.</remarks>
 internal sealed class QueuePosition(byte[] key, LockOwner owner, Timestamp order, long enteredAt, TaskCreationOptions? continuations)
 {
     private readonly TaskCompletionSource<bool>? _granted = continuations is { } woken ? new(woken) : null;
@@ -482,19 +485,19 @@ internal sealed class QueuePosition(byte[] key, LockOwner owner, Timestamp order
 
     public bool IsShared { get; init; }
 
-    /// <summary>Guarded by the table.</summary>
+    /// <summary>Whether the lock is granted. Guarded by the table.</summary>
     public bool IsHeld { get; set; }
 
-    /// <summary>Its owner knows that it is held. Guarded by the table.</summary>
+    /// <summary>Whether the owner knows that the lock is granted. Guarded by the table.</summary>
     public bool IsTaken { get; set; }
 
-    /// <summary>Guarded by the table.</summary>
+    /// <summary>When the lock was granted. Guarded by the table.</summary>
     public long GrantedAt { get; set; }
 
-    /// <summary>Who waits for it right now. Guarded by the table.</summary>
+    /// <summary>The number of requests waiting on this position now. Guarded by the table.</summary>
     public int WaiterCount { get; set; }
 
-    /// <summary>True: it is held. False: it was lost with the leadership.</summary>
+    /// <summary>Completes with true when the lock is granted, or with false if the table drops its locks first.</summary>
     public Task<bool> Granted => _granted?.Task ?? Task.FromResult(true);
 
     public void Complete(bool isHeld) => _granted?.TrySetResult(isHeld);
@@ -505,7 +508,7 @@ internal sealed class LockOwner(OperationId id, Timestamp age, long heard)
 {
     public OperationId Id => id;
 
-    /// <summary>The first oracle timestamp of its call, over all of its runs (R20).</summary>
+    /// <summary>The oracle timestamp of the transaction's first attempt, which retries keep (R20).</summary>
     public Timestamp Age => age;
 
     public long Heard { get; set; } = heard;

@@ -2,16 +2,19 @@ using ShardForge.Replication.Reads;
 
 namespace ShardForge.Replication;
 
-/// <summary>Answers requests for pessimistic locks (R20), and about who waits for whom.</summary>
-/// <remarks>The leader keeps them in memory (<see cref="PessimisticLockTable"/>). One is taken together with a read of the newest value,
-/// and every write respects it.</remarks>
+/// <summary>Serves requests for pessimistic locks (R20), deadlock detection and retry admission at a shard's leader.</summary>
+/// <remarks>
+/// The locks are kept in memory (<see cref="PessimisticLockTable"/>). Taking a lock also reads the key's newest value, and every write
+/// respects the locks.
+/// </remarks>
 internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : ReplicaPart(core)
 {
-    // So many of its usual waits a waiter stays here while the key goes from hand to hand; well below the life of a silent waiter.
+    // While the lock keeps changing hands, a waiter stays for up to this many waits. The total is well below the timeout of a silent
+    // waiter.
     private const int WaitsInMovingQueueMax = 4;
 
-    /// <summary>As <see cref="LockAsync"/> for a caller on this node, where nothing has to be waited for.</summary>
-    /// <returns>Null: the caller goes on with the request, which finds its place in the queue if it has got one here.</returns>
+    /// <summary>The synchronous fast path of <see cref="LockAsync"/>, for a local caller that need not wait.</summary>
+    /// <returns>The response, or null if the caller must send the request. That request finds any queue position taken here.</returns>
     public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch)
     {
         ShardShape shape = Core.Shape;
@@ -27,7 +30,7 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
             ? read : null;
     }
 
-    /// <summary>Takes a lock, or a place in its queue, and reads the key.</summary>
+    /// <summary>Takes a lock and reads the key, or queues for the lock and reports its holder.</summary>
     public async ValueTask<ShardResponse> LockAsync(PessimisticLockRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         try
@@ -76,7 +79,9 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         }
     }
 
-    /// <summary>Waits for a lock that is queued for. False: not yet, or not any more. It keeps its place meanwhile.</summary>
+    /// <summary>
+    /// Waits for a queued lock. Returns false if the wait timed out, in which case the position is kept, or if the lock table was dropped.
+    /// </summary>
     public async ValueTask<bool> WaitAsync(LeaderState leader, QueuePosition position, CancellationToken cancellationToken)
     {
         if (position.Granted.IsCompleted)
@@ -84,14 +89,15 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         if (Options.PessimisticLockWait <= TimeSpan.Zero)
             return false;
 
-        // As long again as it has waited: who is in a deadlock finds out soon, and who waits behind a few commits does not ask at all.
+        // Wait about as long as already waited, within bounds. A deadlock is then reported soon, while a wait for a few commits needs no
+        // report.
         TimeSpan waited = Options.TimeProvider.GetElapsedTime(position.EnteredAt), longest = Options.PessimisticLockWait;
         TimeSpan wait = waited < longest / 2 ? longest / 2 : waited > longest ? longest : waited;
         leader.PessimisticLocks.NoteWaiter(position, 1);
         long begun = Options.TimeProvider.GetTimestamp();
         try
         {
-            // Behind a holder that has just come there is no deadlock to tell of yet.
+            // If the holder has changed, the queue is moving and there is no deadlock to report yet.
             LockOwner? holder = leader.PessimisticLocks.FindHolder(position);
             for (int waits = 1; !await TryWaitAsync(position.Granted, wait, cancellationToken).ConfigureAwait(false); waits++)
             {
@@ -110,7 +116,9 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         }
     }
 
-    /// <summary>A run after a conflict asks to be admitted (<see cref="RetryOrder"/>), or has ended.</summary>
+    /// <summary>
+    /// Admits a retry after a conflict in its queue order (<see cref="RetryOrder"/>), or records that the retry has ended.
+    /// </summary>
     public async ValueTask<ShardResponse> AdmitAsync(AdmissionRequest request, CancellationToken cancellationToken)
     {
         if (Core.Leader is not { IsServing: true } leader)
@@ -124,7 +132,7 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         if (leader.RetryOrder.Enter(request.Call, request.Keys) is not { } admission)
             return Responses.TooManyLocks(Options.Limits.ShardLocksMax, leader.RetryOrder.Count);
 
-        // Under contention most waits are long: what ends them is no exception.
+        // Under contention most of these waits time out, so avoid the cost of an exception.
         await admission.Granted.WaitAsync(Options.AdmissionWait, Options.TimeProvider, cancellationToken)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (admission.Granted.IsCompleted)
@@ -133,7 +141,7 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         return Responses.TimedOut("other runs that want the same keys") with { Status = ShardStatus.Waiting };
     }
 
-    /// <summary>Who waits for whom, over all shards.</summary>
+    /// <summary>Records the start or end of a lock wait in the cluster-wide wait-for graph, and reports a deadlock.</summary>
     public ShardResponse AnswerWait(WaitRequest request)
     {
         if (Core.Leader is not { IsServing: true } leader)
@@ -145,10 +153,10 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         return new ShardResponse { Status = ShardStatus.Ok, Epoch = Core.Shape.Epoch };
     }
 
-    // The newest value, as a plain get shows it (R08), and a moment at which it is the newest. That moment is fixed before the engine is
-    // read, and highestRead is there: who was registered by then is waited for, and who comes later lands above it (R06) and is a conflict
-    // at the commit. The lock keeps others out besides, unless it got lost. The moment is no later than the oracle's last, so that a lease
-    // after it says that no other leader has begun below it.
+    // A locking read returns the newest value, as a plain get does (R08), and a timestamp at which that value is current. The timestamp is
+    // chosen and recorded as a read before the engine is read. Writes registered by then are waited for; later ones land above it (R06) and
+    // are a conflict at the commit, even if the lock is lost. The timestamp is at most the oracle's latest, so a lease check afterwards
+    // proves that no other leader has started below it.
     private bool TryBeginRead(LeaderState leader, PessimisticLockRequest request, out Timestamp at, out ReadWaiter? waiter)
     {
         at = Timestamp.Later(request.Start, Timestamps.LastKnown);
@@ -182,7 +190,7 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
 
     private QueuePosition? Enter(LeaderState leader, PessimisticLockRequest request, out bool wasReleased)
     {
-        // Its snapshot is above its age where it runs again, and where it has moved up to a lock that it holds.
+        // Queue by age if the snapshot is above the age, which is true of a retry and of a transaction that has moved up to another lock.
         Timestamp order = request.Start > request.Age ? request.Age : Timestamps.LastKnown;
         return leader.PessimisticLocks.EnterUnlessReleased(
             request.Key.Span, request.Transaction, request.Age, order, out wasReleased, request.IsShared);

@@ -4,41 +4,48 @@ using ShardForge.Replication.Feed;
 
 namespace ShardForge.Replication;
 
-/// <summary>Brings evaluated commands into the Raft log, many in one entry, and tells each of them what became of it.</summary>
-/// <remarks><code>
-/// leader.ToPropose → a round, as much as fits into an entry → EntryEncoder → IRaftGroup → by index, until it is applied: the fate is known
+/// <summary>Batches evaluated commands into Raft log entries, and reports each command's outcome (its fate).</summary>
+/// <remarks>
+/// <code>
+/// leader.ToPropose → a round: the commands that fit into one entry → EntryEncoder → IRaftGroup → tracked by index until applied
 /// </code>
-/// One thread proposes for a leader at a time, so entries are appended in the order in which their rounds were taken (R09, R13). A command
-/// is charged from its registration to its fate, and ends exactly once: applied, certainly not in the log, or unknown.
-/// <para>Threads: everything here is guarded by the gate. The group is called outside of it.</para></remarks>
+/// <para>Only one thread proposes for a leader at a time, so entries are appended in the order in which their rounds were taken (R09, R13).
+/// A command counts against the proposal memory limit from its registration until it ends. It ends exactly once: as applied, as certainly
+/// not written, or as unknown.</para>
+/// <para>All state is guarded by the replica's gate. The Raft group is called outside it.</para>
+/// </remarks>
 internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : ReplicaPart(core)
 {
-    /// <summary>What a command is charged for beside its keys and values.</summary>
+    /// <summary>The bytes that a command is charged in addition to its keys and values.</summary>
     public const int CommandOverheadBytes = 64;
 
     private const int LoneWritesMax = 1;
 
-    // Under way in the shard, up to which an entry of their own costs less than what they would wait for a shared one.
+    // With at most this many writes in progress, a separate entry costs less than waiting for a shared one.
     private const int FewWritesMax = 4;
 
-    // Of all commands that are not applied.
+    // With this many bytes of unapplied commands, entries are pipelined instead of waiting for the one in flight.
     private const long PipelinedBytes = 256 * 1024;
 
-    // Proposals whose place in the log is known and whose fate is not. They outlive the leadership: the feed still tells what became of
-    // them.
+    // Appended entries whose outcome is not known yet, by index. They outlive the leadership, because the apply loop still reveals their
+    // outcome.
     private readonly Dictionary<LogIndex, ProposedEntry> _proposed = [];
 
-    // Terms of entries that were applied while somebody proposed: an entry can be applied before its index is noted here.
+    // The terms of entries applied while a thread was proposing, since an entry can be applied before its index is recorded in _proposed.
     private readonly Dictionary<LogIndex, Term> _appliedMeanwhile = [];
     private int _proposingCount;
     private long _chargedBytes;
 
-    /// <summary>Has a <paramref name="Round"/> of the queue, or the one write of a <paramref name="Joint"/> append.</summary>
+    /// <summary>
+    /// An appended entry: either a <paramref name="Round"/> from the queue, or the <paramref name="Joint"/> write of a one-phase commit.
+    /// </summary>
     private readonly record struct ProposedEntry(Term Term, LeaderState Leader, List<PendingCommand>? Round, RegisteredWrite? Joint = null);
 
-    /// <summary>Makes room for a command. One that is larger than the queue goes when nothing else does: else it would never.</summary>
-    /// <param name="bytes">What the command takes.</param>
-    /// <param name="chargedBytes">What others have taken.</param>
+    /// <summary>
+    /// Reserves proposal memory for a command. A command above the limit is admitted when no other is pending, or it could never run.
+    /// </summary>
+    /// <param name="bytes">The command's size.</param>
+    /// <param name="chargedBytes">The memory that other commands have reserved.</param>
     public bool TryChargeLocked(long bytes, out long chargedBytes)
     {
         chargedBytes = _chargedBytes;
@@ -48,10 +55,10 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         return true;
     }
 
-    /// <summary>A command that was charged will not be proposed.</summary>
+    /// <summary>Returns the reservation of a command that will not be proposed.</summary>
     public void ReleaseLocked(long bytes) => _chargedBytes -= bytes;
 
-    /// <summary>Queues a command of the replica's own, which no limit refuses. <see cref="Propose"/> follows.</summary>
+    /// <summary>Queues an internal command, bypassing the memory limit. The caller must call <see cref="Propose"/> afterwards.</summary>
     public void EnqueueLocked(PendingCommand command)
     {
         _chargedBytes += command.ChargedBytes;
@@ -59,8 +66,8 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     }
 
     /// <summary>
-    /// Puts what waits into entries, as long as there is something and a place in flight. One caller does it for all that come meanwhile,
-    /// and nobody else until there is nothing more.
+    /// Proposes the queued commands, while the limit on entries in flight allows. If another thread is already proposing, this returns at
+    /// once and that thread takes them.
     /// </summary>
     public void Propose(LeaderState leader)
     {
@@ -72,8 +79,8 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             _proposingCount++;
         }
 
-        // A lone write goes out at once. Where many are under way, those that are about to be evaluated are in the pool's queue: behind
-        // them, one entry takes all.
+        // A single write is proposed at once. Under load, more writes are waiting in the thread pool's queue, so proposing after them lets
+        // one entry carry them all.
         if (leader.RegisteredCount > LoneWritesMax && !Options.RunContinuationsInline)
         {
             ThreadPool.UnsafeQueueUserWorkItem(
@@ -117,8 +124,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         }
         catch (Exception error)
         {
-            // Whether the group has the entry is not known, and a second try could append it twice. Nobody proposes in this leadership any
-            // more.
+            // Whether the entry was appended is unknown, and a retry could append it twice, so the replica stops.
             Stop(error);
         }
         finally
@@ -134,15 +140,17 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             _appliedMeanwhile.Clear();
     }
 
-    /// <summary>An entry is about to be appended past the queue (R57). <see cref="EndJoint"/> follows.</summary>
+    /// <summary>
+    /// Announces that a one-phase commit is appending an entry outside the queue (R57). Call <see cref="EndJoint"/> afterwards.
+    /// </summary>
     public void BeginJointLocked(LeaderState leader)
     {
         leader.JointAppendCount++;
         _proposingCount++;
     }
 
-    /// <param name="write">What is in the entry.</param>
-    /// <param name="index">Where it was appended; null: it was not, and the write is still its caller's.</param>
+    /// <param name="write">The write in the entry.</param>
+    /// <param name="index">The entry's index, or null if it was not appended and the caller still owns the write.</param>
     public void EndJoint(RegisteredWrite write, LogIndex? index)
     {
         LeaderState leader = write.Leader;
@@ -168,7 +176,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
 #if RULE_SWITCHES
     private readonly List<PendingCommand> _evaluatedInOldTerm = [];
 
-    /// <summary>The anomaly that R11 prevents, for the test that shows it: what was evaluated in one term is appended in another.</summary>
+    /// <summary>Reproduces, for a test, the anomaly that R11 prevents: commands evaluated in one term are appended in another.</summary>
     public void TakeOverEvaluatedLocked(LeaderState leader)
     {
         foreach (PendingCommand command in _evaluatedInOldTerm)
@@ -177,7 +185,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     }
 #endif
 
-    /// <summary>An entry is applied: whatever was proposed at its index has its fate.</summary>
+    /// <summary>Completes the proposal at an applied index: as applied if the terms match, and otherwise as not written.</summary>
     public void NoteAppliedLocked(LogIndex index, Term term, ReleasedWaiters released)
     {
         if (_proposingCount > 0)
@@ -187,8 +195,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     }
 
     /// <summary>
-    /// A snapshot was installed. It covers these indexes, and the terms of its entries are gone: nobody can tell here what became of the
-    /// proposals.
+    /// Completes the proposals that an installed snapshot covers as unknown, because a snapshot does not keep the terms of its entries.
     /// </summary>
     public void Forget(LogIndex covered)
     {
@@ -206,7 +213,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     }
 
     /// <summary>
-    /// A leadership is over: whoever waits in it goes to the next leader, and what is in no entry yet never will be (R09, R11).
+    /// Ends a leadership: waiters move on to the next leader, and commands that are not in an entry yet fail as not written (R09, R11).
     /// </summary>
     public void LoseLocked(LeaderState leader, ReleasedWaiters released)
     {
@@ -216,8 +223,8 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     }
 
     /// <summary>
-    /// The replica serves no more: a fault, or its end. What is in flight stays unknown. Whoever hosts the replica closes its group, so
-    /// that another one can lead, and opens it again where that helps.
+    /// Stops the replica because of a fault or a shutdown. The outcome of entries in flight stays unknown. The replica's host then closes
+    /// its Raft group, so that another replica can lead, and reopens it if that may help.
     /// </summary>
     public void Stop(Exception fault)
     {
@@ -245,7 +252,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     private bool TryTakeRound(
         LeaderState leader, out List<PendingCommand> round, out List<LingeringStep>? lingering, out Timestamp closed, out Epoch epoch)
     {
-        // R13: t first, then the lease. A leader that lost it closes nothing more.
+        // Choose the timestamp first and check the lease afterwards. A leader without a lease closes nothing (R13).
         Timestamp closing = Behind(Timestamps.LastKnown, Options.ClosedLag);
         bool mayClose = Core.Group!.HasLease(leader.Term);
         round = [];
@@ -253,7 +260,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         closed = default;
         lock (Core.Gate)
         {
-            // Under which all of the round was evaluated: a change refuses what is in no round yet (R11).
+            // The whole round was evaluated under this epoch, because an epoch change fails all queued commands (R11).
             epoch = Core.Shape.Epoch;
             if (!leader.IsLost && MayProposeLocked(leader) && leader.TakeLingeringLocked() is { } taken)
             {
@@ -285,12 +292,11 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         }
     }
 
-    // What comes while an entry is on its way shares the next one: that costs three nodes far less than an entry for each, and under load
-    // it is there sooner. But where few write, the way is long, or much is to be carried, the next entry does not wait for the end of the
-    // one before.
+    // Commands that arrive while an entry is in flight normally share the next entry, which is far cheaper on three nodes and faster under
+    // load. Entries are pipelined instead if few writes are active, much data is pending, or replication is slow.
     private bool MayProposeLocked(LeaderState leader)
     {
-        // R11: what was evaluated under the whole range comes before the split.
+        // Writes evaluated under the whole range must be appended before the split (R11).
         if (leader.JointAppendCount > 0 && Core.SplitLocked is not null)
             return false;
         if (leader.EntriesInFlight == 0 || leader.EntriesInFlight >= Options.EntriesInFlightMax)
@@ -299,7 +305,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             || Stopwatch.GetElapsedTime(leader.ProposedAt) >= Options.ShareWait;
     }
 
-    // Closing is a read of the whole shard, below every registered write that is not in an earlier entry.
+    // Closing a timestamp counts as a read of the whole shard, and must stay below every fixed write that is not in an earlier entry.
     private void CloseLocked(LeaderState leader, Timestamp closing)
     {
         if (Rules.R13BelowRegistered)
@@ -318,7 +324,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
 
     private void NoteProposedLocked(ProposedEntry entry, LogIndex index, ReleasedWaiters released)
     {
-        // An entry of an earlier term at this index was cut off, or this one could not be there.
+        // An earlier term's entry at this index must have been truncated, or this one could not be there.
         if (_proposed.Remove(index, out ProposedEntry earlier))
             EndLocked(earlier, CommandFate.NotWritten, released);
         if (Core.Fault is not null)
@@ -331,8 +337,8 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             EndLocked(entry, CommandFate.Unknown, released);
     }
 
-    // R11: it was not appended and never will be. Whoever leads now has another term; or this one still does, and the log is full (R34) or
-    // a hand-over has begun that may yet fail: then there is nothing to lose but this round.
+    // Fails a round that was not appended (R11). If this replica still leads, the log was full (R34) or a leadership transfer that may yet
+    // fail has begun, and only this round is lost. Otherwise the leadership ends too.
     private void RefuseLocked(LeaderState leader, List<PendingCommand> round, bool leads, ReleasedWaiters released)
     {
 #if RULE_SWITCHES
@@ -347,7 +353,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             LoseLocked(leader, released);
     }
 
-    /// <summary>What is in no entry yet never will be.</summary>
+    /// <summary>Fails all commands that are not in an entry yet as not written.</summary>
     public void RefuseQueuedLocked(LeaderState leader, ReleasedWaiters released)
     {
 #if RULE_SWITCHES
@@ -374,7 +380,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             EndLocked(command, fate, released);
     }
 
-    // Registration and latches end here, with the fate (R09).
+    // A write's registration and latches last until its outcome is known, which is here (R09).
     private void EndLocked(PendingCommand command, CommandFate fate, ReleasedWaiters released)
     {
         _chargedBytes -= command.ChargedBytes;
@@ -392,7 +398,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         released.Add(command, fate);
     }
 
-    // False: there is no memory for the entry now. Nothing was written, and only this round is refused.
+    // Returns false if there is not enough memory for the entry. Nothing was written then, and only this round fails.
     private bool TryEncodeRound(List<PendingCommand> round, Timestamp closed, Epoch epoch, out ReadOnlyMemory<byte> entry)
     {
         try

@@ -1,15 +1,18 @@
 namespace ShardForge.Replication;
 
-/// <summary>A read that waits for registered writes. Counted under the gate, completed outside of it.</summary>
+/// <summary>
+/// A read that waits for registered writes to end. The count changes under the replica's gate, and the read is woken outside it.
+/// </summary>
 internal sealed class ReadWaiter(TaskCreationOptions continuations)
 {
     private readonly TaskCompletionSource<bool> _done = new(continuations);
 
-    /// <summary>Writes it still waits for. Guarded by the gate.</summary>
+    /// <summary>The number of writes still awaited. Guarded by the gate.</summary>
     public int Remaining { get; set; }
 
     /// <summary>
-    /// True: all of them are applied, or will never be. False: the leadership was lost, and only the next leader knows (R09).
+    /// Completes with true when every write is applied or has failed, and with false if the leadership was lost, so that only the next
+    /// leader knows (R09).
     /// </summary>
     public Task<bool> Task => _done.Task;
 

@@ -3,18 +3,17 @@ using System.Numerics;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// An upper bound of each key's newest version, so that most writes need not read the engine to be above it (R06). Changed under the
-/// replica's gate, read by any.
+/// Keeps an upper bound on each key's newest commit timestamp, so that most writes can choose a higher one without reading the engine
+/// (R06). Changed under the replica's gate; any thread reads.
 /// </summary>
 /// <remarks>
-/// One timestamp per bucket of keys, and one per bucket of indexes.
-/// Invariant: every version of a key, applied or fixed, is at or below its bucket. It holds at the start,
-/// because a new leader's fresh timestamp is above every M fixed before (R06: M passes the oracle's last by at most one; R10), and every M
-/// fixed since is noted here.
+/// There is one timestamp per hash bucket of keys, and one per bucket of indexes. Invariant: every version of a key, applied or fixed, is
+/// at or below its bucket's timestamp. This holds initially because a new leader's fresh timestamp is above all that were fixed before
+/// (R10; by R06, a commit timestamp exceeds the oracle's last by at most one). Every timestamp fixed since is recorded here.
 /// </remarks>
 internal sealed class RecentVersions
 {
-    // 8 KiB per led shard. Two keys that share a bucket cost one of them a look into the engine, if they are written at the same time.
+    // This takes 8 KiB per led shard. Concurrent writes of two keys in one bucket cost one of them an engine read.
     private const int BucketCount = 1024;
 
     private readonly ulong[] _buckets = new ulong[BucketCount];
@@ -28,10 +27,12 @@ internal sealed class RecentVersions
 
     public Timestamp Bound(ulong keyHash) => new(Volatile.Read(ref _buckets[keyHash % BucketCount]));
 
-    /// <summary>Of all keys in a range; <see cref="Timestamp.Max"/> unless it lies within one index of a table.</summary>
+    /// <summary>
+    /// Returns the bound for all keys in a range, or <see cref="Timestamp.Max"/> unless the range lies within one index of a table.
+    /// </summary>
     public Timestamp Bound(KeyRange range) => IndexBuckets.Of(range) is { } bucket ? new(Volatile.Read(ref _indexes[bucket])) : Timestamp.Max;
 
-    /// <summary>Of all keys in the indexes that a write concerns.</summary>
+    /// <summary>Returns the bound for all keys of the indexes that a write touches.</summary>
     public Timestamp BoundOfIndexes(RegisteredWrite write)
     {
         ulong bound = 0;
@@ -42,7 +43,7 @@ internal sealed class RecentVersions
 
     public void Note(RegisteredWrite write, Timestamp version)
     {
-        // Packed keys are not hashed, and so many would meet most buckets anyway.
+        // Packed keys are not hashed. Raise all buckets, as so many keys would hit most of them anyway.
         for (int i = 0; i < BucketCount && write.Request.Packed is not null; i++)
             Raise(ref _buckets[i], version);
         foreach (ulong hash in write.KeyHashes)

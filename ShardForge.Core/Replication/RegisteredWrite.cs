@@ -4,34 +4,34 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>How a proposed command ended.</summary>
+/// <summary>The outcome of a proposed command.</summary>
 internal enum CommandFate : byte
 {
     None = 0,
 
     Applied = 1,
 
-    /// <summary>It is not in the log and never will be: nothing was written.</summary>
+    /// <summary>The command is not in the log and never will be, so nothing was written.</summary>
     NotWritten = 2,
 
-    /// <summary>Whether it is in the log cannot be told here any more.</summary>
+    /// <summary>This replica can no longer tell whether the command is in the log.</summary>
     Unknown = 3,
 
-    /// <summary>The replica stopped before it could tell.</summary>
+    /// <summary>The replica stopped before the outcome was known.</summary>
     Stopped = 4,
 }
 
-/// <summary>Something on its way into the log. Completed once, outside the gate.</summary>
-/// <param name="awaited">Its own, or one that it shares.</param>
+/// <summary>A command on its way into the Raft log. It is completed once, outside the replica's gate.</summary>
+/// <param name="awaited">Receives the outcome. The parts of a one-phase commit share one.</param>
 internal abstract class PendingCommand(AwaitedFate awaited)
 {
-    /// <summary>What it counts against <see cref="Limits.ProposalBytesMax"/>.</summary>
+    /// <summary>The bytes that the command counts against <see cref="Limits.ProposalBytesMax"/>.</summary>
     public required long ChargedBytes { get; init; }
 
-    /// <summary>The leadership under which it was evaluated.</summary>
+    /// <summary>The leadership under which the command was evaluated.</summary>
     public required LeaderState Leader { get; init; }
 
-    /// <summary>Of <see cref="ReleasedWaiters"/>, from the critical section in which it ends until it is completed.</summary>
+    /// <summary>Used by <see cref="ReleasedWaiters"/> between the critical section that ends the command and its completion.</summary>
     public CommandFate Fate { get; set; }
 
     /// <inheritdoc cref="Fate"/>
@@ -39,12 +39,12 @@ internal abstract class PendingCommand(AwaitedFate awaited)
 
     public virtual void Complete(CommandFate fate) => awaited.Add(fate);
 
-    /// <summary>Waits for its end. By who queued it, once.</summary>
+    /// <summary>Waits for the command's outcome. Only the caller that queued the command may wait, and only once.</summary>
     public virtual ValueTask<CommandFate> WaitForFateAsync(CancellationToken cancellationToken) => awaited.WaitAsync(cancellationToken);
 }
 
 /// <summary>
-/// The end of a committed transaction's locks that waits for an entry to share. It goes on, and is evaluated, on the thread that makes the
+/// A deferred decision or lock resolution that waits to share a log entry. It resumes, and is evaluated, on the thread that builds the
 /// entry.
 /// </summary>
 internal sealed class LingeringStep
@@ -56,12 +56,12 @@ internal sealed class LingeringStep
     public void GoOn() => _goesOn.TrySetResult();
 }
 
-/// <summary>Locks whose transactions are committed for good, which a write meets on its keys.</summary>
+/// <summary>The locks of committed transactions that a write found on its keys, and resolves in its own entry.</summary>
 internal sealed class MetLocks(int keyCount)
 {
     private readonly (LockRecord? Lock, Timestamp Commit)[] _byKey = new (LockRecord?, Timestamp)[keyCount];
 
-    /// <summary>The highest of their commits: the write lands above it.</summary>
+    /// <summary>The highest commit timestamp among the locks. The write must land above it.</summary>
     public Timestamp Highest { get; private set; }
 
     public void Add(int key, LockRecord met, Timestamp commit)
@@ -70,7 +70,7 @@ internal sealed class MetLocks(int keyCount)
         Highest = Timestamp.Later(Highest, commit);
     }
 
-    /// <summary>That of the write's n-th key, with its value.</summary>
+    /// <summary>Returns the lock, including its value, on the write's key at an index, or null.</summary>
     public LockRecord? Find(int key, out Timestamp commit)
     {
         commit = _byKey[key].Commit;
@@ -78,19 +78,19 @@ internal sealed class MetLocks(int keyCount)
     }
 }
 
-/// <summary>Raises the shard's limit of history (R28).</summary>
+/// <summary>A command that raises the shard's history limit (R28).</summary>
 internal sealed class LimitCommand(TaskCreationOptions continuations) : PendingCommand(new AwaitedFate(continuations))
 {
     public required Timestamp Limit { get; init; }
 
-    /// <summary>From which list of holds it was computed (R54); the default: there is none.</summary>
+    /// <summary>The list of holds that the limit was computed from (R54), or the default if there are no holds.</summary>
     public HeldHistory Held { get; init; }
 }
 
-/// <summary>Removes records whose horizon has passed (R18).</summary>
+/// <summary>A command that removes operation records older than the horizon (R18).</summary>
 internal sealed class SweepCommand(TaskCreationOptions continuations) : PendingCommand(new AwaitedFate(continuations))
 {
-    /// <summary>Engine keys of the space of operations.</summary>
+    /// <summary>The engine keys of the records.</summary>
     public required IReadOnlyList<byte[]> EngineKeys { get; init; }
 
     public void Write(StorageBatch batch)
@@ -100,24 +100,24 @@ internal sealed class SweepCommand(TaskCreationOptions continuations) : PendingC
     }
 }
 
-/// <summary>Hands a part of the slots to a new shard (R40). Alone in its entry.</summary>
+/// <summary>A command that moves the upper part of the slots to a new shard (R40). It gets an entry of its own.</summary>
 internal sealed class SplitCommand(TaskCreationOptions continuations) : PendingCommand(new AwaitedFate(continuations))
 {
-    // It takes long, and is asked for again meanwhile: any number wait for it, and some give up.
+    // A split takes long and may be requested again meanwhile, so its outcome supports many waiters, some of which give up.
     private readonly TaskCompletionSource<CommandFate> _fate = new(continuations);
 
     public required SplitSpec Split { get; init; }
 
     public override void Complete(CommandFate fate) => _fate.TrySetResult(fate);
 
-    /// <summary>Waits for its end. By anybody who wants the split.</summary>
+    /// <summary>Waits for the split's outcome. Any number of callers may wait.</summary>
     public override ValueTask<CommandFate> WaitForFateAsync(CancellationToken cancellationToken) =>
         new(_fate.Task.WaitAsync(cancellationToken));
 }
 
 /// <summary>
-/// A write and what it holds on the leader: its registration (R06) and its place in the queue of each of its keys, which is its latch
-/// (R09). Both begin and end together. Mutable parts are guarded by the gate.
+/// A write in progress at the leader, with its registration (R06) and its position in each key's latch queue (R09), which begin and end
+/// together. Mutable state is guarded by the replica's gate.
 /// </summary>
 internal sealed class RegisteredWrite(WriteRequest request, AwaitedFate awaited) : PendingCommand(awaited)
 {
@@ -125,7 +125,9 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedFate awaited)
 
     public WriteRequest Request { get; } = request;
 
-    /// <summary>Blind puts and deletes that are no retry may hold a key together: they look at nothing.</summary>
+    /// <summary>
+    /// Whether the write can share its latches. Blind puts and deletes that are not retries can, because they read nothing.
+    /// </summary>
     public bool IsShared { get; init; } = request
         is
     {
@@ -133,16 +135,16 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedFate awaited)
         ReadRanges.Count: 0
     };
 
-    /// <summary>It frees room sooner or later, and takes hardly any.</summary>
+    /// <summary>Whether the write only deletes. Such a write needs little space and eventually frees some.</summary>
     public bool OnlyDeletes { get; } = Array.TrueForAll(request.Writes, static write => write.Value is null);
 
-    /// <summary>Hashes of its keys, in the order of the request.</summary>
+    /// <summary>The hashes of the write's keys, in request order.</summary>
     public ulong[] KeyHashes { get; } = HashesOf(request);
 
-    /// <summary>A bit for each of the <see cref="IndexBuckets"/> that it writes to.</summary>
+    /// <summary>A bit mask of the <see cref="IndexBuckets"/> that the write touches.</summary>
     public ulong Indexes { get; } = request.Packed is { } packed ? IndexBuckets.Of(packed) : IndexBuckets.Of(request.Writes);
 
-    /// <summary>The <see cref="BitOf"/> each of its keys.</summary>
+    /// <summary>The union of <see cref="BitOf"/> over the write's keys.</summary>
     public ulong KeyBits
     {
         get
@@ -154,61 +156,67 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedFate awaited)
         }
     }
 
-    /// <summary>Keys on which it waits for others.</summary>
+    /// <summary>The number of latches that the write is still waiting for.</summary>
     public int BlockedKeyCount { get; set; }
 
-    /// <summary>It is in a <see cref="KeyQueue"/>: another write has been registered on one of its keys at the same time.</summary>
+    /// <summary>
+    /// Whether the write is in a <see cref="KeyQueue"/>, because another write was registered on one of its keys at the same time.
+    /// </summary>
     public bool IsQueued { get; set; }
 
-    /// <summary>M of R06; zero: open.</summary>
+    /// <summary>The commit timestamp (M in R06), or zero while it is not fixed yet.</summary>
     public Timestamp CommitTimestamp { get; set; }
 
-    /// <summary>Of a change of a value: what it came to.</summary>
+    /// <summary>For an increment, append or similar change: the resulting value.</summary>
     public byte[]? ChangedValue { get; set; }
 
     /// <summary>
-    /// Of a condition that holds, or a change: when the value expires that it found; zero: never, or there was none. Its M is below that.
+    /// For a conditional write or a change: the expiry of the value that it read, or zero. The write must commit below that expiry.
     /// </summary>
     public Timestamp FoundExpiry { get; set; }
 
-    /// <summary>Of a prewrite: the highest M or C of its keys that an earlier attempt wrote (R14); zero: none.</summary>
+    /// <summary>
+    /// For a repeated prewrite: the highest lock or commit timestamp that an earlier attempt left on its keys (R14), or zero.
+    /// </summary>
     public Timestamp EarlierTimestamp { get; set; }
 
-    /// <summary>Keys of the request that the command leaves alone; null: none.</summary>
+    /// <summary>For each key of the request, whether the command leaves it untouched. Null if no key is skipped.</summary>
     public bool[]? Skipped { get; set; }
 
-    /// <summary>Locks of committed transactions that it met on its keys, and takes away in its own entry; null: none.</summary>
+    /// <summary>The committed transactions' locks that the write resolves in its own entry, or null.</summary>
     public MetLocks? Met { get; set; }
 
     /// <summary>
-    /// Of a decision or resolution: the locks that it ends, encoded, in the order of the request's keys; empty for a key without one.
+    /// For a decision or resolution: the encoded lock to resolve on each key of the request, which is empty for a key without one.
     /// </summary>
     public ReadOnlyMemory<byte>[]? Locks { get; set; }
 
-    /// <summary>Of a decision or mark: when it was written, for the horizon (R18).</summary>
+    /// <summary>For a decision or rollback mark: the timestamp from which its horizon is counted (R18).</summary>
     public Timestamp Written { get; set; }
 
-    /// <summary>Of a step that fixes no M: what to answer once it is applied.</summary>
+    /// <summary>For a step without a commit timestamp of its own: the response to send once it is applied.</summary>
     public ShardResponse? Answer { get; set; }
 
-    /// <summary>It has given up, or is applied: it is in no queue.</summary>
+    /// <summary>Whether the write has ended and left all latch queues.</summary>
     public bool IsRemoved { get; set; }
 
-    /// <summary>Reads that wait for it.</summary>
+    /// <summary>The reads that wait for this write.</summary>
     public List<ReadWaiter>? Waiters { get; set; }
 
-    /// <summary>Neighbours among all registered writes.</summary>
+    /// <summary>The previous write in the list of all registered writes.</summary>
     public RegisteredWrite? Previous { get; set; }
 
-    /// <summary>Neighbours among all registered writes.</summary>
+    /// <summary>The next write in the list of all registered writes.</summary>
     public RegisteredWrite? Next { get; set; }
 
     public static ulong BitOf(ulong keyHash) => 1UL << (int)(keyHash % 64);
 
-    /// <summary>It has to wait for keys. In the critical section that registers it.</summary>
+    /// <summary>Prepares the write to wait for latches. Call this in the critical section that registers it.</summary>
     public void ExpectLatches(TaskCreationOptions continuations) => _latches = new(continuations);
 
-    /// <summary>True: it holds all its keys. False: the leadership was lost before. Only where it had to wait.</summary>
+    /// <summary>
+    /// Completes with true once the write holds all its latches, or with false if the leadership is lost. Valid only if it had to wait.
+    /// </summary>
     public ValueTask<bool> WaitForLatchesAsync(CancellationToken cancellationToken) => _latches!.WaitAsync(cancellationToken);
 
     public void CompleteLatches(bool granted) => _latches!.TrySetResult(granted);

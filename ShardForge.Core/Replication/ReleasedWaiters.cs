@@ -1,20 +1,20 @@
 namespace ShardForge.Replication;
 
-/// <summary>Whom a critical section found to be woken; they are woken after it.</summary>
+/// <summary>Collects the waiters that a critical section releases, so that they are woken after the lock is left.</summary>
 internal sealed class ReleasedWaiters
 {
-    // Most of the time only commands have ended. Each ends once, so they are chained to each other.
+    // Usually only commands have ended. Each ends once, so they form an intrusive list and need no allocation.
     private PendingCommand? _firstEnded, _lastEnded;
     private List<(RegisteredWrite Write, bool Granted)>? _latched;
     private List<(ReadWaiter Read, bool Reached)>? _reads;
 
-    /// <summary>Waited for an entry to share when the leadership was lost.</summary>
+    /// <summary>The deferred steps that were waiting to share an entry when the leadership was lost.</summary>
     public IReadOnlyList<LingeringStep>? Lingering { get; set; }
 
-    /// <summary>A leadership that ended.</summary>
+    /// <summary>The leadership that ended, if any.</summary>
     public LeaderState? Lost { get; set; }
 
-    /// <summary>A command whose fate is known.</summary>
+    /// <summary>Adds a command whose outcome is known.</summary>
     public void Add(PendingCommand command, CommandFate fate)
     {
         Invariant.Check(command.Fate == CommandFate.None);
@@ -23,13 +23,13 @@ internal sealed class ReleasedWaiters
         (_firstEnded, _lastEnded) = (_firstEnded ?? command, command);
     }
 
-    /// <summary>A write that waited for keys: it holds all of them now, or the leadership was lost.</summary>
+    /// <summary>Adds a write that now holds all its latches, or whose leadership was lost.</summary>
     public void AddLatched(RegisteredWrite write, bool granted) => (_latched ??= []).Add((write, granted));
 
-    /// <summary>A read that has nothing left to wait for, or whose leadership was lost.</summary>
+    /// <summary>Adds a read that has nothing left to wait for, or whose leadership was lost.</summary>
     public void AddRead(ReadWaiter read, bool reached) => (_reads ??= []).Add((read, reached));
 
-    /// <summary>Wakes them. Never under a lock: a stranger's code may run here.</summary>
+    /// <summary>Wakes all collected waiters. Never call this under a lock, because their continuations may run inline.</summary>
     public void Wake()
     {
         Lost?.CompleteServing(serving: false);

@@ -4,14 +4,15 @@ using ShardForge.Consensus;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// What all parts of a replica look at: who leads, which range of slots is served, whether the replica still serves. And the gate, the one
-/// lock that guards this, the leader's state (<see cref="LeaderState"/>) and the proposals in flight.
+/// The state that all parts of a replica share: its leadership, its slot range and its fault. This type also owns the gate, the one lock
+/// that guards this state, the <see cref="LeaderState"/> and the proposals in flight.
 /// </summary>
 /// <remarks>
-/// Range and epoch exist twice. <see cref="AppliedShape"/> is what the engine says. <see cref="Shape"/> is what requests are judged by; it
-/// is ahead on a leader that has stopped serving a half of its slots because the entry of the split is on its way.
-/// <para>Threads: properties may be read at any moment, by any thread. They change under <see cref="Gate"/>, through the members named
-/// <c>…Locked</c>. Under the gate nothing is read from the engine, nobody is woken, and the Raft group is not called.</para></remarks>
+/// <para>The range and epoch exist twice. <see cref="AppliedShape"/> reflects the engine, while requests are checked against
+/// <see cref="Shape"/>. The latter is ahead on a leader that has proposed a split and no longer serves the upper half.</para>
+/// <para>Any thread may read the properties. They change under <see cref="Gate"/>, through the members named <c>…Locked</c>. Code that
+/// holds the gate must not read the engine, wake a waiter or call the Raft group.</para>
+/// </remarks>
 internal sealed class ReplicaCore
 {
     private static readonly RaftStatus s_detached = new() { Role = RaftRole.Follower, Term = default, Members = [] };
@@ -40,7 +41,7 @@ internal sealed class ReplicaCore
 
     public ILogger Logger { get; }
 
-    /// <summary>How whoever waits for something in this replica is woken.</summary>
+    /// <summary>The options for the continuations of this replica's waiters: asynchronous, except in tests.</summary>
     public TaskCreationOptions Continuations { get; }
 
     /// <summary>Cancelled when the replica is closed.</summary>
@@ -52,23 +53,22 @@ internal sealed class ReplicaCore
 
     public AppliedState Applied { get; } = new();
 
-    /// <summary>The group that the replica proposes to; null before it is attached.</summary>
+    /// <summary>The replica's Raft group, or null before it is attached.</summary>
     public IRaftGroup? Group => _group;
 
     public RaftStatus Status => _group?.Status ?? s_detached;
 
-    /// <summary>What this replica keeps while it leads; null: it does not.</summary>
+    /// <summary>The leader state, or null if this replica is not the leader.</summary>
     public LeaderState? Leader => _leader;
 
     /// <summary>Whether the replica leads and serves (R10).</summary>
     public bool IsServing => _fault is null && _leader is { IsServing: true };
 
-    /// <summary>Why the replica stopped serving; null while it is well.</summary>
+    /// <summary>The error that stopped the replica, or null while it is healthy.</summary>
     public Exception? Fault => _fault;
 
     /// <summary>
-    /// The range and epoch by which requests are judged. Another object after each change, so that a read can tell whether it changed
-    /// meanwhile.
+    /// The range and epoch that requests are checked against. Each change creates a new object, so a read can detect one by reference.
     /// </summary>
     public ShardShape Shape => _shape;
 
@@ -82,27 +82,30 @@ internal sealed class ReplicaCore
         }
     }
 
-    /// <summary>As <see cref="AppliedShape"/>, for the apply loop, and for who holds the gate.</summary>
+    /// <summary><see cref="AppliedShape"/> without locking, for the apply loop and for callers that hold the gate.</summary>
     public ShardShape AppliedShapeLocked => _appliedShape;
 
-    /// <summary>A split that was proposed here and whose fate is not known yet.</summary>
+    /// <summary>The split that was proposed here and whose outcome is not known yet, if any.</summary>
     public SplitCommand? SplitLocked => _split;
 
-    /// <summary>Once, before the group begins to feed.</summary>
+    /// <summary>Attaches the Raft group. Call this once, before the group delivers entries.</summary>
     public void Attach(IRaftGroup group)
     {
         Invariant.Require(_group is null);
         _group = group;
     }
 
-    /// <summary>The leadership of a term begins.</summary>
+    /// <summary>Installs the leader state of a new term.</summary>
     public void LeadLocked(LeaderState leader)
     {
         Invariant.Check(_leader is null);
         _leader = leader;
     }
 
-    /// <summary>The leadership is over. Whoever leads next finds a split in its log, or serves the whole range.</summary>
+    /// <summary>
+    /// Clears the leader state and restores the applied range. The next leader either finds a pending split in its log or serves the whole
+    /// range.
+    /// </summary>
     public void EndLeadershipLocked(LeaderState leader)
     {
         if (_leader != leader)
@@ -111,13 +114,13 @@ internal sealed class ReplicaCore
         _shape = _appliedShape;
     }
 
-    /// <summary>The replica serves no more.</summary>
+    /// <summary>Records the fault that stops the replica.</summary>
     public void FailLocked(Exception fault) => _fault = fault;
 
-    /// <summary>The shard has another range or epoch, here and in the engine.</summary>
+    /// <summary>Sets a new range and epoch that the engine already reflects.</summary>
     public void ReshapeLocked(ShardShape shape) => _shape = _appliedShape = shape;
 
-    /// <summary>A split is about to be proposed: what it hands over is served no more.</summary>
+    /// <summary>Stops serving the slots that a split moves away, before the split is proposed.</summary>
     public void BeginSplitLocked(SplitCommand split)
     {
         Invariant.Require(_split is null);
@@ -125,7 +128,7 @@ internal sealed class ReplicaCore
         _split = split;
     }
 
-    /// <summary>The fate of a split is known. Once it is certainly not in the log, the leader serves the whole range again.</summary>
+    /// <summary>Records a split's outcome. If it is certainly not in the log, the leader serves the whole range again.</summary>
     public void EndSplitLocked(SplitCommand split, CommandFate fate)
     {
         if (_split == split)

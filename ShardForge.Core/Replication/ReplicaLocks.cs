@@ -6,20 +6,21 @@ using ShardForge.Storage;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// The replica's locks, without their values, kept in memory beside the space of locks (section B): a key without a lock pays for one look
-/// into a table.
+/// An in-memory index of a replica's prewrite locks, without their values, so that checking an unlocked key costs one hash lookup instead
+/// of an engine read.
 /// </summary>
 /// <remarks>
-/// A lock is in the table before the engine has it, and leaves it after the engine has lost it. So who finds none in the table and
-/// <i>then</i> reads the engine reads either no lock, or one that came after the look; and a lock that comes later has an M above every
-/// read that was registered before (R06, R07). Who finds one reads the space of locks in the same snapshot as the versions.
-/// Threads: changed by the apply loop alone, read by any.
+/// <para>A lock enters this table before the engine has it, and leaves only after the engine has dropped it. Readers must therefore check
+/// the table first and read the engine <i>afterwards</i>. A reader that finds no lock can miss only one that arrived later, whose minimum
+/// commit timestamp is above every read registered before it (R06, R07). A reader that finds a lock reads it from the same engine snapshot
+/// as the versions.</para>
+/// <para>Only the apply loop changes the table; any thread reads.</para>
 /// </remarks>
 internal sealed class ReplicaLocks
 {
     private const int StackKeyBytes = 512;
 
-    // From so many on it pays to look for neighbours among the locks that end, and to take them out of the order together.
+    // When at least this many locks end together, it pays to remove adjacent keys from the sorted map as ranges.
     private const int ManyLocks = 32;
 
     private readonly LockIndex _byKey = new();
@@ -33,7 +34,7 @@ internal sealed class ReplicaLocks
     private long _changes;
     private bool _prepared;
 
-    // The lock that was added last in this batch, and its entry in the order: locks of one prewrite share what is the same in all of them.
+    // The lock added last in this batch and its sorted-map value, which the other locks of the same prewrite can share.
     private (HeldLock Held, byte[] Lowest)? _last;
 
     public ReplicaLocks(TimeProvider timeProvider, TaskCreationOptions continuations)
@@ -42,22 +43,22 @@ internal sealed class ReplicaLocks
         _continuations = continuations;
     }
 
-    /// <summary>No key is locked.</summary>
+    /// <summary>Whether no key is locked.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
 
     /// <summary>
-    /// The locked keys in order, for <see cref="LockCursor"/>: taken before the engine's snapshot, it has every lock that a read as of any
-    /// registered moment may meet there.
+    /// The locked keys in order, for <see cref="LockCursor"/>. If fetched before the engine snapshot, the map has every lock that a
+    /// registered read can meet in that snapshot.
     /// </summary>
     public SortedMap Ordered => Volatile.Read(ref _ordered);
 
     /// <summary>
-    /// Rises before the engine gets a change of locks and after it has it: the same before and after a look at all of them means that the
-    /// look saw all.
+    /// A counter that rises before and after the engine gets a change of locks. If it is equal before and after an enumeration, that
+    /// enumeration saw all locks.
     /// </summary>
     public long Changes => Volatile.Read(ref _changes);
 
-    /// <summary>Fills it from an engine that was just opened, but for what the shard hides.</summary>
+    /// <summary>Loads the table from a newly opened engine, skipping keys that a split has moved away.</summary>
     public void Load(IStorageEngine engine, ShardShape shape)
     {
         List<HeldLock> gone = [.. _byKey.All()];
@@ -79,9 +80,11 @@ internal sealed class ReplicaLocks
             held.Complete();
     }
 
-    /// <summary>After a split: locks that went with their keys are no locks here any more, and hold nothing back (R13, R28).</summary>
-    /// <param name="shape">What is left.</param>
-    /// <param name="gone">Gets them; who waits for them looks again.</param>
+    /// <summary>
+    /// Drops the locks whose keys a split has moved away, so that they no longer hold back feeds or the history limit (R13, R28).
+    /// </summary>
+    /// <param name="shape">The shard's remaining range.</param>
+    /// <param name="gone">Receives the dropped locks, whose waiters the caller wakes.</param>
     public void Restrict(ShardShape shape, List<HeldLock> gone)
     {
         foreach (HeldLock held in _byKey.All().ToArray())
@@ -95,7 +98,7 @@ internal sealed class ReplicaLocks
         Publish();
     }
 
-    /// <summary>Before the engine gets a batch that touches locks.</summary>
+    /// <summary>Adds a batch's new locks and records its removals. Call this before the batch is written to the engine.</summary>
     public void Prepare(ReadOnlySpan<byte> encodedBatch, ShardShape shape)
     {
         Span<byte> stack = stackalloc byte[StackKeyBytes];
@@ -114,8 +117,8 @@ internal sealed class ReplicaLocks
         Publish();
     }
 
-    /// <summary>After the engine got what was prepared.</summary>
-    /// <param name="gone">Gets the locks that are no more; who waits for them is woken by the caller.</param>
+    /// <summary>Carries out the recorded removals. Call this after the batch is written to the engine.</summary>
+    /// <param name="gone">Receives the removed locks, whose waiters the caller wakes.</param>
     public void Settle(List<HeldLock> gone)
     {
         if (!_prepared)
@@ -124,7 +127,7 @@ internal sealed class ReplicaLocks
         int first = gone.Count;
         foreach (HeldLock held in _removed)
         {
-            // Where a later entry has locked the key again, that lock stays.
+            // If a later entry has locked the key again, the new lock stays.
             if (_byKey.Remove(held))
                 gone.Add(held);
         }
@@ -159,7 +162,7 @@ internal sealed class ReplicaLocks
         return false;
     }
 
-    /// <summary>The locks that were here before a moment of the node's clock.</summary>
+    /// <summary>Returns the locks that this replica got before a time on the node's monotonic clock.</summary>
     public IReadOnlyList<HeldLock> SeenBefore(long moment)
     {
         if (IsEmpty)
@@ -174,10 +177,10 @@ internal sealed class ReplicaLocks
         return old;
     }
 
-    /// <summary>All locks now, in no order.</summary>
+    /// <summary>All current locks, in no particular order.</summary>
     public IEnumerable<HeldLock> All => _byKey.All();
 
-    /// <summary>The lowest M of a lock; <see cref="Timestamp.Max"/>: none.</summary>
+    /// <summary>Returns the lowest minimum commit timestamp of any lock, or <see cref="Timestamp.Max"/> if there is no lock.</summary>
     public Timestamp LowestMinimumCommit()
     {
         Timestamp lowest = Timestamp.Max;
@@ -198,8 +201,8 @@ internal sealed class ReplicaLocks
             ? last.Lock
             : LockRecord.Decode(value, withValue: false);
 
-        // A prewrite ends the lock of a committed transaction and puts its own in its place. Until the engine has that, the old one is
-        // still there.
+        // A prewrite can resolve a committed transaction's lock and replace it in one entry. The engine has the old lock until that entry
+        // is written.
         HeldLock? replaced = _byKey.Find(userKey);
         HeldLock added = new(
             userKey, record, last?.Seen ?? _timeProvider.GetTimestamp(), replaced?.Lowest ?? Timestamp.Max, _continuations);
@@ -241,7 +244,7 @@ internal sealed class ReplicaLocks
         return MvccKey.TryReadUserKey(engineKey, KeySpace.Lock, userKey, out int length, out _)
             ? userKey[..length]
             : throw new InvalidDataException(
-                $"An engine key among the locks is none: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
+                $"The replica is corrupt. Invalid lock key: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
     }
 
     private void Publish()
@@ -254,13 +257,13 @@ internal sealed class ReplicaLocks
     }
 }
 
-/// <summary>A lock of an undecided transaction as a replica keeps it in memory.</summary>
+/// <summary>The in-memory form of an unresolved prewrite lock, which requests can wait on.</summary>
 /// <param name="key">The locked user key.</param>
 /// <param name="record">The lock, without its value.</param>
-/// <param name="seen">When this replica got it, on its own clock.</param>
-/// <param name="predecessor">The lowest M of a lock of the key that the engine may still have in its place; <see cref="Timestamp.Max"/>:
-/// none.</param>
-/// <param name="continuations">How who waits for it is woken.</param>
+/// <param name="seen">When this replica got the lock, on its monotonic clock.</param>
+/// <param name="predecessor">The minimum commit timestamp of a replaced lock that the engine may still have, or
+/// <see cref="Timestamp.Max"/>.</param>
+/// <param name="continuations">How waiters are woken.</param>
 internal sealed class HeldLock(byte[] key, LockRecord record, long seen, Timestamp predecessor, TaskCreationOptions continuations)
 {
     private static readonly TaskCompletionSource s_gone = Completed();
@@ -272,15 +275,16 @@ internal sealed class HeldLock(byte[] key, LockRecord record, long seen, Timesta
     public byte[] Key => key;
 
     /// <summary>
-    /// From here on a read has to look at the space of locks: M, or that of the lock which the engine may still have in its place.
+    /// Reads at or above this timestamp must check the engine's lock. It is the minimum commit timestamp of this lock or its predecessor.
     /// </summary>
     public Timestamp Lowest => Timestamp.Earlier(record.MinimumCommit, new(Volatile.Read(ref _predecessor)));
 
-    /// <summary>The engine has this one.</summary>
+    /// <summary>Records that the engine now has this lock instead of its predecessor.</summary>
     public void EndPredecessor() => Volatile.Write(ref _predecessor, Timestamp.Max.Value);
 
     /// <summary>
-    /// C of its transaction, once the decision is durable at the primary (R15): its end is all that is left. Zero: not known.
+    /// The transaction's commit timestamp once its decision is known to be durable (R15), so that any write may resolve the lock. Otherwise
+    /// zero.
     /// </summary>
     public Timestamp ResolvedAt
     {
@@ -288,14 +292,14 @@ internal sealed class HeldLock(byte[] key, LockRecord record, long seen, Timesta
         set => Volatile.Write(ref _resolvedAt, value.Value);
     }
 
-    /// <summary>Somebody waits for it.</summary>
+    /// <summary>Whether a request is waiting for this lock.</summary>
     public bool IsAwaited => Volatile.Read(ref _changed) is not null;
 
     public LockRecord Lock => record;
 
     public long Seen => seen;
 
-    /// <summary>Completes when the lock is gone, or more is known of its transaction.</summary>
+    /// <summary>Completes when the lock is removed or its transaction's outcome becomes known.</summary>
     public Task Changed
     {
         get
@@ -311,17 +315,17 @@ internal sealed class HeldLock(byte[] key, LockRecord record, long seen, Timesta
         }
     }
 
-    /// <summary>More is known of the transaction: who waits looks again.</summary>
+    /// <summary>Wakes the waiters because more is known about the transaction.</summary>
     public void Wake()
     {
-        // A full fence, so that a waiter who comes after this look sees what has become known.
+        // The exchange is a full fence, so a waiter that registers after this check sees the new information.
         if (Interlocked.CompareExchange(ref _changed, null, null) is not { } changed || changed == s_gone)
             return;
         Interlocked.CompareExchange(ref _changed, null, changed);
         changed.TrySetResult();
     }
 
-    /// <summary>The lock is gone: who waits, or will, looks again.</summary>
+    /// <summary>Marks the lock as removed, which wakes current waiters and lets later ones continue at once.</summary>
     public void Complete() => Interlocked.Exchange(ref _changed, s_gone)?.TrySetResult();
 
     private static TaskCompletionSource Completed()

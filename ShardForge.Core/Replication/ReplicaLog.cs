@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 
 namespace ShardForge.Replication;
 
-/// <summary>The log lines of a replica: one for each change of its state, none for a request.</summary>
+/// <summary>A replica's log messages. They report state changes, never single requests.</summary>
 internal static partial class ReplicaLog
 {
     [LoggerMessage(EventId = 5001, Level = LogLevel.Information,
@@ -17,11 +17,11 @@ internal static partial class ReplicaLog
     public static partial void Fault(ILogger logger, ShardId shard, string node, Exception fault);
 
     [LoggerMessage(EventId = 5004, Level = LogLevel.Warning,
-        Message = "Shard {Shard} on {Node}: the engine takes nothing at the moment, apply waits at index {Index}")]
+        Message = "Shard {Shard} on {Node}: the storage engine is rejecting writes; applying is stalled at index {Index}")]
     public static partial void Stalled(ILogger logger, ShardId shard, string node, LogIndex index, Exception cause);
 
     [LoggerMessage(EventId = 5005, Level = LogLevel.Information,
-        Message = "Shard {Shard} on {Node}: the engine takes writes again, apply goes on at index {Index}")]
+        Message = "Shard {Shard} on {Node}: the storage engine accepts writes again; applying resumed at index {Index}")]
     public static partial void Resumed(ILogger logger, ShardId shard, string node, LogIndex index);
 
     [LoggerMessage(EventId = 5006, Level = LogLevel.Information,
@@ -33,10 +33,10 @@ internal static partial class ReplicaLog
     public static partial void Split(ILogger logger, ShardId shard, string node, LogIndex index, ShardId child, Slot at, SlotRange slots);
 
     [LoggerMessage(EventId = 5030, Level = LogLevel.Warning,
-        Message = "Shard {Shard} on {Node}: there is no memory for an entry; its writes were refused")]
+        Message = "Shard {Shard} on {Node}: out of memory while building a log entry; its writes were refused")]
     public static partial void NoMemory(ILogger logger, ShardId shard, string node, Exception error);
 
     [LoggerMessage(EventId = 5031, Level = LogLevel.Warning,
-        Message = "Shard {Shard} on {Node}: leads in term {Term} and cannot serve yet; it is tried again")]
+        Message = "Shard {Shard} on {Node}: leads in term {Term} but failed to start serving; retrying")]
     public static partial void NotServing(ILogger logger, ShardId shard, string node, Term term, Exception error);
 }

@@ -4,12 +4,12 @@ using ShardForge.Common;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// A part of a replica: what it shares with the others, and the checks that every request passes before a part looks at the shard's data.
+/// The base class of a replica's components, with the shared state and the checks that a request passes before it touches data.
 /// </summary>
 /// <remarks><code>
-/// EnterAsync      does this replica lead, and does it serve yet (R10)?
-/// CheckKey        is the key of this shard?
-/// MayReadAsync    is it still the leader: a lease, or a round over the other replicas (R08)
+/// EnterAsync      Is this replica the leader, and is it serving yet (R10)?
+/// CheckKey        Does the key belong to this shard?
+/// MayReadAsync    Is it still the leader, by its lease or by a heartbeat round to the other replicas (R08)?
 /// </code></remarks>
 internal abstract class ReplicaPart(ReplicaCore core)
 {
@@ -25,12 +25,12 @@ internal abstract class ReplicaPart(ReplicaCore core)
 
 #if RULE_SWITCHES
     /// <summary>
-    /// The rules that are kept: all, but where a test shows what one prevents. In other builds <c>Rules</c> is a class of constants.
+    /// The protocol rules in force; a test may turn one off. In builds without switches, <c>Rules</c> is a class of constants.
     /// </summary>
     protected ReplicationRules Rules => Core.Options.Rules;
 #endif
 
-    /// <summary>Whether the replica can look at a request at all; a wait for its own first entry (R10) is part of it.</summary>
+    /// <summary>Returns the leader state, waiting until a new leader may serve (R10), or a refusal if this replica does not lead.</summary>
     protected ValueTask<(LeaderState? Leader, ShardResponse? Refusal)> EnterAsync(CancellationToken cancellationToken) =>
         Core is { Leader: { IsServing: true } leader, Fault: null } ? new((leader, null)) : WaitToEnterAsync(cancellationToken);
 
@@ -46,12 +46,14 @@ internal abstract class ReplicaPart(ReplicaCore core)
         return (leader, null);
     }
 
-    /// <summary>Whether no version above a timestamp is applied in a range. False also where that is not known.</summary>
-    /// <remarks>Asked after the look at the locks: one that was gone by then has left its version in the bounds.</remarks>
+    /// <summary>Whether the recent-version bounds prove that a range has no version above a timestamp.</summary>
+    /// <remarks>Call this after checking the locks: a lock that was gone by then has already raised the bounds.</remarks>
     protected bool IsKnownUnchanged(KeyRange range, Timestamp after) =>
         Core.Leader is { IsServing: true } leader && leader.Recent.Bound(range) <= after;
 
-    /// <summary>What every read at a timestamp R begins with (R07).</summary>
+    /// <summary>
+    /// Runs the checks for a read at a timestamp: leadership, that the oracle has issued the timestamp, and the lease (R07).
+    /// </summary>
     protected async ValueTask<(LeaderState? Leader, ShardResponse? Refusal)> EnterAtAsync(
         Timestamp readAt, CancellationToken cancellationToken)
     {
@@ -59,8 +61,8 @@ internal abstract class ReplicaPart(ReplicaCore core)
         if (leader is null)
             return (null, refusal);
 
-        // First the oracle, then the lease: with the lease first, R could be issued, and writes of the next leader acknowledged below it,
-        // between the two.
+        // Check the oracle first and the lease second. In the other order, a new leader could acknowledge writes below the read's timestamp
+        // between the two checks.
         if (readAt > Timestamps.LastKnown && Rules.R07RefusesAheadOfOracle)
         {
             Timestamp last;
@@ -80,18 +82,21 @@ internal abstract class ReplicaPart(ReplicaCore core)
         return await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) ? (leader, null) : (null, NotLeader());
     }
 
-    /// <summary>Whether what is applied here has everything that was acknowledged (R07, R08). Ask after the request arrived.</summary>
+    /// <summary>
+    /// Whether this replica has applied every acknowledged write (R07, R08). The check must run after the request has arrived.
+    /// </summary>
     protected ValueTask<bool> MayReadAsync(LeaderState leader, CancellationToken cancellationToken)
     {
-        // With the lease, or else after a round that confirms the leadership, it has: writes of this term are acknowledged once they are
-        // applied here, and earlier ones lie before the leader's own first entry.
+        // A valid lease or a confirmed leadership is enough: writes of this term are acknowledged only after being applied here, and
+        // earlier ones precede the leader's first entry.
         if (!Rules.R08NeedsLease || Core.Group!.HasLease(leader.Term))
             return new(result: true);
         return ConfirmAsync(leader, cancellationToken);
     }
 
-    /// <summary>Waits for a task that never fails. False: the time was over first, or the token; under contention that is too common
-    /// for an exception.</summary>
+    /// <summary>
+    /// Waits for a task that never fails. Returns false on timeout or cancellation, which under contention is too common for an exception.
+    /// </summary>
     protected async ValueTask<bool> TryWaitAsync(Task task, TimeSpan longest, CancellationToken cancellationToken)
     {
         using Deadline deadline = new(longest, Options.TimeProvider, cancellationToken);
@@ -101,28 +106,28 @@ internal abstract class ReplicaPart(ReplicaCore core)
 
     protected ShardResponse NotLeader() => Core.Fault is { } fault ? Responses.Faulted(fault) : Responses.NotLeader(Core.Group?.Status);
 
-    /// <summary>Null: the key is of this shard.</summary>
+    /// <summary>Returns null if the key belongs to this shard, and otherwise a wrong-shard response.</summary>
     protected ShardResponse? CheckKey(ShardShape shape, Epoch epoch, ReadOnlySpan<byte> key)
     {
         Options.Limits.CheckKey(key);
 
-        // A sender whose map is from before a split is right about the keys that stayed. One that is ahead of this replica would be told by
-        // an older range.
+        // A sender with a map from before a split is still right about the keys that stayed. A sender with a newer epoch is refused,
+        // because this replica's range is outdated.
         return epoch <= shape.Epoch && shape.Contains(key) ? null : Responses.WrongShard(shape.Epoch);
     }
 
     /// <summary>
-    /// Null: the sender knows the shard's range. Which part of its own range it takes for this shard's cannot be told: only the same map
-    /// will do.
+    /// Returns null if the sender has the shard's current epoch. A range request needs an exact match, because the sender relies on which
+    /// slots the shard covers.
     /// </summary>
     protected ShardResponse? CheckRanges(ShardShape shape, Epoch epoch) =>
         epoch == shape.Epoch ? null : Responses.WrongShard(shape.Epoch);
 
-    /// <summary>Null: history goes back to the timestamp (R28).</summary>
+    /// <summary>Returns null if the timestamp is at or above the history limit (R28), and otherwise a history-gone response.</summary>
     protected ShardResponse? BelowLimit(Timestamp readAt) =>
         readAt < Core.Applied.HistoryLimit && Rules.R28RefusesBelowLimit ? Responses.HistoryGone(readAt, Core.Applied.HistoryLimit) : null;
 
-    /// <summary>Whatever is written from here on lands above the read (R07). Under the gate.</summary>
+    /// <summary>Records a read, so that all later writes land above its timestamp (R07). Requires the gate.</summary>
     protected void RaiseHighestReadLocked(LeaderState leader, Timestamp readAt)
     {
         if (Rules.R07RaisesHighestRead)

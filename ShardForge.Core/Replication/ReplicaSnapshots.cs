@@ -6,17 +6,15 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>
-/// Copies the replica's state for others, and takes over another's: as a snapshot, or as the engine that was there at the start.
-/// </summary>
-/// <remarks>Threads: the group calls, while it applies nothing.</remarks>
+/// <summary>Writes and installs Raft snapshots of a replica, and loads its in-memory state from a newly opened engine.</summary>
+/// <remarks>The Raft group calls these methods while it applies no entries.</remarks>
 internal sealed class ReplicaSnapshots(
     ReplicaCore core, ReplicaLocks locks, EndedOperations ended, ChangeBuffer changes, VacantRanges vacant, ExpiredDeletes expired,
     SplitRemains remains, ReplicaSplits splits, Proposals proposals) : ReplicaPart(core)
 {
     private const int CopyBytesTarget = 4 * 1024 * 1024;
 
-    /// <summary>Writes a copy of exactly the applied index, which the copy also carries inside.</summary>
+    /// <summary>Writes a checkpoint of the engine at exactly the applied index, which the checkpoint also stores.</summary>
     public async ValueTask<LogIndex> WriteAsync(string directory, CancellationToken cancellationToken)
     {
         await Core.Engine.Present.FlushAsync(cancellationToken).ConfigureAwait(false);
@@ -24,7 +22,7 @@ internal sealed class ReplicaSnapshots(
         return Core.Applied.Index;
     }
 
-    /// <summary>Copies the state into another engine, for one that has no place for files.</summary>
+    /// <summary>Copies the replica's state into another engine, for replicas without a directory.</summary>
     public async ValueTask CopyToAsync(IStorageEngine target, CancellationToken cancellationToken)
     {
         StorageBatch batch = new();
@@ -42,14 +40,14 @@ internal sealed class ReplicaSnapshots(
             await target.WriteAsync(batch, StorageDurability.Buffered, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Goes on from a snapshot that was received into a generation's folder.</summary>
+    /// <summary>Switches to a snapshot that was received into a generation's directory.</summary>
     public async ValueTask InstallAsync(long generation, LogIndex index, CancellationToken cancellationToken)
     {
         EngineHandle installed = await EngineGenerations.OpenAsync(Options, generation, cancellationToken).ConfigureAwait(false);
         try
         {
-            // Whoever reads goes by what is in memory, too: locks, range, limit of history, closed timestamp. So readers are refused from
-            // here on until all of it is of the one engine.
+            // Readers also use in-memory state: locks, range, history limit and closed timestamp. Refuse them until all of it matches the
+            // new engine.
             await Core.Engine.CloseAsync().ConfigureAwait(false);
             Load(installed.Engine);
             Invariant.Require(Core.Applied.Index == index);
@@ -65,12 +63,12 @@ internal sealed class ReplicaSnapshots(
             Core.Engine.Replace(installed);
         }
 
-        // Only those before it: the next one may have come in while this one was opened, and be the one that the log names.
+        // Remove only older generations. A newer snapshot may have arrived meanwhile, and the log may already name it.
         Core.Engine.Remove(other => other < generation);
         ReplicaLog.Installed(Core.Logger, Shard, Options.NodeId, index, generation);
     }
 
-    /// <summary>Fills what is kept in memory from an engine that was just opened. Nobody reads through the replica meanwhile.</summary>
+    /// <summary>Loads the in-memory state from a newly opened engine. No reads may run on the replica meanwhile.</summary>
     public void Load(IStorageEngine engine)
     {
         Core.Applied.Load(AppliedState.ReadRecord(engine), AppliedState.ReadHeld(engine));

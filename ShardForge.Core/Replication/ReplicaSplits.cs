@@ -4,26 +4,29 @@ using ShardForge.Replication.Feed;
 
 namespace ShardForge.Replication;
 
-/// <summary>Splits (R40): the upper half of the slots goes to another shard, which begins with a copy of this one's state.</summary>
-/// <remarks><code>
-/// leader    flush ─ stops serving the half ─ split entry i appended ──► committed
-/// each      entries up to i - 1 applied ─ copy, flushed ─ the child's log, which begins at i - 1 ─ range and applied index i, in one batch
+/// <summary>
+/// Carries out shard splits (R40): the upper part of the slots moves to a new child shard, which starts from a copy of the parent.
+/// </summary>
+/// <remarks>
+/// <code>
+/// leader        flush ─ stop serving the upper half ─ append the split as entry i ──► committed
+/// each replica  apply up to i - 1 ─ copy the engine durably ─ create the child's log at i - 1 ─ write the new range and index i
 ///
-/// crash before the child's log is durable     its folder is no replica's: the next open removes it, and the replay of i makes it again
-/// crash behind it, the applied index is not   the replay of i finds the child's id used
-/// the entry was lost with its leader          what stopped serving does so again; whoever leads next is asked again
+/// crash before the child's log is durable     the next open removes the orphaned copy, and the replay of i creates it again
+/// crash before index i is durable             the replay of i finds that the child already exists
+/// the entry is lost with its leader           the whole range is served again, and the next leader is asked to split
 /// </code>
-/// The order of the last two steps is what counts: an applied index at i without a durable child would leave nobody to make it. The copy is
-/// of i - 1 because the entry itself changes nothing that is the child's, and so it never lies in the parent's durable state before the
-/// child does.
-/// <para>What the leader evaluated under the old range and has not appended is refused (R11); reads look at the range again after they read
-/// (R07). So nothing of the handed-over half is read or written here once the entry is appended, and the child can be elected elsewhere
-/// before this replica has applied it.</para></remarks>
+/// <para>The order of the last two steps matters: if index i were durable before the child, nothing would ever create the child. Copying at
+/// i - 1 allows that order, and is complete because the split entry changes none of the child's data.</para>
+/// <para>Writes evaluated under the old range but not yet appended fail (R11), and reads check the range again after reading (R07). The
+/// moved half is therefore neither read nor written here once the entry is appended, and the child may elect a leader before this replica
+/// has applied the split.</para>
+/// </remarks>
 internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Proposals proposals, ChangeBuffer changes, EngineStall stall)
     : ReplicaPart(core)
 {
-    /// <summary>Splits the shard, if this replica leads; may be asked again, here and elsewhere.</summary>
-    /// <returns>True: the split is applied here. False: it is not, or that is not known.</returns>
+    /// <summary>Splits the shard if this replica is the leader. The call is idempotent, also across replicas.</summary>
+    /// <returns>True if the split is applied here, and false if it is not or its outcome is unknown.</returns>
     public async ValueTask<bool> SplitAsync(SplitSpec split, CancellationToken cancellationToken)
     {
         (LeaderState? leader, _) = await EnterAsync(cancellationToken).ConfigureAwait(false);
@@ -32,7 +35,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
         if (Core.AppliedShape.Epoch >= split.Epoch)
             return true;
 
-        // What the copy needs on the disk is brought there while the whole shard still serves.
+        // Flush while the whole shard still serves, so that the copy has little left to write.
         await Core.Engine.FlushAsync(cancellationToken).ConfigureAwait(false);
         await replica.PrepareHandOverAsync(canWait: false, cancellationToken).ConfigureAwait(false);
         ReleasedWaiters released = new();
@@ -65,7 +68,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
         }
 
         released.Wake();
-        leader.PessimisticLocks.Lose(isFinal: false);     // as for a change of range: those that moved would hold nobody back
+        leader.PessimisticLocks.Lose(isFinal: false);     // locks on moved keys would protect nothing
         leader.RowLocks?.Lose();
         changes.WakeAll();
         proposals.Propose(leader);
@@ -73,8 +76,8 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
     }
 
     /// <summary>
-    /// The shard's range or epoch has changed. Reads that began before and end after answer <see cref="ShardStatus.WrongShard"/>, and so do
-    /// writes that are in no entry yet: what was evaluated under an epoch is appended under it (R11).
+    /// Adopts a new range and epoch. Reads in progress, and writes that are not in an entry yet, answer
+    /// <see cref="ShardStatus.WrongShard"/>, because a write must be appended under the epoch in which it was evaluated (R11).
     /// </summary>
     public void Reshape(Epoch epoch, SlotRange slots)
     {
@@ -88,27 +91,27 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
                 proposals.RefuseQueuedLocked(leader, released);
         }
 
-        // Pessimistic locks of keys that have moved would hold nobody back; to lose the others costs a conflict at most.
+        // Pessimistic locks on moved keys would protect nothing. Dropping the others too costs at most a conflict.
         Core.Leader?.PessimisticLocks.Lose(isFinal: false);
         Core.Leader?.RowLocks?.Lose();
         released.Wake();
     }
 
-    /// <summary>Whether an entry is a split: the first command says so, since a split is alone in its entry.</summary>
+    /// <summary>Whether an entry is a split. A split is alone in its entry, so the first command decides.</summary>
     public static bool IsSplit(in CommittedEntry entry) =>
         entry.Kind == RaftEntryKind.Command && entry.Payload.Length > ShardEntry.HeaderBytes
         && entry.Payload.Span[ShardEntry.HeaderBytes] == (byte)ShardCommandKind.Split;
 
-    /// <summary>What an entry with a split says.</summary>
+    /// <summary>Decodes a split entry.</summary>
     public (SplitSpec Split, Timestamp Closed) Read(CommittedEntry entry)
     {
         try
         {
             ShardEntryReader reader = new(entry.Payload.Span);
             if (!reader.MoveNext() || reader.Kind != ShardCommandKind.Split)
-                throw new InvalidDataException("it is no split.");
+                throw new InvalidDataException("expected a split command.");
             SplitSpec split = SplitSpec.Decode(reader.Payload);
-            return reader.MoveNext() ? throw new InvalidDataException("a split with commands behind it.") : (split, reader.Closed);
+            return reader.MoveNext() ? throw new InvalidDataException("commands follow a split.") : (split, reader.Closed);
         }
         catch (InvalidDataException error)
         {
@@ -116,14 +119,12 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
         }
     }
 
-    /// <summary>
-    /// Makes this node's replica of the child from what is applied here. As for a write, a full disk is waited for (R34).
-    /// </summary>
+    /// <summary>Creates this node's replica of the child from the applied state. Like a write, this waits out a full disk (R34).</summary>
     public async ValueTask CreateChildAsync(
         SplitSpec split, SlotRange slots, RaftMember own, LogIndex index, CancellationToken cancellationToken)
     {
         IChildHost host = Options.Children
-            ?? throw new InvariantViolatedException($"Shard {Shard} is split, and nobody makes replicas for its child.");
+            ?? throw new InvariantViolatedException($"Shard {Shard} is being split, but no host is set to create the child's replica.");
         for (int failures = 1; ; failures++)
         {
             try
@@ -143,7 +144,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
         stall.End(index);
     }
 
-    /// <summary>An entry is none that a leader writes.</summary>
+    /// <summary>Returns the corruption error for a log entry that cannot be decoded.</summary>
     public CorruptionException Damaged(in CommittedEntry entry, InvalidDataException error) =>
         new(
             $"the log of shard {Shard} ({Options.Replica} on {Options.NodeId})",

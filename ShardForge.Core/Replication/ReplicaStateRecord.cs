@@ -3,12 +3,15 @@ using ShardForge.Mvcc;
 
 namespace ShardForge.Replication;
 
-/// <summary>What the engine's content covers: written in the same batch as the entries that it counts, so the two never differ.</summary>
+/// <summary>
+/// The stored applied index of a replica's engine. It is written in the same batch as the entries that it covers, so the two always agree.
+/// </summary>
 /// <remarks><code>
 /// key    the replica-local key number 1
-/// value  | version 1 | applied index 8 | applied term 8 | limit of history 8 | closed timestamp 8 |          little-endian
+/// value  | version 1 | applied index 8 | applied term 8 | history limit 8 | closed timestamp 8 |          little-endian
 /// </code>
-/// Versions of the format: 1 (this one).</remarks>
+/// Versions of the format: 1 (this one).
+/// </remarks>
 internal readonly record struct ReplicaStateRecord(LogIndex AppliedIndex, Term AppliedTerm, Timestamp HistoryLimit, Timestamp Closed)
 {
     public const int Bytes = 33;
@@ -27,12 +30,12 @@ internal readonly record struct ReplicaStateRecord(LogIndex AppliedIndex, Term A
         Invariant.Check(Read(target[..Bytes]) == this);
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Write"/> writes.</exception>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown version.</exception>
     public static ReplicaStateRecord Read(ReadOnlySpan<byte> value)
     {
         if (value.Length != Bytes || value[0] != Version)
             throw new InvalidDataException(
-                $"A replica's state of {value.Length} bytes and version {(value.IsEmpty ? 0 : value[0])}; this build reads {Bytes} bytes "
+                $"Invalid state record: {value.Length} bytes and version {(value.IsEmpty ? 0 : value[0])}; this build reads {Bytes} bytes "
                 + $"of version {Version}.");
         return new(
             new(BinaryPrimitives.ReadInt64LittleEndian(value[1..])),

@@ -3,33 +3,35 @@ using System.Runtime.InteropServices;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Lets transactions that met conflicts run again one after the other, instead of meeting again and again. Each names the keys that it will
-/// want, and is admitted while no other one is that wants one of them. One leader of the cluster keeps this order for all shards.
+/// Serializes the retries of conflicting transactions, so that they do not keep colliding. Each retry names the keys that it will need, and
+/// is admitted when no admitted retry needs any of them. One leader keeps this queue for the whole cluster.
 /// </summary>
 /// <remarks>
-/// An admission is advice that such runs give each other: it keeps nobody from anything. All keys are asked for at once, so no run has one
-/// while it waits for another, and there are no circles. Nothing is stored: after a change of the keeper everybody asks the next one.
+/// <para>An admission is advisory and blocks no read or write. A retry asks for all its keys at once and holds none while it waits, so
+/// there are no deadlocks. Nothing is stored: after a leader change, everybody asks the new leader.</para>
 /// <code>
-/// waiting, in the order of arrival:  {a,b}  {b,c}  {d,e}          admitted: {a,f}
-///     {a,b} waits for a; {b,c} may pass it, since {a,b} could not run anyway, but only so often; {d,e} is admitted
+/// waiting, in arrival order:  {a,b}  {b,c}  {d,e}          admitted: {a,f}
+///     {a,b} waits for a; {b,c} may overtake it a limited number of times, since {a,b} cannot run anyway; {d,e} is admitted
 /// </code>
-/// <para>Invariants: no key is in two admissions; who was passed often enough is passed by nobody that wants one of its keys.</para>
-/// <para>Cost: each step looks only at those who want one of the same keys, since thousands may wait, and ask again all the time.</para>
-/// <para>Threads: safe for concurrent use. Nobody is woken under the lock. There is no timer: whoever waits asks again before long, and
-/// that is when silence is noticed.</para></remarks>
+/// <para>Invariants: no key is in two granted admissions, and a waiter that has been overtaken too often is not overtaken again on its
+/// keys.</para>
+/// <para>Each step examines only the waiters for the same keys, because thousands may be waiting and polling. Thread-safe; waiters are
+/// woken outside the lock. There is no timer: waiters ask again regularly, and expired admissions are dropped then.</para>
+/// </remarks>
 internal sealed class RetryOrder(TimeProvider timeProvider, int admissionsMax, TaskCreationOptions continuations)
 {
-    // Few enough that nobody waits for long, many enough that keys are rarely idle.
+    // How often a waiter may be overtaken: seldom enough that nobody starves, and often enough that keys are rarely idle.
     private const int PassedMax = 8;
 
-    // A run is far shorter; a waiter asks again far more often; who is admitted begins at once.
+    // Timeouts for an admitted retry, a waiter that stops polling, and an admission that nobody picks up. Each is far above the normal
+    // time.
     private static readonly TimeSpan
         s_admittedLife = TimeSpan.FromSeconds(1), s_waiterLife = TimeSpan.FromSeconds(1), s_untakenLife = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _gate = new();
     private readonly Dictionary<OperationId, Admission> _admissions = [];
     private readonly Dictionary<ulong, Admission> _taken = [];
-    private readonly Dictionary<ulong, List<Admission>> _wanted = [];    // who waits for a key, in the order of arrival
+    private readonly Dictionary<ulong, List<Admission>> _wanted = [];    // the waiters for each key, in arrival order
     private long _lookedAt;
 
     public int Count
@@ -41,10 +43,10 @@ internal sealed class RetryOrder(TimeProvider timeProvider, int admissionsMax, T
         }
     }
 
-    /// <summary>Asks to be admitted, for the first time or again.</summary>
-    /// <param name="id">Of the call, over all of its runs.</param>
-    /// <param name="keys">Hashes of what it wants; two keys with one hash just wait for each other.</param>
-    /// <returns>Null: there are too many.</returns>
+    /// <summary>Requests admission, or polls an earlier request.</summary>
+    /// <param name="id">The id of the call, which its retries share.</param>
+    /// <param name="keys">The hashes of the keys that it needs. A collision only causes a needless wait.</param>
+    /// <returns>The admission, or null if the queue is full.</returns>
     public Admission? Enter(OperationId id, IReadOnlyList<ulong> keys)
     {
         List<Admission> granted = [];
@@ -75,7 +77,7 @@ internal sealed class RetryOrder(TimeProvider timeProvider, int admissionsMax, T
         return admission;
     }
 
-    /// <summary>Its asker has left for a moment: it will ask again.</summary>
+    /// <summary>Records that the waiter's request has timed out. It keeps its position until it polls again.</summary>
     public void Leave(Admission admission)
     {
         lock (_gate)
@@ -85,7 +87,7 @@ internal sealed class RetryOrder(TimeProvider timeProvider, int admissionsMax, T
         }
     }
 
-    /// <summary>The run is over, or given up.</summary>
+    /// <summary>Removes a call that has finished or given up, and admits the next ones.</summary>
     public void End(OperationId id)
     {
         List<Admission> granted = [];
@@ -115,7 +117,7 @@ internal sealed class RetryOrder(TimeProvider timeProvider, int admissionsMax, T
         return admission;
     }
 
-    // These keys are wanted by one less.
+    // Admits the next waiters for keys that a call has just released or stopped waiting for.
     private void GrantLocked(ulong[] keys, long now, List<Admission> granted)
     {
         foreach (ulong key in keys)
@@ -227,7 +229,7 @@ internal sealed class RetryOrder(TimeProvider timeProvider, int admissionsMax, T
     }
 }
 
-/// <summary>A run that waits to be admitted, or is. What can change is guarded by the order.</summary>
+/// <summary>A call's entry in the retry queue, waiting or admitted. Mutable state is guarded by that queue's lock.</summary>
 internal sealed class Admission(OperationId id, ulong[] keys, TaskCreationOptions continuations)
 {
     private readonly TaskCompletionSource _granted = new(continuations);
@@ -240,14 +242,14 @@ internal sealed class Admission(OperationId id, ulong[] keys, TaskCreationOption
 
     public bool IsGranted { get; set; }
 
-    /// <summary>Somebody waits for it right now, or has it.</summary>
+    /// <summary>Whether a request is waiting for the admission now, or has received it.</summary>
     public bool IsAwaited { get; set; }
 
     public long GrantedAt { get; set; }
 
     public long Heard { get; set; }
 
-    /// <summary>How often one behind it, which wants one of its keys, was let go before it.</summary>
+    /// <summary>How often a later arrival that needs one of the same keys has been admitted first.</summary>
     public int Passed { get; set; }
 
     public void Complete() => _granted.TrySetResult();

@@ -3,7 +3,7 @@ using ShardForge.Replication.RowLocks;
 
 namespace ShardForge.Replication;
 
-/// <summary>Requests and responses of a shard as bytes, for a leader on another node.</summary>
+/// <summary>The wire format of shard requests and responses, used when the leader is on another node.</summary>
 /// <remarks><code>
 /// request   | version 1 | kind 1 | shard 4 | epoch 8 | body |                                    little-endian
 ///   get     | read at? | key | decided |
@@ -15,7 +15,7 @@ namespace ShardForge.Replication;
 ///   ping    | nothing |
 ///   validate    | id 16 | start 8 | age 8 | commit 8 | read keys | read ranges | decided |
 ///   transaction | question 1 | id 16 | timestamp 8 | keys |
-///   pessimistic lock | id 16 | age 8 | start 8 | may move 1 | key | decided |
+///   pessimistic lock | id 16 | age 8 | start 8 | may move 1 | key | decided | shared 1, for a key of a table |
 ///   row lock    | see RowLockRequest |
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
@@ -33,9 +33,10 @@ namespace ShardForge.Replication;
 /// range     | start | end? |
 /// slots     | first 2 | last 2 |
 /// </code>
-/// The frame around it carries length and checksum; it is handed on in fragments where it is larger than one. Everything read is checked
-/// against what is left, so a malformed one neither allocates much nor gets far: <see cref="InvalidDataException"/>. A newer version is
-/// refused by the handshake's protocol version. Versions of the format: 1 (this one).</remarks>
+/// The enclosing frame carries the length and checksum, and large messages are fragmented. Every length is checked against the remaining
+/// bytes, so a malformed message throws <see cref="InvalidDataException"/> before it causes a large allocation. This is format version 1;
+/// the handshake's protocol version keeps out newer ones.
+/// </remarks>
 internal static class ShardCodec
 {
     private const byte Version = 1, RetryFlag = 1, ConditionFlag = 2, LockedAtFlag = 4, LifeFlag = 8, AfterFlag = 8, ProgramFlag = 16;
@@ -173,7 +174,7 @@ internal static class ShardCodec
         }
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Write(IBufferWriter{byte}, ShardCall)"/> writes.</exception>
+    /// <exception cref="InvalidDataException">The bytes are not a valid request.</exception>
     public static ShardCall ReadRequest(ReadOnlySpan<byte> bytes)
     {
         ShardReader reader = new(bytes);
@@ -188,7 +189,7 @@ internal static class ShardCodec
             {
                 ReadAt = reader.Timestamp(),
                 BytesMax = reader.NotNegative(),
-                Keys = reader.Keys() is { Length: > 0 } keys ? keys : throw new InvalidDataException("A read of no key."),
+                Keys = reader.Keys() is { Length: > 0 } keys ? keys : throw new InvalidDataException("A multi-get has no keys."),
                 Decided = reader.Decided(),
             },
             Kind.Changes => new ChangesRequest
@@ -204,7 +205,7 @@ internal static class ShardCodec
             {
                 Step = (WatchStep)reader.Byte() is >= WatchStep.Open and <= WatchStep.Follow and WatchStep step
                     ? step
-                    : throw new InvalidDataException("An unknown step of a feed."),
+                    : throw new InvalidDataException("A watch request has an unknown step."),
                 Watch = reader.Id(),
                 Range = reader.Range(),
                 Slots = reader.Slots(),
@@ -236,7 +237,7 @@ internal static class ShardCodec
                 Key = reader.Bytes(),
                 IsOver = reader.Boolean(),
             },
-            _ => throw new InvalidDataException($"A shard request of kind {(byte)kind}."),
+            _ => throw new InvalidDataException($"Unknown shard request kind {(byte)kind}."),
         };
         reader.End();
         return new ShardCall(shard, epoch, request);
@@ -264,14 +265,14 @@ internal static class ShardCodec
         writer.OptionalBytes(response.LockedKey);
     }
 
-    /// <exception cref="InvalidDataException">Not what <see cref="Write(IBufferWriter{byte}, ShardResponse)"/> writes.</exception>
+    /// <exception cref="InvalidDataException">The bytes are not a valid response.</exception>
     public static ShardResponse ReadResponse(ReadOnlySpan<byte> bytes)
     {
         ShardReader reader = new(bytes);
         CheckVersion(reader.Byte(), "response");
         ShardStatus status = (ShardStatus)reader.Byte();
         if (status is ShardStatus.None or > ShardStatus.Waiting)
-            throw new InvalidDataException($"A shard response of status {(byte)status}.");
+            throw new InvalidDataException($"Unknown shard response status {(byte)status}.");
         ShardResponse response = new()
         {
             Status = status,
@@ -287,7 +288,7 @@ internal static class ShardCodec
         };
         if (status is ShardStatus.Locked or ShardStatus.Expired or ShardStatus.PessimisticallyLocked
             && (response.Lock is null || response.LockedKey is null))
-            throw new InvalidDataException($"A shard response of status {status} without the lock.");
+            throw new InvalidDataException($"A shard response of status {status} lacks its lock.");
         reader.End();
         return response;
     }
@@ -300,7 +301,7 @@ internal static class ShardCodec
         ScanContent content = (ScanContent)((order >> 1) & 3);
         bool hasAfter = (order & AfterFlag) != 0;
         if ((order & ~(7 | AfterFlag | ProgramFlag)) != 0 || (hasAfter && content != ScanContent.Versions))
-            throw new InvalidDataException($"A scan of order 0x{order:X2}.");
+            throw new InvalidDataException($"A scan request has the invalid flags 0x{order:X2}.");
         Timestamp? after = hasAfter ? reader.Timestamp() : null;
         return new ScanRequest
         {
@@ -384,11 +385,11 @@ internal static class ShardCodec
     {
         TransactionQuestion question = (TransactionQuestion)reader.Byte();
         if (question is TransactionQuestion.None or > TransactionQuestion.HeldLimit)
-            throw new InvalidDataException($"A question {(byte)question} about a transaction.");
+            throw new InvalidDataException($"Unknown transaction request kind {(byte)question}.");
         TransactionRequest request = new() { Question = question, Transaction = reader.Id(), Timestamp = reader.Timestamp(), Keys = reader.Keys() };
         return request.Keys.Count > 0 || question is TransactionQuestion.Limit or TransactionQuestion.Close or TransactionQuestion.HeldLimit
             ? request
-            : throw new InvalidDataException($"A question {question} about a transaction without a key.");
+            : throw new InvalidDataException($"A transaction request of kind {question} has no key.");
     }
 
     private static WriteRequest ReadWrite(ref ShardReader reader)
@@ -397,7 +398,7 @@ internal static class ShardCodec
         Timestamp known = reader.Timestamp();
         byte flags = reader.Byte();
         if ((flags & ~(RetryFlag | ConditionFlag | LockedAtFlag | LifeFlag)) != 0)
-            throw new InvalidDataException($"A write request with flags 0x{flags:X2}.");
+            throw new InvalidDataException($"A write request has the unknown flags 0x{flags:X2}.");
         WriteStep step = (WriteStep)reader.Byte();
         ValueChange change = (ValueChange)reader.Byte();
         Timestamp age = reader.Timestamp(), commitAt = reader.Timestamp();
@@ -413,7 +414,7 @@ internal static class ShardCodec
 
         if (step > WriteStep.Mark || (step == WriteStep.Prewrite) != (prewrite is not null))
             throw new InvalidDataException(
-                $"A write request of step {(byte)step} {(prewrite is null ? "without" : "with")} what a prewrite has.");
+                $"Invalid write request: step {(byte)step} {(prewrite is null ? "without" : "with")} prewrite data.");
         KeyWrite[] writes = new KeyWrite[reader.Count(elementBytesMin: 2)];
         for (int i = 0; i < writes.Length; i++)
             writes[i] = new KeyWrite(reader.Bytes(), reader.OptionalMemory());
@@ -421,12 +422,12 @@ internal static class ShardCodec
         Timestamp? start = reader.OptionalTimestamp();
         bool hasCondition = (flags & ConditionFlag) != 0;
         if (writes.Length == 0 ? step != WriteStep.Commit : step == WriteStep.Mark && writes.Length != 1)
-            throw new InvalidDataException($"A {step} of {writes.Length} keys.");
+            throw new InvalidDataException($"Invalid write request: a {step} with {writes.Length} keys.");
         if (change > ValueChange.Max
             || (change != ValueChange.None && (hasCondition || step != WriteStep.Commit || writes.Length != 1 || writes[0].Value is null)))
-            throw new InvalidDataException($"A change {(byte)change} of {writes.Length} keys.");
+            throw new InvalidDataException($"Invalid write request: value change {(byte)change} with {writes.Length} keys.");
         if (hasCondition && (writes.Length != 1 || step != WriteStep.Commit))
-            throw new InvalidDataException($"A compare-and-set of {writes.Length} keys.");
+            throw new InvalidDataException($"Invalid write request: a compare-and-set with {writes.Length} keys.");
         WriteRequest request = new()
         {
             Id = id,
@@ -449,7 +450,7 @@ internal static class ShardCodec
         {
             writes[i] = writes[i] with { LifeMilliseconds = (long)reader.UInt64() };
             if (writes[i].LifeMilliseconds < 0 || (writes[i].LifeMilliseconds > 0 && writes[i].Value is null))
-                throw new InvalidDataException("A write whose value expires before its commit, or without a value.");
+                throw new InvalidDataException("Invalid write request: a time to live is negative or belongs to a delete.");
         }
 
         return request;
@@ -460,7 +461,7 @@ internal static class ShardCodec
         Timestamp[] lockedAt = new Timestamp[count];
         for (int i = 0; i < count; i++)
             lockedAt[i] = reader.Timestamp();
-        return count > 0 ? lockedAt : throw new InvalidDataException("A write request with timestamps of locks and no key.");
+        return count > 0 ? lockedAt : throw new InvalidDataException("Invalid write request: it has lock timestamps but no key.");
     }
 
     private static KeyValuePair<byte[], byte[]>[] ReadEntries(ref ShardReader reader)
@@ -474,6 +475,6 @@ internal static class ShardCodec
     private static void CheckVersion(byte version, string what)
     {
         if (version != Version)
-            throw new InvalidDataException($"A shard {what} of version {version}; this build reads version {Version}.");
+            throw new InvalidDataException($"Cannot read a shard {what} of version {version}; this build reads version {Version}.");
     }
 }

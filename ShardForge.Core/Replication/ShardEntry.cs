@@ -3,7 +3,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
-/// <summary>What a command of an entry does. The numbers are for ever.</summary>
+/// <summary>The kinds of command in a shard's log entry. The numbers are stored and must never change.</summary>
 internal enum ShardCommandKind : byte
 {
     None = 0,
@@ -14,31 +14,33 @@ internal enum ShardCommandKind : byte
     /// <summary>A storage batch that also puts or deletes locks.</summary>
     WritesWithLocks = 2,
 
-    /// <summary>Raises the limit of history (R28); payload: timestamp 8.</summary>
+    /// <summary>Raises the history limit (R28). The payload is the timestamp (8 bytes).</summary>
     HistoryLimit = 3,
 
-    /// <summary>Hands slots to a new shard (R40); payload: <see cref="SplitSpec"/>. Alone in its entry.</summary>
+    /// <summary>
+    /// Moves slots to a new shard (R40). The payload is a <see cref="SplitSpec"/>, and the command is alone in its entry.
+    /// </summary>
     Split = 4,
 
     /// <summary>
-    /// Raises the limit of history as far as holds allow (R54); payload: number of their list 8, limit 8, limit of delete marks 8. Only
-    /// where the cluster has the feature level for holds.
+    /// Raises the history limit as far as the holds allow (R54). The payload is the number of their list, the history limit and the
+    /// tombstone limit (8 bytes each). Requires the feature level for holds.
     /// </summary>
     HeldLimit = 5,
 }
 
 /// <summary>
-/// A shard's Raft entry: what a leader evaluated, as engine writes that every replica applies without looking at anything.
+/// The format of a shard's Raft log entry: the engine writes that the leader computed, which every replica applies unconditionally.
 /// </summary>
 /// <remarks><code>
 /// entry   | version 1 | reserved 1 | shard epoch 8 | closed timestamp 8 | command | command | ...
 /// command | kind 1 | payload length varint | payload |                                           little-endian
-///   shard epoch       under which it was evaluated (R11)
-///   closed timestamp  no write at or below it comes in a later entry (R13)
+///   shard epoch       the epoch under which the commands were evaluated (R11)
+///   closed timestamp  no later entry has a new write at or below it (R13)
 /// </code>
-/// An unknown version, reserved byte or kind is refused, never skipped (R42): the replica stops and says so, because one that skipped it
-/// would differ from the others. The log record and frame around it carry the checksum.
-/// Versions of the format: 1 (this one).</remarks>
+/// An unknown version, reserved byte or kind is refused, never skipped (R42): the replica stops with an error, because skipping would make
+/// it diverge from the others. The enclosing log record or frame carries the checksum. This is format version 1.
+/// </remarks>
 internal static class ShardEntry
 {
     public const int HeaderBytes = 18;
@@ -47,7 +49,7 @@ internal static class ShardEntry
 
     private const byte Version = 1;
 
-    /// <summary>Longest beginning of a command.</summary>
+    /// <summary>The largest size of a command's kind and length.</summary>
     public const int CommandHeaderBytesMax = 1 + Varint.Bytes32Max;
 
     public static void WriteHeader(Span<byte> target, Epoch epoch, Timestamp closed)
@@ -58,7 +60,7 @@ internal static class ShardEntry
         BinaryPrimitives.WriteUInt64LittleEndian(target[10..], closed.Value);
     }
 
-    /// <summary>For an assertion behind the writer: the entry can be read, and says what it was meant to say.</summary>
+    /// <summary>Whether an entry can be parsed and has the expected header. The encoder asserts this.</summary>
     public static bool IsValid(ReadOnlySpan<byte> entry, Epoch epoch, Timestamp closed)
     {
         ShardEntryReader reader = new(entry);
@@ -96,8 +98,8 @@ internal static class ShardEntry
 }
 
 /// <summary>
-/// Walks the commands of an entry. What a newer build wrote throws <see cref="ConfigurationException"/>, what none wrote
-/// <see cref="InvalidDataException"/>.
+/// Iterates over the commands of a log entry. An entry from a newer build throws <see cref="ConfigurationException"/>, and a corrupt one
+/// throws <see cref="InvalidDataException"/>.
 /// </summary>
 internal ref struct ShardEntryReader
 {
@@ -106,7 +108,7 @@ internal ref struct ShardEntryReader
     public ShardEntryReader(ReadOnlySpan<byte> entry)
     {
         if (entry.Length < ShardEntry.HeaderBytes)
-            throw new InvalidDataException($"A shard entry of {entry.Length} bytes; its header has {ShardEntry.HeaderBytes}.");
+            throw new InvalidDataException($"A shard entry has only {entry.Length} bytes; its header needs {ShardEntry.HeaderBytes}.");
         if (entry[0] != 1 || entry[1] != 0)
             throw new ConfigurationException(
                 "Version", $"A shard entry has version {entry[0]}.{entry[1]}, this build applies version 1.0. A newer build wrote it: run "
@@ -138,15 +140,15 @@ internal ref struct ShardEntryReader
         Payload = _rest.Slice(1 + lengthBytes, (int)payloadBytes);
         _rest = _rest[(1 + lengthBytes + (int)payloadBytes)..];
         if (Kind == ShardCommandKind.HistoryLimit && Payload.Length != sizeof(ulong))
-            throw new InvalidDataException($"A limit of history of {Payload.Length} bytes.");
+            throw new InvalidDataException($"A history limit command has an invalid length of {Payload.Length} bytes.");
         if (Kind == ShardCommandKind.HeldLimit && Payload.Length != ShardEntry.HeldLimitBytes)
-            throw new InvalidDataException($"A held limit of history of {Payload.Length} bytes.");
+            throw new InvalidDataException($"A history limit command with holds has an invalid length of {Payload.Length} bytes.");
         return true;
     }
 
     public readonly Timestamp ReadTimestamp() => new(BinaryPrimitives.ReadUInt64LittleEndian(Payload));
 
-    /// <summary>Of a <see cref="ShardCommandKind.HeldLimit"/>.</summary>
+    /// <summary>Decodes the payload of a <see cref="ShardCommandKind.HeldLimit"/> command.</summary>
     public readonly HeldHistory ReadHeld(out Timestamp limit)
     {
         limit = new(BinaryPrimitives.ReadUInt64LittleEndian(Payload[8..]));

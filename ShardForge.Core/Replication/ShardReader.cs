@@ -4,14 +4,14 @@ using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
-/// <summary>Reads the parts of <see cref="ShardCodec"/>'s format, each checked against what is left.</summary>
+/// <summary>Reads the fields of <see cref="ShardCodec"/>'s format, and checks each against the remaining bytes.</summary>
 internal ref struct ShardReader(ReadOnlySpan<byte> bytes)
 {
     private ReadOnlySpan<byte> _rest = bytes;
 
     public byte Byte() => Take(1)[0];
 
-    /// <summary>Takes the next byte if it is a certain one.</summary>
+    /// <summary>Consumes the next byte if it has the expected value.</summary>
     public bool TryByte(byte expected)
     {
         bool isNext = !_rest.IsEmpty && _rest[0] == expected;
@@ -30,7 +30,7 @@ internal ref struct ShardReader(ReadOnlySpan<byte> bytes)
     public int Int32() => BinaryPrimitives.ReadInt32LittleEndian(Take(sizeof(int)));
 
     public int NotNegative() =>
-        Int32() is >= 0 and int value ? value : throw new InvalidDataException("A negative number where none can be.");
+        Int32() is >= 0 and int value ? value : throw new InvalidDataException("A size or count is negative.");
 
     public ulong UInt64() => BinaryPrimitives.ReadUInt64LittleEndian(Take(sizeof(ulong)));
 
@@ -38,23 +38,26 @@ internal ref struct ShardReader(ReadOnlySpan<byte> bytes)
 
     public Timestamp? OptionalTimestamp() => Boolean() ? Timestamp() : null;
 
-    /// <summary>A count of elements, so that a false one cannot make the reader allocate more than the bytes could hold.</summary>
+    /// <summary>
+    /// Reads an element count, and rejects one that the remaining bytes cannot hold, so that a corrupt count cannot cause a large
+    /// allocation.
+    /// </summary>
     public int Count(int elementBytesMin)
     {
         if (!Varint.TryRead(_rest, out uint count, out int countBytes) || count > (_rest.Length - countBytes) / elementBytesMin)
-            throw new InvalidDataException($"A count that {_rest.Length} bytes cannot hold.");
+            throw new InvalidDataException($"A count exceeds what the remaining {_rest.Length} bytes can hold.");
         _rest = _rest[countBytes..];
         return (int)count;
     }
 
     public byte[] Bytes() => Span().ToArray();
 
-    /// <summary>The same without a copy.</summary>
+    /// <summary>Reads a length-prefixed byte string without copying it.</summary>
     public ReadOnlySpan<byte> Span() => Take(Count(elementBytesMin: 1));
 
     public byte[]? OptionalBytes() => Boolean() ? Bytes() : null;
 
-    // The cast matters: without it a missing array would become an empty memory that is there.
+    // Without the cast, a null array would become an empty memory instead of null.
     public ReadOnlyMemory<byte>? OptionalMemory() => OptionalBytes() is { } bytes ? (ReadOnlyMemory<byte>?)bytes : null;
 
     public string? OptionalText() => Boolean() ? Encoding.UTF8.GetString(Take(Count(elementBytesMin: 1))) : null;
@@ -92,7 +95,7 @@ internal ref struct ShardReader(ReadOnlySpan<byte> bytes)
     {
         SlotRange slots = new(
             BinaryPrimitives.ReadUInt16LittleEndian(Take(sizeof(ushort))), BinaryPrimitives.ReadUInt16LittleEndian(Take(sizeof(ushort))));
-        return slots.First <= slots.Last ? slots : throw new InvalidDataException("A range of slots that ends before it begins.");
+        return slots.First <= slots.Last ? slots : throw new InvalidDataException("A slot range ends before it begins.");
     }
 
     public KeyRange Range()
@@ -108,7 +111,7 @@ internal ref struct ShardReader(ReadOnlySpan<byte> bytes)
     public readonly void End()
     {
         if (!_rest.IsEmpty)
-            throw new InvalidDataException($"{_rest.Length} bytes behind the end.");
+            throw new InvalidDataException($"{_rest.Length} bytes follow the end of the message.");
     }
 
     private ReadOnlySpan<byte> Take(int count)

@@ -10,29 +10,30 @@ using ShardForge.Storage;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// A shard's replica on this node. While it leads, it answers requests: reads from its engine, writes by proposing what they come to as an
-/// entry of the Raft log. Leading or not, it applies what is committed.
+/// This node's replica of a shard. As the leader, it serves reads from its engine, and evaluates writes and proposes the results to the
+/// Raft log. Leader or not, it applies the committed entries.
 /// </summary>
 /// <remarks>
-/// This class wires the parts, each with its own state, and hands every call to one of them. In the order of a write:
+/// This class only wires up the components and forwards each call to one of them. They are listed in the order of a write:
 /// <code>
-/// ReplicaCore      who leads, which range is served, the gate          ReplicaPart   what every request passes first
-/// Leadership       terms: when this replica may serve                  LeaderState   what it keeps while it leads
-/// ShardWrites      registration and latches, a timestamp, the answer   LockWaits     tries again what met a lock
-/// WriteEvaluation  may it be done, and what does it write?             WriteConflicts, CommitSteps (commits over shards)
-/// Proposals        many writes, one entry → IRaftGroup                 LockEnds      what may wait for an entry to share
-/// JointParts       one entry each in several shards, in one flush
-/// ApplyLoop        committed entries → the engine → whoever waits      EngineStall   a full disk
-/// ReplicaSplits, ReplicaSnapshots                                        the state as a whole: half of it, a copy of it
+/// ReplicaCore      shared state and the gate (the replica's lock)      ReplicaPart   the checks that every request passes
+/// Leadership       when this replica may serve                         LeaderState   what it keeps in memory while it leads
+/// ShardWrites      registration, latches, timestamp and response       LockWaits     retries a request that met a lock
+/// WriteEvaluation  checks a write and computes its result              WriteConflicts, CommitSteps (cross-shard commits)
+/// Proposals        batches writes into entries for IRaftGroup          LockEnds      defers lock resolutions to share an entry
+/// JointParts       this shard's part of a one-phase commit
+/// ApplyLoop        applies committed entries and wakes the waiters     EngineStall   waits out a full disk
+/// ReplicaSplits, ReplicaSnapshots                                      split or copy the whole state
 ///
-/// Reads/           PointReads, ScanReads, ReadValidator (serializable transactions), ClosedReads (without the leader)
-/// Feed/            ShardFeed: what was written, to whoever follows
-/// Upkeep/          what nobody waits for: old versions, expired values, what splits and transactions left behind
+/// reads            PointReads, ScanReads, ReadValidator (serializable transactions), ClosedReads (follower reads)
+/// change feed      ShardFeed
+/// upkeep           background removal of old versions, expired values, and the leftovers of splits and transactions
 /// </code>
-/// Order of locks: latches of keys, then the gate. A write is put into the queues of all its keys at once, so latches are not waited for in
-/// a circle. Under the gate no other lock is taken; the group may hold its own while it tells of a change of leadership. The tables with a
-/// lock of their own (pessimistic locks, feeds, vacant ranges) take nothing under it.
-/// <para>Threads: requests come from any; the group applies one call at a time. Engine reads run on the caller's thread.</para></remarks>
+/// <para>Lock order: key latches first, then the gate. A write joins the queues of all its keys at once, so latches cannot deadlock. No
+/// other lock is taken under the gate, although the Raft group may hold its own while it reports a leadership change. The tables that have
+/// their own lock (pessimistic locks, feeds, vacant ranges) take no other lock under it.</para>
+/// <para>Threads: requests come from any thread, and read the engine on that thread. The Raft group applies one call at a time.</para>
+/// </remarks>
 internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDisposable
 {
     private readonly CancellationTokenSource _stopping = new();
@@ -120,13 +121,13 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     public bool IsServing => _core.IsServing;
 
-    /// <summary>Its steps of commits that are made in several shards at once.</summary>
+    /// <summary>This shard's steps of one-phase commits.</summary>
     public JointParts Joint { get; }
 
-    /// <summary>Writes that wait for their turn or for consensus, while the replica leads.</summary>
+    /// <summary>The number of writes that wait for latches or replication at this leader.</summary>
     public int WritesUnderWay => _core.Leader?.RegisteredCount ?? 0;
 
-    /// <summary>Why the replica stopped serving; null while it is well.</summary>
+    /// <summary>The error that stopped the replica, or null while it is healthy.</summary>
     public Exception? Fault => _core.Fault;
 
     public Timestamp HistoryLimit => _core.Applied.HistoryLimit;
@@ -135,7 +136,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     public LogIndex RecoveredIndex => _core.Applied.Index;
 
-    /// <summary>Highest index whose entry is in the engine.</summary>
+    /// <summary>The highest log index whose entry is in the engine.</summary>
     public LogIndex AppliedIndex => _core.Applied.Index;
 
     /// <summary>Range and epoch as of the applied index.</summary>
@@ -143,18 +144,20 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     internal ShardReplicaOptions Options => _core.Options;
 
-    /// <summary>The present generation's engine.</summary>
+    /// <summary>The current generation's engine.</summary>
     internal IStorageEngine Engine => _core.Engine.Present;
 
-    /// <summary>Opens the generation that counts, removes the others, and reads how far it was applied.</summary>
-    /// <exception cref="InvalidDataException">The engine's content is not what a replica writes.</exception>
+    /// <summary>Opens the current generation, deletes the others, and loads the applied state.</summary>
+    /// <exception cref="InvalidDataException">The engine's content is not valid replica data.</exception>
     public static async ValueTask<ShardReplica> OpenAsync(ShardReplicaOptions options, CancellationToken cancellationToken = default)
     {
         EngineHandle engine = await OpenEngineAsync(options, options.Generation, cancellationToken).ConfigureAwait(false);
         return await OpenAsync(options, engine).ConfigureAwait(false);
     }
 
-    /// <summary>The same over an engine that is open already. Taken over: closed with the replica, also if this fails.</summary>
+    /// <summary>
+    /// Opens a replica on an engine that is already open. The replica takes ownership of the engine, and closes it if this call fails.
+    /// </summary>
     public static async ValueTask<ShardReplica> OpenAsync(ShardReplicaOptions options, EngineHandle engine)
     {
         ShardReplica replica = new(options, engine);
@@ -162,7 +165,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         {
             replica._snapshots.Load(engine.Engine);
 
-            // R33: the log says which one counts; whatever else lies there is an unfinished snapshot or the state before one.
+            // The log names the current generation. Any other directory is an unfinished snapshot or the state before one (R33).
             replica._core.Engine.Remove(generation => generation != options.Generation);
             return replica;
         }
@@ -173,21 +176,19 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         }
     }
 
-    /// <summary>
-    /// Opens the engine of a generation; <see cref="OpenAsync(ShardReplicaOptions, EngineHandle)"/> makes a replica of it.
-    /// </summary>
+    /// <summary>Opens a generation's engine, to pass to <see cref="OpenAsync(ShardReplicaOptions, EngineHandle)"/>.</summary>
     public static ValueTask<EngineHandle> OpenEngineAsync(
         ShardReplicaOptions options, long generation, CancellationToken cancellationToken) =>
         EngineGenerations.OpenAsync(options, generation, cancellationToken);
 
-    /// <summary>Gives it the group that it proposes to; call it before the group starts to feed.</summary>
+    /// <summary>Attaches the Raft group to propose to. Call this before the group starts to deliver entries.</summary>
     public void Attach(IRaftGroup group)
     {
         _core.Attach(group);
         OnStatusChanged(group.Status);
     }
 
-    /// <summary>Ends the replica: whoever waits gets an answer, the engine is closed. Dispose the group first.</summary>
+    /// <summary>Stops the replica, answers all waiting requests and closes the engine. Dispose the Raft group first.</summary>
     public async ValueTask DisposeAsync()
     {
         if (_disposed)
@@ -208,8 +209,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         if (call.Request is WriteRequest write && _rowLocks.IsUnknownFor(write))
             return ExecuteAfterRecoveryAsync(call, cancellationToken);
 
-        // Looked at before the request begins: without a lock there is nothing to wait for. One that comes meanwhile is answered to the
-        // sender.
+        // If the shard has no lock now, skip the wait wrapper. A lock that appears meanwhile is simply reported to the sender.
         bool mayMeetLock = LockWaits.Concerns(call.Request)
             && (!_locks.IsEmpty || (call.Request is WriteRequest && _core.Leader is { PessimisticLocks.IsEmpty: false }));
         ValueTask<ShardResponse> first = ExecuteOnceAsync(call, cancellationToken);
@@ -223,14 +223,14 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Whether a write can be checked against the row locks without a wait.</summary>
     public bool KnowsRowLocksFor(WriteRequest write) => !_rowLocks.IsUnknownFor(write);
 
-    /// <summary>A plain get, where nothing has to be waited for: see <see cref="PointReads"/>.</summary>
+    /// <summary>Reads a key's newest value if that needs no wait; see <see cref="PointReads"/>.</summary>
     public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, out byte[]? value) => TryGetNow(key, epoch, Timestamp.Max, out value);
 
-    /// <summary>The same as of a timestamp.</summary>
+    /// <summary>Reads a key at a timestamp if that needs no wait.</summary>
     public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt, out byte[]? value) =>
         _pointReads.TryGetNow(key, epoch, readAt, out value);
 
-    /// <summary>The same of a key that is seldom written.</summary>
+    /// <summary>Reads a rarely written key through its cached version if that needs no wait.</summary>
     public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value) =>
         _pointReads.TryGetNow(known, epoch, readAt, out value);
 
@@ -241,14 +241,14 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>See <see cref="PessimisticLocks.TryLockNow"/>.</summary>
     public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch) => _pessimisticLocks.TryLockNow(request, epoch);
 
-    /// <summary>A scan, where nothing has to be waited for: see <see cref="ScanReads.TryOpen"/>.</summary>
+    /// <summary>Opens a range for a scan if that needs no wait; see <see cref="ScanReads.TryOpen"/>.</summary>
     public bool TryOpenRange(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
         _scanReads.TryOpen(range, epoch, readAt, reverse, out reader);
 
     /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
     public void HurryDecision(byte[] primary)
     {
-        // A decision that has not come yet finds its lock awaited.
+        // Reading Changed marks the lock as awaited, so that a decision that arrives later is not deferred either.
         if (_locks.TryGet(primary, out HeldLock? held) && !held.Changed.IsCompleted)
             _lockEnds.Hurry();
     }
@@ -272,7 +272,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         PingRequest => _leadership.PingAsync(cancellationToken),
         ChangesRequest changes => _feed.ChangesAsync(changes, call.Epoch, cancellationToken),
         WatchRequest watch => _feed.WatchAsync(watch, call.Epoch, cancellationToken),
-        _ => throw new ArgumentException($"A request of type {call.Request.GetType().Name} is none that a shard knows.", nameof(call)),
+        _ => throw new ArgumentException($"A request of type {call.Request.GetType().Name} cannot be executed by a shard.", nameof(call)),
     };
 
     // ---- the log
@@ -294,23 +294,23 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ValueTask InstallSnapshotAsync(long generation, LogIndex index, CancellationToken cancellationToken) =>
         _snapshots.InstallAsync(generation, index, cancellationToken);
 
-    /// <summary>Copies the state into another engine, for one that has no place for files. Nothing is applied meanwhile.</summary>
+    /// <summary>Copies the state into another engine, for replicas without a directory. No entries are applied meanwhile.</summary>
     public ValueTask CopyToAsync(IStorageEngine target, CancellationToken cancellationToken) =>
         _snapshots.CopyToAsync(target, cancellationToken);
 
-    /// <summary>Makes what is applied durable.</summary>
+    /// <summary>Makes all applied entries durable in the engine.</summary>
     public ValueTask FlushAsync(CancellationToken cancellationToken) => _core.Engine.FlushAsync(cancellationToken);
 
-    /// <summary>Makes the applied state durable and lets go of the log before it (R32).</summary>
+    /// <summary>Makes the applied state durable, and lets the Raft log be truncated up to it (R32).</summary>
     public async ValueTask ReleaseLogAsync(CancellationToken cancellationToken)
     {
-        // Taken before the flush began: what is applied meanwhile may miss it.
+        // Read the index before the flush, because entries applied during the flush may not be covered.
         LogIndex covered = AppliedIndex;
         await FlushAsync(cancellationToken).ConfigureAwait(false);
         _core.Group?.ReleaseLog(covered);
     }
 
-    /// <summary>The same for the log up to an index. Where the engine has that on disk already, no table is written for it.</summary>
+    /// <summary>Lets the log be truncated up to an index. The engine is flushed only if its SSTables do not cover that index yet.</summary>
     public async ValueTask ReleaseLogAsync(LogIndex upTo, CancellationToken cancellationToken)
     {
         LogIndex flushed = upTo > AppliedIndex ? default
@@ -323,86 +323,86 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     // ---- splits
 
-    /// <summary>Splits the shard, if this replica leads; may be asked again, here and elsewhere.</summary>
-    /// <returns>True: the split is applied here. False: it is not, or that is not known.</returns>
+    /// <summary>Splits the shard if this replica is the leader. The call is idempotent, also across replicas.</summary>
+    /// <returns>True if the split is applied here, and false if it is not or its outcome is unknown.</returns>
     public ValueTask<bool> SplitAsync(SplitSpec split, CancellationToken cancellationToken) => _splits.SplitAsync(split, cancellationToken);
 
-    /// <summary>The shard's range or epoch has changed: see <see cref="ReplicaSplits.Reshape"/>.</summary>
+    /// <summary>Adopts a new range and epoch; see <see cref="ReplicaSplits.Reshape"/>.</summary>
     public void Reshape(Epoch epoch, SlotRange slots) => _splits.Reshape(epoch, slots);
 
-    /// <summary>The first slot of the upper half; null: no cut makes two halves.</summary>
+    /// <summary>Finds the first slot of the upper half for a split, or null if the data cannot be divided usefully.</summary>
     public ValueTask<Slot?> FindSplitPointAsync(CancellationToken cancellationToken) => _splitPoint.RunAsync(cancellationToken);
 
-    /// <summary>Keys of other shards may still take room.</summary>
+    /// <summary>Whether keys that a split has moved away may still take up space.</summary>
     public bool NeedsCleaning => _splitRemains.NeedsCleaning;
 
-    /// <summary>Drops keys of other shards. May be stopped anywhere, and begins anew then.</summary>
+    /// <summary>Removes the keys that a split has moved away. If interrupted, the next call starts over.</summary>
     public ValueTask CleanAsync(CancellationToken cancellationToken) => _splitRemains.CleanAsync(cancellationToken);
 
-    /// <summary>About how many bytes the shard's own keys have, once nothing else is there.</summary>
+    /// <summary>The approximate size in bytes of the shard's own data, once the leftovers of splits are removed.</summary>
     public long SizeEstimate => _splitRemains.SizeEstimate;
 
     // ---- upkeep
 
-    /// <summary>Of its engine; null: it is closed.</summary>
+    /// <summary>The engine's statistics, or null if it is closed.</summary>
     public StorageStatistics? EngineStatistics => _core.Engine.GetStatistics();
 
     /// <summary>Whether the engine's compactions drop old versions by themselves.</summary>
     public bool CollectsInCompactions => _core.Engine.CollectsInCompactions;
 
-    /// <summary>Has the engine merge all it has, where its compactions drop old versions: see <see cref="VersionCollector.CompactAsync"/>.</summary>
+    /// <summary>Runs a full compaction to drop old versions; see <see cref="VersionCollector.CompactAsync"/>.</summary>
     public ValueTask<bool> CompactAsync(Timestamp reached, CancellationToken cancellationToken) =>
         _versions.CompactAsync(reached, cancellationToken);
 
-    /// <summary>Drops a part of the old versions, where compactions do not: see <see cref="VersionCollector.CollectAsync"/>.</summary>
+    /// <summary>Deletes some old versions, for engines whose compactions do not; see <see cref="VersionCollector.CollectAsync"/>.</summary>
     public ValueTask CollectVersionsAsync(int entriesMax, CancellationToken cancellationToken) =>
         _versions.CollectAsync(entriesMax, cancellationToken);
 
-    /// <summary>Has the engine merge ranges in which everything was deleted.</summary>
+    /// <summary>Compacts the ranges in which every key is deleted.</summary>
     public ValueTask CollectVacantAsync(CancellationToken cancellationToken) => _surveyor.CollectAsync(cancellationToken);
 
-    /// <summary>Looks for expired values in a part of the shard, if this replica leads it, and deletes them.</summary>
+    /// <summary>If this replica leads, searches a part of the shard for expired values and deletes them.</summary>
     public ValueTask DeleteExpiredAsync(Func<OperationId> nextId, CancellationToken cancellationToken) =>
         _expired.RunAsync(nextId, cancellationToken);
 
-    /// <summary>Raises the limit of history (R28), if this replica leads: see <see cref="HistoryLimitRaise.RunAsync"/>.</summary>
+    /// <summary>Raises the history limit (R28) if this replica leads; see <see cref="HistoryLimitRaise.RunAsync"/>.</summary>
     public ValueTask<bool> RaiseHistoryLimitAsync(Timestamp wanted, CancellationToken cancellationToken) =>
         _history.RunAsync(wanted, held: default, cancellationToken);
 
-    /// <summary>Marks and decisions that the shard keeps.</summary>
+    /// <summary>The approximate number of rollback marks and transaction decisions that the shard stores.</summary>
     public long RecordCount => _ended.RecordCount;
 
-    /// <summary>Looks for marks and decisions whose horizon has passed: see <see cref="OperationSweep.FindExpired"/>.</summary>
+    /// <summary>Finds rollback marks and decisions older than the horizon; see <see cref="OperationSweep.FindExpired"/>.</summary>
     public byte[]? FindExpiredOperations(Timestamp before, byte[]? after, int entriesMax, List<ExpiredOperation> expired) =>
         _operations.FindExpired(before, after, entriesMax, expired);
 
-    /// <summary>Removes such records, if this replica leads.</summary>
+    /// <summary>Removes rollback marks and decisions, if this replica leads.</summary>
     public ValueTask RemoveOperationsAsync(IReadOnlyList<byte[]> engineKeys, CancellationToken cancellationToken) =>
         _operations.RemoveAsync(engineKeys, cancellationToken);
 
-    /// <summary>The locks that were here before a moment of the node's clock: their owners may be gone.</summary>
+    /// <summary>Returns the locks that this replica got before a time on the node's monotonic clock, whose owners may be gone.</summary>
     public IReadOnlyList<HeldLock> LocksSeenBefore(long moment) => _locks.SeenBefore(moment);
 
-    /// <summary>Lets go of what is kept for feeds that ended without a word.</summary>
+    /// <summary>Frees the state of change feeds that have timed out.</summary>
     public void EndSilentWatchers() => _feed.EndSilent();
 
-    // ---- what tests look at
+    // ---- for tests
 
-    /// <summary>Pessimistic locks that are held or waited for here.</summary>
+    /// <summary>The number of pessimistic locks that are held or awaited here.</summary>
     internal int PessimisticLockCount => _core.Leader?.PessimisticLocks.Count ?? 0;
 
-    /// <summary>Ends of committed transactions' locks that wait for an entry to share.</summary>
+    /// <summary>The number of deferred decisions and lock resolutions that wait to share a log entry.</summary>
     internal int LingeringCount => _lockEnds.Count;
 
-    /// <summary>Ranges that scans step over at once.</summary>
+    /// <summary>The number of deleted ranges that scans can skip.</summary>
     internal int VacantRangeCount => _vacant.Ranges.Length;
 
-    /// <summary>Whether applied changes are kept for somebody.</summary>
+    /// <summary>Whether applied changes are being buffered for a change feed.</summary>
     internal bool IsWatched => _changes.IsActive;
 
-    /// <summary>Memory held for feeds, in bytes, and catch-ups under way.</summary>
+    /// <summary>The memory held for change feeds, in bytes, and the number of catch-up scans.</summary>
     internal (long Bytes, int CatchUps) HeldForFeeds => _feed.Held;
 
-    /// <summary>How often a feed had to read the engine.</summary>
+    /// <summary>How often a change feed had to catch up from the engine.</summary>
     internal long CatchUpsBegun => _feed.CatchUpsBegun;
 }

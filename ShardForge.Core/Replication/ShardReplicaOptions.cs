@@ -5,28 +5,28 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication;
 
-/// <summary>What a node gives to a replica that it opens.</summary>
+/// <summary>The settings and services that a node gives to a replica that it opens.</summary>
 internal sealed record ShardReplicaOptions
 {
     public required ShardId Shard { get; init; }
 
     public required ReplicaId Replica { get; init; }
 
-    /// <summary>For threads, log lines and messages.</summary>
+    /// <summary>The node's id, for thread names, log lines and error messages.</summary>
     public string NodeId { get; init; } = "node";
 
     /// <summary>
-    /// The replica's own directory (<c>shards/&lt;replica&gt;</c>), in which each generation has one; null: the engine lives in memory, and
-    /// snapshots are not to be had.
+    /// The replica's directory (<c>shards/&lt;replica&gt;</c>), with one subdirectory per generation. If null, the engine is in memory and
+    /// Raft snapshots are not supported.
     /// </summary>
     public string? Directory { get; init; }
 
-    /// <summary>The generation that counts, from the node log (R33). The others are removed.</summary>
+    /// <summary>The current generation, as recorded in the node log (R33). The others are deleted.</summary>
     public long Generation { get; init; } = 1;
 
     public required IStorageEngineFactory StorageEngine { get; init; }
 
-    /// <summary>The node's budgets; null: the engine makes its own.</summary>
+    /// <summary>The node's shared storage budgets. If null, the engine creates its own.</summary>
     public StorageResources? Resources { get; init; }
 
     public IFileSystem FileSystem { get; init; } = PhysicalFileSystem.Instance;
@@ -47,79 +47,82 @@ internal sealed record ShardReplicaOptions
 
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
-    /// <summary>For how long a request's traces are kept, so that its retry finds them (R18).</summary>
+    /// <summary>The horizon: how long the records of a request are kept, so that a retry can find its outcome (R18).</summary>
     public TimeSpan Horizon { get; init; } = TimeSpan.FromMinutes(10);
 
-    /// <summary>R19: an undecided transaction whose owner was not heard of for so long is resolved by whoever meets it.</summary>
+    /// <summary>How long a transaction's owner may miss heartbeats before others may recover or roll back the transaction (R19).</summary>
     public TimeSpan LockLife { get; init; } = TimeSpan.FromSeconds(2);
 
-    /// <summary>How long the row locks of a SQL transaction outlast the silence of its node.</summary>
+    /// <summary>How long a SQL transaction's row locks survive without a heartbeat from its node.</summary>
     public TimeSpan RowLockLife { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>Asks all nodes for the row locks that they hold in some slots (R60). If it is null, there are none.</summary>
+    /// <summary>Collects from all nodes the row locks that they hold in some slots (R60). If null, no locks are recovered.</summary>
     public Func<SlotRange, Task<IReadOnlyList<RowLocks.ReportedRowLock>>>? FindRowLocks { get; init; }
 
     /// <summary>
-    /// How long a request that meets a lock waits here for it to go, before its sender is told to ask the lock's primary.
+    /// How long a request that meets a prewrite lock waits at the leader before its sender is told to ask the lock's primary.
     /// </summary>
     public TimeSpan LockWait { get; init; } = TimeSpan.FromMilliseconds(20);
 
     /// <summary>
-    /// How long the end of a committed transaction's locks waits for an entry that it can share. Nobody waits for it meanwhile: reads pass
-    /// such locks, and a write that meets one takes its end along or hurries it. In real time, which a frozen test clock does not stop.
-    /// In a shard where entries come often, it waits several times as long.
+    /// How long a committed transaction's decision or lock resolution is deferred to share a log entry. The delay blocks nobody: reads read
+    /// through such locks, and a write resolves them in its own entry or hurries them. It is measured in real time, and is several times
+    /// longer in a shard with frequent entries.
     /// </summary>
     public TimeSpan Linger { get; init; } = TimeSpan.FromMilliseconds(2);
 
-    /// <summary>Somebody waits for the decision at a primary key: where this node leads its shard, it lingers no longer.</summary>
+    /// <summary>
+    /// Called when a request waits for the decision at a primary key. If this node leads that key's shard, the decision is no longer
+    /// deferred.
+    /// </summary>
     public Action<byte[]>? HurryDecision { get; init; }
 
     /// <summary>
-    /// How long a request waits here for a pessimistic lock before its sender is told for whom it waits. It keeps its place, and its sender
-    /// asks again.
+    /// How long a request waits at the leader for a pessimistic lock before its sender is told who holds it. The request keeps its queue
+    /// position, and the sender asks again.
     /// </summary>
     public TimeSpan PessimisticLockWait { get; init; } = TimeSpan.FromMilliseconds(50);
 
     /// <summary>
-    /// How long a run after a conflict waits here to be admitted before it has to ask again, which shows that it still wants to. Longer
-    /// than most have to wait: a question costs more than a place in the queue.
+    /// How long a retry waits for admission before it must ask again to show that it is alive. This is longer than most waits, because
+    /// polling costs more than holding a queue position.
     /// </summary>
     public TimeSpan AdmissionWait { get; init; } = TimeSpan.FromMilliseconds(250);
 
     /// <summary>
-    /// How far behind the oracle the leader closes timestamps (R13): short enough for stale reads to be useful, long enough that writes are
-    /// rarely pushed up by it.
+    /// How far behind the oracle the leader closes timestamps (R13): short enough for follower reads to be useful, and long enough that it
+    /// rarely pushes a write's timestamp up.
     /// </summary>
     public TimeSpan ClosedLag { get; init; } = TimeSpan.FromSeconds(3);
 
     /// <summary>
-    /// Entries that are proposed and not applied; more commands wait and share the next one. Few keep entries large under load, more than
-    /// one keeps the disk busy.
+    /// The limit on entries that are proposed but not applied; further commands share the next entry. A low limit keeps entries large under
+    /// load, and more than one keeps the disk busy.
     /// </summary>
     public int EntriesInFlightMax { get; init; } = 4;
 
     /// <summary>
-    /// How long what comes while an entry is on its way waits for its end, to share the next one, where more than a few write. Far longer
-    /// than a round on a local network, so that it is felt on long ways only.
+    /// Under load, how long new commands wait for the entry in flight before another one is pipelined. This is far longer than a round trip
+    /// on a local network, so it matters only on slow links.
     /// </summary>
     public TimeSpan ShareWait { get; init; } = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>Where coalescing of commands into one entry ends; a single command may be larger.</summary>
+    /// <summary>The size at which no more commands are added to an entry. A single command may be larger.</summary>
     public int EntryBytesTarget { get; init; } = 1024 * 1024;
 
-    /// <summary>Told each time that apply met a full disk.</summary>
+    /// <summary>Called each time the apply loop meets a full disk.</summary>
     public Action? DiskIsFull { get; init; }
 
-    /// <summary>Told, on any thread, that the replica has stopped: see its fault.</summary>
+    /// <summary>Called, on any thread, when a fault has stopped the replica.</summary>
     public Action? Stopped { get; init; }
 
-    /// <summary>Makes the replicas of shards that this one is split into; null: it is not split.</summary>
+    /// <summary>Creates the child's replica when this shard is split. If null, the shard cannot be split.</summary>
     public IChildHost? Children { get; init; }
 
 #if RULE_SWITCHES
     public ReplicationRules Rules { get; init; } = ReplicationRules.All;
 #endif
 
-    /// <summary>For deterministic tests: whoever completes a wait runs what follows it.</summary>
+    /// <summary>For deterministic tests: runs a waiter's continuation on the thread that wakes it.</summary>
     public bool RunContinuationsInline { get; init; }
 }

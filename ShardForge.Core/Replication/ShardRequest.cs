@@ -2,24 +2,23 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Replication;
 
-/// <summary>What is asked of a shard's leader. Which shard that is, is said beside it: <see cref="ShardCall"/>.</summary>
+/// <summary>The base of all requests to a shard's leader. The shard's address travels separately, in a <see cref="ShardCall"/>.</summary>
 internal abstract record ShardRequest;
 
-/// <summary>A request with its address. A replica on this node gets it as it is, others get it through a frame.</summary>
-/// <param name="Shard">Whom it is for.</param>
-/// <param name="Epoch">Epoch of the shard by which the router chose it; another one at the leader is
-/// <see cref="ShardStatus.WrongShard"/>.</param>
+/// <summary>A request with its address. A local replica gets this object; a remote one gets it encoded in a frame.</summary>
+/// <param name="Shard">The target shard.</param>
+/// <param name="Epoch">The shard's epoch in the sender's map. A mismatch may be answered with <see cref="ShardStatus.WrongShard"/>.</param>
 /// <param name="Request">The request.</param>
 internal readonly record struct ShardCall(ShardId Shard, Epoch Epoch, ShardRequest Request);
 
-/// <summary>What meets locks and does not write.</summary>
+/// <summary>The base of the requests that read, and can therefore be blocked by prewrite locks.</summary>
 internal abstract record ReadRequest : ShardRequest
 {
-    /// <summary>Transactions that the reader knows to be decided: their locks are read through (R23).</summary>
+    /// <summary>Transactions whose outcome the reader knows, so that their locks do not block it (R23).</summary>
     public IReadOnlyList<DecidedTransaction> Decided { get; init; } = [];
 }
 
-/// <summary>A point read. Plain (R08) without <see cref="ReadAt"/>, else as of it (R07).</summary>
+/// <summary>A point read: of the newest value (R08), or at <see cref="ReadAt"/> if that is set (R07).</summary>
 internal sealed record GetRequest : ReadRequest
 {
     public required ReadOnlyMemory<byte> Key { get; init; }
@@ -28,12 +27,11 @@ internal sealed record GetRequest : ReadRequest
 }
 
 /// <summary>
-/// Point reads of several keys as of a timestamp (R07). Answered with a <see cref="ValuePage"/> of the first of them: as many as fit, and
-/// as are of the shard.
+/// Reads several keys at a timestamp (R07). The response is a <see cref="ValuePage"/> of the leading keys that fit and belong to the shard.
 /// </summary>
 internal sealed record GetManyRequest : ReadRequest
 {
-    /// <summary>At least one.</summary>
+    /// <summary>The keys to read. There is at least one.</summary>
     public required IReadOnlyList<ReadOnlyMemory<byte>> Keys { get; init; }
 
     public required Timestamp ReadAt { get; init; }
@@ -42,73 +40,79 @@ internal sealed record GetManyRequest : ReadRequest
 }
 
 /// <summary>
-/// A feed's next page: the changes above one timestamp, up to another as far as the shard is resolved. Answered with a
-/// <see cref="Feed.ChangePage"/> and the timestamp up to which it holds everything.
+/// Requests a change feed's next page: the changes between two timestamps, as far as the shard is resolved. The response is a
+/// <see cref="Feed.ChangePage"/> and the timestamp up to which it is complete.
 /// </summary>
 internal sealed record ChangesRequest : ShardRequest
 {
-    /// <summary>The feed that asks, over all of its requests.</summary>
+    /// <summary>The id of the feed, which all its requests share.</summary>
     public required OperationId Watch { get; init; }
 
     public required KeyRange Range { get; init; }
 
-    /// <summary>All of the shard's, as the sender knows it; other keys are left out.</summary>
+    /// <summary>The slots that the feed wants, which must all belong to the shard.</summary>
     public required SlotRange Slots { get; init; }
 
-    /// <summary>Exclusive; below the limit of history it is refused.</summary>
+    /// <summary>The exclusive start of the interval. The request is refused if this is below the history limit.</summary>
     public required Timestamp After { get; init; }
 
-    /// <summary>The shard is read at this or above.</summary>
+    /// <summary>The end of the interval. The shard may return changes beyond it.</summary>
     public required Timestamp UpTo { get; init; }
 
     public required int BytesMax { get; init; }
 }
 
-/// <summary>What a feed tells a shard besides, or asks of it.</summary>
+/// <summary>Opens, renews or ends a change feed's watch at a shard, or long-polls for changes.</summary>
 internal sealed record WatchRequest : ShardRequest
 {
     public required WatchStep Step { get; init; }
 
     public required OperationId Watch { get; init; }
 
-    /// <summary>Of a wait.</summary>
+    /// <summary>For a long poll: the keys to watch.</summary>
     public KeyRange Range { get; init; }
 
-    /// <summary>Of a wait.</summary>
+    /// <summary>For a long poll: the slots to watch.</summary>
     public SlotRange Slots { get; init; }
 
-    /// <summary>Of a wait: for something above it.</summary>
+    /// <summary>For a long poll: only changes above this timestamp end the wait.</summary>
     public Timestamp After { get; init; }
 
-    /// <summary>Of a wait: how long at most.</summary>
+    /// <summary>For a long poll: the longest wait.</summary>
     public int Milliseconds { get; init; }
 }
 
-/// <summary>The kinds of <see cref="WatchRequest"/>. They travel.</summary>
+/// <summary>The kinds of <see cref="WatchRequest"/>. The numbers are on the wire.</summary>
 internal enum WatchStep : byte
 {
     None = 0,
 
-    /// <summary>A feed begins: from the answer on the leader keeps what is applied. Answered with the limit of history.</summary>
+    /// <summary>
+    /// Starts a feed: from the response on, the leader buffers the applied changes. The response carries the history limit.
+    /// </summary>
     Open = 1,
 
-    /// <summary>Answered when there may be something, and then <see cref="ShardResponse.HasMore"/>, or when the time is over.</summary>
+    /// <summary>
+    /// Long-polls until there may be a change, which sets <see cref="ShardResponse.HasMore"/>, or until the wait times out.
+    /// </summary>
     Wait = 2,
 
     /// <summary>The feed has ended.</summary>
     End = 3,
 
-    /// <summary>As <see cref="Open"/>, for a replica that does not lead: so that it has what is needed if it does one day.</summary>
+    /// <summary>Like <see cref="Open"/>, but for a follower, so that it has the buffer if it becomes the leader.</summary>
     Follow = 4,
 }
 
-/// <summary>Asks whether the replica leads and serves; answered <see cref="ShardStatus.Ok"/> under a lease or after a barrier.</summary>
+/// <summary>
+/// Asks whether a replica is a serving leader. The answer is <see cref="ShardStatus.Ok"/> after a lease or leadership check.
+/// </summary>
 internal sealed record PingRequest : ShardRequest;
 
 /// <summary>One page of a scan as of a timestamp (R07), in key order or in reverse.</summary>
 internal sealed record ScanRequest : ReadRequest
 {
-    /// <summary>What is still wanted: the router moves the start (in reverse: the end) behind the last entry of the page before.</summary>
+    /// <summary>The remaining range. After each page, the router moves its start (or its end, in reverse) past the last entry.</summary>
     public required KeyRange Range { get; init; }
 
     public required Timestamp ReadAt { get; init; }
@@ -116,21 +120,24 @@ internal sealed record ScanRequest : ReadRequest
     public bool Reverse { get; init; }
 
     /// <summary>
-    /// What an entry has beside its key. Another one than <see cref="ScanContent.Values"/> travels only where the cluster has the feature
-    /// level for expiry.
+    /// What to return besides the keys. Anything but <see cref="ScanContent.Values"/> requires the feature level for expiry.
     /// </summary>
     public ScanContent Content { get; init; }
 
     /// <summary>
-    /// With <see cref="ScanContent.Versions"/>: only keys that were written or deleted above it, deleted ones too. Null: all that have a
-    /// value.
+    /// With <see cref="ScanContent.Versions"/>, returns only the keys written or deleted after this timestamp. If null, returns all keys
+    /// that have a value.
     /// </summary>
     public Timestamp? After { get; init; }
 
-    /// <summary>With <see cref="ScanContent.Values"/>: takes the entries. Only for nodes that know name spaces.</summary>
+    /// <summary>
+    /// With <see cref="ScanContent.Values"/>, the pushdown program that consumes the entries. Requires the feature level for namespaces.
+    /// </summary>
     public Reads.IScanProgram? Program { get; init; }
 
-    /// <summary>The program as it came from another node. Its result goes back as the one entry of the page, with an empty key.</summary>
+    /// <summary>
+    /// The pushdown program as received from another node. Its result is returned as the page's only entry, with an empty key.
+    /// </summary>
     public byte[]? EncodedProgram { get; init; }
 
     public required int EntriesMax { get; init; }
@@ -138,33 +145,35 @@ internal sealed record ScanRequest : ReadRequest
     public required int BytesMax { get; init; }
 }
 
-/// <summary>What the entries of a scan have beside their keys. They travel.</summary>
+/// <summary>What a scan returns besides the keys. The numbers are on the wire.</summary>
 internal enum ScanContent : byte
 {
     Values = 0,
 
-    /// <summary>Values, and in <see cref="ShardResponse.Value"/> the expiry of each, 8 bytes, little-endian; zero: it stays.</summary>
+    /// <summary>
+    /// The values, and in <see cref="ShardResponse.Value"/> the expiry of each: 8 bytes, little-endian, and zero for no expiry.
+    /// </summary>
     ValuesAndExpiries = 1,
 
-    /// <summary>Nothing: values are empty.</summary>
+    /// <summary>Keys only; the values are empty.</summary>
     None = 2,
 
-    /// <summary>Whole versions: values are as <see cref="Mvcc.StoredVersion"/> reads them. Only for nodes that know name spaces.</summary>
+    /// <summary>Complete versions, each encoded as a <see cref="Mvcc.StoredVersion"/>. Requires the feature level for namespaces.</summary>
     Versions = 3,
 }
 
-/// <summary>R16: a serializable transaction's reads in one shard, validated up to its commit timestamp.</summary>
+/// <summary>Validates a serializable transaction's reads in one shard up to its commit timestamp (R16).</summary>
 internal sealed record ValidateRequest : ReadRequest
 {
     public required OperationId Transaction { get; init; }
 
-    /// <summary>The snapshot at which it read.</summary>
+    /// <summary>The snapshot timestamp at which the transaction read.</summary>
     public required Timestamp Start { get; init; }
 
-    /// <summary>Its age (R20).</summary>
+    /// <summary>The transaction's age, which decides whether it may wait for a lock (R20).</summary>
     public required Timestamp Age { get; init; }
 
-    /// <summary>C.</summary>
+    /// <summary>The transaction's commit timestamp.</summary>
     public required Timestamp Commit { get; init; }
 
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadKeys { get; init; } = [];
@@ -172,31 +181,35 @@ internal sealed record ValidateRequest : ReadRequest
     public IReadOnlyList<KeyRange> ReadRanges { get; init; } = [];
 }
 
-/// <summary>A pessimistic lock (R20): the key is locked for a transaction, and its newest value read. Answered
-/// <see cref="ShardStatus.Ok"/> with the value and a timestamp at which it holds; <see cref="ShardStatus.PessimisticallyLocked"/>: it is
-/// queued, ask again;
-/// <see cref="ShardStatus.Conflict"/>: see <see cref="MayMove"/>.</summary>
+/// <summary>
+/// Takes a pessimistic lock on a key and reads its newest value (R20). <see cref="ShardStatus.Ok"/> carries the value and a timestamp at
+/// which it is current. <see cref="ShardStatus.PessimisticallyLocked"/> means that the request is queued and must be repeated. For
+/// <see cref="ShardStatus.Conflict"/>, see <see cref="MayMove"/>.
+/// </summary>
 internal sealed record PessimisticLockRequest : ReadRequest
 {
     public required OperationId Transaction { get; init; }
 
-    /// <summary>Its age.</summary>
+    /// <summary>The transaction's age.</summary>
     public required Timestamp Age { get; init; }
 
     public required ReadOnlyMemory<byte> Key { get; init; }
 
-    /// <summary>Its snapshot: the timestamp of the answer is not below it.</summary>
+    /// <summary>The transaction's snapshot timestamp. The response's timestamp is at or above it.</summary>
     public required Timestamp Start { get; init; }
 
-    /// <summary>It has read nothing at its snapshot, which may move to a newer version; else one is a conflict.</summary>
+    /// <summary>Whether the snapshot is still unread and may move up to a newer version. If not, a newer version is a conflict.</summary>
     public bool MayMove { get; init; }
 
-    /// <summary>It keeps writers out, and not others like it. Only for rows of tables, which every node then knows (R42).</summary>
+    /// <summary>
+    /// Whether the lock is shared: it blocks writers but not other shared locks. Used only for table keys, which implies that every node
+    /// supports it (R42).
+    /// </summary>
     public bool IsShared { get; init; }
 }
 
 /// <summary>
-/// Who waits for whose pessimistic lock, told to the one leader that looks for deadlocks. Answered <see cref="ShardStatus.Ok"/> or
+/// Reports a wait for a pessimistic lock to the leader that detects deadlocks. The answer is <see cref="ShardStatus.Ok"/> or
 /// <see cref="ShardStatus.Deadlock"/>.
 /// </summary>
 internal sealed record WaitRequest : ShardRequest
@@ -210,175 +223,191 @@ internal sealed record WaitRequest : ShardRequest
 
     public required byte[] Key { get; init; }
 
-    /// <summary>It does not wait any longer.</summary>
+    /// <summary>Whether the wait has ended.</summary>
     public bool IsOver { get; init; }
 }
 
 /// <summary>
-/// A run after a conflict asks to be admitted (<see cref="RetryOrder"/>). Answered <see cref="ShardStatus.Ok"/>: it is;
-/// <see cref="ShardStatus.Waiting"/>: ask again.
+/// Asks to admit a retry after a conflict (<see cref="RetryOrder"/>). The answer is <see cref="ShardStatus.Ok"/> if it is admitted, or
+/// <see cref="ShardStatus.Waiting"/> if it must ask again.
 /// </summary>
 internal sealed record AdmissionRequest : ShardRequest
 {
-    /// <summary>Of the call, over all of its runs.</summary>
+    /// <summary>The id of the call, which its retries share.</summary>
     public required OperationId Call { get; init; }
 
-    /// <summary>Hashes of what it wants.</summary>
+    /// <summary>The hashes of the keys that the retry needs.</summary>
     public IReadOnlyList<ulong> Keys { get; init; } = [];
 
-    /// <summary>The run is over.</summary>
+    /// <summary>Whether the call has ended and leaves the queue.</summary>
     public bool IsOver { get; init; }
 }
 
-/// <summary>What is asked of, or told to, the leader of a transaction's key, and proposes nothing.</summary>
+/// <summary>
+/// A control request that writes no keys: a status query, heartbeat, commit hint, lock release, history limit or closed timestamp.
+/// </summary>
 internal sealed record TransactionRequest : ShardRequest
 {
     public required TransactionQuestion Question { get; init; }
 
     public required OperationId Transaction { get; init; }
 
-    /// <summary>The primary; of a hint: locked keys of the shard.</summary>
+    /// <summary>The transaction's primary key or, for a hint or a release, its locked keys in the shard.</summary>
     public required IReadOnlyList<ReadOnlyMemory<byte>> Keys { get; init; }
 
-    /// <summary>Of a hint: C. Of a question: M of the lock that was met, below which the transaction did not commit.</summary>
+    /// <summary>
+    /// For a hint, the commit timestamp. For a status query, a timestamp below any commit of the transaction. For a limit or a close, the
+    /// requested timestamp.
+    /// </summary>
     public Timestamp Timestamp { get; init; }
 }
 
-/// <summary>The kinds of <see cref="TransactionRequest"/>. They travel.</summary>
+/// <summary>The kinds of <see cref="TransactionRequest"/>. The numbers are on the wire.</summary>
 internal enum TransactionQuestion : byte
 {
     None = 0,
 
     /// <summary>
-    /// What the primary knows (R15, R19): <see cref="ShardStatus.Decided"/>, <see cref="ShardStatus.Live"/>,
+    /// Asks the primary for the transaction's state (R15, R19): <see cref="ShardStatus.Decided"/>, <see cref="ShardStatus.Live"/>,
     /// <see cref="ShardStatus.Expired"/> or <see cref="ShardStatus.Missing"/>.
     /// </summary>
     Status = 1,
 
-    /// <summary>The owner is alive (R19).</summary>
+    /// <summary>Reports that the transaction's owner is alive (R19).</summary>
     Heartbeat = 2,
 
     /// <summary>
-    /// It is committed at that timestamp, irrevocably: in memory, so that reads pass its locks before they are resolved (R15).
+    /// Reports that the transaction has irrevocably committed at the timestamp. The leader keeps this in memory, so that reads can read
+    /// through the locks before they are resolved (R15).
     /// </summary>
     Hint = 3,
 
-    /// <summary>
-    /// Nobody will read below that timestamp (R28): the shard's limit of history may rise to it. The keys are of no meaning.
-    /// </summary>
+    /// <summary>Lets the shard's history limit rise to the timestamp, below which nobody will read (R28). The keys are unused.</summary>
     Limit = 4,
 
-    /// <summary>The transaction gives up its pessimistic locks on the keys (R20).</summary>
+    /// <summary>Releases the transaction's pessimistic locks on the keys (R20).</summary>
     Release = 5,
 
     /// <summary>
-    /// Asks for the promise that no write at or below a timestamp will come any more (R13). The keys are of no meaning. Answered with the
-    /// timestamp that is closed, the epoch and, in the value, the applied index.
+    /// Asks the leader to close the timestamp, so that no new write lands at or below it (R13). The keys are unused. The response carries
+    /// the closed timestamp, the epoch and, as its value, the applied index.
     /// </summary>
     Close = 6,
 
     /// <summary>
-    /// As <see cref="Limit"/>, computed from a list of holds on history (R54). In place of a transaction's id: the number of the list, and
-    /// the limit of delete marks. Answered, once every replica will know it, with the shard's limit of history. Only where the cluster has
-    /// the feature level for holds.
+    /// Like <see cref="Limit"/>, for a limit computed from a list of holds on history (R54). The transaction id field carries the list's
+    /// number and the tombstone limit. The response comes once the change is committed, and carries the shard's history limit. Requires the
+    /// feature level for holds.
     /// </summary>
     HeldLimit = 7,
 }
 
-/// <summary>Which step of a write a request is. They travel.</summary>
+/// <summary>The step of a commit that a write request performs. The numbers are on the wire.</summary>
 internal enum WriteStep : byte
 {
-    /// <summary>All of it, in this one shard: versions.</summary>
+    /// <summary>A complete single-shard commit, which writes versions directly.</summary>
     Commit = 0,
 
-    /// <summary>R14: a lock with the value on each key. Answered <see cref="ShardStatus.Ok"/> with M.</summary>
+    /// <summary>
+    /// Puts a lock with the new value on each key (R14). <see cref="ShardStatus.Ok"/> carries the minimum commit timestamp.
+    /// </summary>
     Prewrite = 1,
 
     /// <summary>
-    /// R15: the decision at the primary, the first key; the first decision counts. Locks of the other keys end in the same entry. Answered
-    /// <see cref="ShardStatus.Decided"/>, or <see cref="ShardStatus.Missing"/> where nothing is there to commit.
+    /// Writes the decision at the primary, which is the first key, and resolves the other keys' locks in the same entry. The first decision
+    /// wins (R15). The answer is <see cref="ShardStatus.Decided"/>, or <see cref="ShardStatus.Missing"/> if there is no lock to commit.
     /// </summary>
     Decide = 2,
 
-    /// <summary>Locks become versions at <see cref="WriteRequest.CommitAt"/>, or nothing.</summary>
+    /// <summary>Turns locks into versions at <see cref="WriteRequest.CommitAt"/>, or removes them if that is zero.</summary>
     Resolve = 3,
 
     /// <summary>
-    /// R17: is the lock there? If not, a mark keeps it from coming. Answered <see cref="ShardStatus.Ok"/> with M,
-    /// <see cref="ShardStatus.Missing"/> or <see cref="ShardStatus.Decided"/>.
+    /// Checks for the transaction's lock, and writes a rollback mark if it is missing, so that it can never arrive (R17). The answer is
+    /// <see cref="ShardStatus.Ok"/> with the lock's minimum commit timestamp, <see cref="ShardStatus.Missing"/> or
+    /// <see cref="ShardStatus.Decided"/>.
     /// </summary>
     Mark = 4,
 }
 
-/// <summary>What a prewrite puts into its locks (R14).</summary>
+/// <summary>The transaction information that a prewrite stores in its locks (R14).</summary>
 internal sealed record PrewriteSpec
 {
     public required byte[] Primary { get; init; }
 
-    /// <summary>The transaction's other keys; they go into the primary's lock.</summary>
+    /// <summary>The transaction's secondary keys, which only the primary's lock stores.</summary>
     public required IReadOnlyList<byte[]> Others { get; init; }
 
-    /// <summary>R16: never inferred as committed.</summary>
+    /// <summary>Whether only a written decision commits the transaction. Recovery never infers a commit from its locks (R16).</summary>
     public bool IsExplicit { get; init; }
 }
 
 /// <summary>
-/// A write in one shard: puts and deletes, with a condition (compare-and-set), as a transaction's commit, or as one step of a commit over
-/// shards.
+/// A write in one shard: blind puts and deletes, a compare-and-set, a single-shard transaction, or one step of a cross-shard commit.
 /// </summary>
 internal sealed record WriteRequest : ShardRequest
 {
     public WriteStep Step { get; init; }
 
-    /// <summary>The leader computes the single key's new value from its present one and the operand that is its value here.</summary>
+    /// <summary>
+    /// An atomic read-modify-write of the single key. The write's value is the operand, and the leader computes the new value.
+    /// </summary>
     public ValueChange Change { get; init; }
 
-    /// <summary>All that a blind write writes, of which <see cref="Writes"/> has only the first. Never sent to another node, never sent
-    /// again.</summary>
+    /// <summary>
+    /// The keys of a bulk fill, of which <see cref="Writes"/> holds only the first. Such a request is never sent to another node or
+    /// retried.
+    /// </summary>
     public PackedWrites? Packed { get; init; }
 
-    /// <summary>Of a prewrite.</summary>
+    /// <summary>The lock information of a prewrite. Null for other steps.</summary>
     public PrewriteSpec? Prewrite { get; init; }
 
     /// <summary>
-    /// Age for R20 (first oracle timestamp of the call, over all of its runs); zero: it waits for nobody while it holds something.
+    /// The oracle timestamp of the call's first attempt, which decides who may wait for whom (R20). Zero for a write that holds nothing
+    /// while it waits.
     /// </summary>
     public Timestamp Age { get; init; }
 
-    /// <summary>Of a decision or resolution: C; zero: abort. Of a mark: M of the lock that was met.</summary>
+    /// <summary>For a decision or resolution: the commit timestamp, or zero to abort.</summary>
     public Timestamp CommitAt { get; init; }
 
-    /// <summary>The request's or the transaction's id: makes a retry safe (R22).</summary>
+    /// <summary>The id of the request or transaction, which makes a retry idempotent (R22).</summary>
     public required OperationId Id { get; init; }
 
-    /// <summary>Highest timestamp the sender's node knew when the call began, for the horizon (R18).</summary>
+    /// <summary>The highest timestamp that the sender's node knew when the call began, for the horizon check (R18).</summary>
     public required Timestamp KnownTimestamp { get; init; }
 
-    /// <summary>True where an earlier attempt of this id may have reached a leader. Of the end of locks: another than the owner sends it,
-    /// and waits for it. Of a mark or an abort: the write may have been done in one entry, above <see cref="Age"/>.</summary>
+    /// <summary>
+    /// Whether an earlier attempt with this id may have reached a leader. For a commit decision or a resolution, it means that the sender
+    /// is not the owner and is waiting. For a mark or an abort, it means that the write may have committed as a single entry, above
+    /// <see cref="Age"/>.
+    /// </summary>
     public bool IsRetry { get; init; }
 
     /// <summary>
-    /// The writes, each key once. Their memory is the shard's until the write has ended, which may be long after its answer (R09).
+    /// The writes, with each key once. The shard uses their memory until the write has ended, which may be long after the response (R09).
     /// </summary>
     public required KeyWrite[] Writes { get; init; }
 
-    /// <summary>Compare-and-set: the single written key must hold <see cref="ExpectedValue"/>.</summary>
+    /// <summary>Whether this is a compare-and-set, whose single key must hold <see cref="ExpectedValue"/>.</summary>
     public bool HasCondition { get; init; }
 
-    /// <summary>With <see cref="HasCondition"/>: the expected value; null: the key must be absent.</summary>
+    /// <summary>With <see cref="HasCondition"/>, the expected value, or null if the key must be absent.</summary>
     public ReadOnlyMemory<byte>? ExpectedValue { get; init; }
 
-    /// <summary>A transaction's snapshot: a version above it on a written key is a conflict (R12); null: a blind write.</summary>
+    /// <summary>
+    /// The transaction's snapshot timestamp, above which a version of a written key is a conflict (R12). Null for a blind write.
+    /// </summary>
     public Timestamp? Start { get; init; }
 
     /// <summary>
-    /// Of a transaction with pessimistic locks: when each of the written keys was read under one, in their order, so that a version above
-    /// that is the conflict; zero: not so, and <see cref="Start"/> counts. Empty: none was.
+    /// For each write, the timestamp at which its key was read under a lock, which replaces <see cref="Start"/> for that key. Zero for a
+    /// key that was not locked, and empty if none was.
     /// </summary>
     public IReadOnlyList<Timestamp> LockedAt { get; init; } = [];
 
-    /// <summary>Some of the values expire. Then it is only sent where the cluster has the feature level for it.</summary>
+    /// <summary>Whether any value has a time to live, which requires the feature level for expiry.</summary>
     public bool HasLives
     {
         get
@@ -393,16 +422,20 @@ internal sealed record WriteRequest : ShardRequest
         }
     }
 
-    /// <summary>It ends locks of a transaction that is committed: it does something only where it meets one.</summary>
+    /// <summary>
+    /// Whether this is a committed transaction's decision or resolution, which has an effect only on keys that still have its lock.
+    /// </summary>
     public bool EndsCommitted => Step is WriteStep.Resolve or WriteStep.Decide && !CommitAt.IsZero;
 
-    /// <summary>It fixes no M: a resolution, or the decision to commit.</summary>
+    /// <summary>Whether this is a resolution or a commit decision, which needs no timestamp of its own.</summary>
     public bool EndsLocks => Step == WriteStep.Resolve || EndsCommitted;
 
-    /// <summary>Above which a version of the n-th written key is a conflict (R12); null: none is.</summary>
+    /// <summary>
+    /// Returns the timestamp above which a version of the key at an index is a conflict (R12), or null for a blind write.
+    /// </summary>
     public Timestamp? StartOf(int at) => LockedAt.Count > 0 && !LockedAt[at].IsZero ? LockedAt[at] : Start;
 
-    /// <summary>There is something to validate.</summary>
+    /// <summary>Whether the request has reads to validate.</summary>
     public bool HasReads => ReadKeys.Count > 0 || ReadRanges.Count > 0;
 
     /// <summary>A serializable transaction's point reads: validated up to the commit timestamp (R16).</summary>
@@ -415,15 +448,17 @@ internal sealed record WriteRequest : ShardRequest
 /// <summary>One key's new value; a null value deletes.</summary>
 internal readonly record struct KeyWrite(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte>? Value)
 {
-    /// <summary>From its commit to its expiry (R27); 0: it stays.</summary>
+    /// <summary>The value's time to live, counted from the commit (R27), or 0 if it never expires.</summary>
     public long LifeMilliseconds { get; init; }
 
-    /// <summary>The key as an array that nobody may change: its own where it fills one, else a copy.</summary>
+    /// <summary>
+    /// Returns the key as an array that must not be changed: the backing array if the key fills it, and otherwise a copy.
+    /// </summary>
     public byte[] KeyArray() =>
         MemoryMarshal.TryGetArray(Key, out ArraySegment<byte> own) && own.Array?.Length == own.Count ? own.Array : Key.ToArray();
 }
 
-/// <summary>How a request ended.</summary>
+/// <summary>The result code of a shard request. The numbers are on the wire.</summary>
 internal enum ShardStatus : byte
 {
     None = 0,
@@ -431,117 +466,125 @@ internal enum ShardStatus : byte
     Ok = 1,
 
     /// <summary>
-    /// This replica does not lead (or not yet, R10), nothing was done. <see cref="ShardResponse.LeaderNode"/> says who does, if it knows.
+    /// This replica is not the leader, or not yet serving (R10). Nothing was done. <see cref="ShardResponse.LeaderNode"/> names the leader,
+    /// if known.
     /// </summary>
     NotLeader = 2,
 
-    /// <summary>The key or range is not (only) of this shard, or the epoch differs: refresh the map. Nothing was done.</summary>
+    /// <summary>
+    /// A key does not belong to this shard, or the epoch differs. Nothing was done; the sender must refresh its shard map.
+    /// </summary>
     WrongShard = 3,
 
     /// <summary>
-    /// Compare-and-set: the key holds something else. Nothing was written; final unless another attempt of the id is open (R22).
+    /// A compare-and-set found another value. Nothing was written, and the result is final unless another attempt is in doubt (R22).
     /// </summary>
     ConditionFailed = 4,
 
-    /// <summary>A version or lock of another (R12, R16). Nothing was written.</summary>
+    /// <summary>Another transaction's version or lock conflicts with the request (R12, R16). Nothing was written.</summary>
     Conflict = 5,
 
     /// <summary>A bounded queue is full. Nothing was written.</summary>
     Overloaded = 6,
 
-    /// <summary>Proposed; whether it is or will be committed is not known here.</summary>
+    /// <summary>The write was proposed, and this replica does not know whether it is or will be committed.</summary>
     OutcomeUnknown = 7,
 
-    /// <summary>The read or the transaction is below the limit of history (R28).</summary>
+    /// <summary>The read or the transaction is below the history limit (R28).</summary>
     HistoryGone = 8,
 
-    /// <summary>A read above the oracle's last answer (R07).</summary>
+    /// <summary>The read's timestamp is above the oracle's last one (R07).</summary>
     AheadOfOracle = 9,
 
-    /// <summary>From before the horizon (R18): not written by this attempt.</summary>
+    /// <summary>The request is older than the horizon (R18). This attempt wrote nothing.</summary>
     TooOld = 10,
 
-    /// <summary>The replica is faulted (a failed flush, damage); <see cref="ShardResponse.Message"/> says why. Nothing was done.</summary>
+    /// <summary>
+    /// The replica has a fault, such as a failed fsync or corruption; <see cref="ShardResponse.Message"/> says which. Nothing was done.
+    /// </summary>
     Faulted = 11,
 
-    /// <summary>The request's own wait ran out before anything was proposed. Nothing was written.</summary>
+    /// <summary>The request timed out before anything was proposed. Nothing was written.</summary>
     TimedOut = 12,
 
-    /// <summary>A lock of another transaction is in the way: <see cref="ShardResponse.Lock"/>. Nothing was done.</summary>
+    /// <summary>
+    /// Another transaction's prewrite lock, given in <see cref="ShardResponse.Lock"/>, blocks the request. Nothing was done.
+    /// </summary>
     Locked = 13,
 
-    /// <summary>The transaction is decided: committed at <see cref="ShardResponse.Timestamp"/>, or aborted where that is zero.</summary>
+    /// <summary>The transaction is decided: committed at <see cref="ShardResponse.Timestamp"/>, or aborted if that is zero.</summary>
     Decided = 14,
 
-    /// <summary>No trace of the transaction is here; after a mark: and none will come.</summary>
+    /// <summary>The shard has no lock, version or decision of the transaction. After a rollback mark, it never will.</summary>
     Missing = 15,
 
     /// <summary>
-    /// The transaction is undecided and its owner was heard of not long ago (R19). Where <see cref="ShardResponse.Timestamp"/> is above
-    /// zero, it is committed at that for good, and the decision on its way into the log: reads may pass its locks, and the other locks have
-    /// to wait (R15).
+    /// The transaction has no durable decision, and its owner is alive (R19). A nonzero <see cref="ShardResponse.Timestamp"/> means that it
+    /// has irrevocably committed at that timestamp. Reads may then read through its locks, but resolving them must wait for the decision
+    /// (R15).
     /// </summary>
     Live = 16,
 
     /// <summary>
-    /// The transaction is undecided and its owner was not heard of for too long; <see cref="ShardResponse.Lock"/> is the primary's.
+    /// The transaction is undecided, and its owner's heartbeats have stopped. <see cref="ShardResponse.Lock"/> is the primary's lock.
     /// </summary>
     Expired = 17,
 
     /// <summary>
-    /// A pessimistic lock of another transaction is in the way: that of <see cref="ShardResponse.Lock"/> (its id and age) on
-    /// <see cref="ShardResponse.LockedKey"/>. Nothing was done.
+    /// Another transaction's pessimistic lock on <see cref="ShardResponse.LockedKey"/> blocks the request. <see cref="ShardResponse.Lock"/>
+    /// gives the holder's id and age. Nothing was done.
     /// </summary>
     PessimisticallyLocked = 18,
 
-    /// <summary>The waiter is in a circle of waiters and is to give up; <see cref="ShardResponse.Message"/> describes it.</summary>
+    /// <summary>The waiter is the victim of a deadlock, which <see cref="ShardResponse.Message"/> describes.</summary>
     Deadlock = 19,
 
-    /// <summary>The asker is not admitted yet; its place is kept.</summary>
+    /// <summary>The retry is not admitted yet, and keeps its queue position.</summary>
     Waiting = 20,
 }
 
 /// <summary>The answer to a <see cref="ShardRequest"/>.</summary>
 internal sealed record ShardResponse
 {
-    // One field for both kinds of answer that a local caller gets as objects, so that the response to a plain read stays small.
+    // One field holds either kind of result that a local caller gets as an object, so that the response to a plain read stays small.
     private readonly object? _unencoded;
 
     public required ShardStatus Status { get; init; }
 
-    /// <summary>Node that leads, as far as the answering replica knows.</summary>
+    /// <summary>The leader's node, as far as the answering replica knows.</summary>
     public string? LeaderNode { get; init; }
 
-    /// <summary>The shard's epoch at the answering replica; 0: unknown.</summary>
+    /// <summary>The shard's epoch at the answering replica, or 0 if the response does not say.</summary>
     public Epoch Epoch { get; init; }
 
-    /// <summary>For an error: what happened, for the exception's message.</summary>
+    /// <summary>For an error, the text for the exception's message.</summary>
     public string? Message { get; init; }
 
     /// <summary>
-    /// Of a get: the value; null: absent. Owned by the receiver. Of a read of many keys: a <see cref="ValuePage"/>; of a feed: a
-    /// <see cref="Feed.ChangePage"/>.
+    /// For a get, the value, or null if the key is absent. For a multi-get, a <see cref="ValuePage"/>; for a feed, a
+    /// <see cref="Feed.ChangePage"/>. The receiver owns the array.
     /// </summary>
     public byte[]? Value { get; init; }
 
     /// <summary>
-    /// With <see cref="ShardStatus.Overloaded"/>: why, which travels as the one byte of <see cref="Value"/>. Nodes of an earlier version
-    /// send none, and ignore it.
+    /// The reason for <see cref="ShardStatus.Overloaded"/>, which travels as the one byte of <see cref="Value"/>. Older nodes neither send
+    /// nor read it.
     /// </summary>
     public OverloadReason OverloadReason =>
         Value is [byte code] && code <= (byte)OverloadReason.StorageEngine ? (OverloadReason)code : OverloadReason.Unspecified;
 
     /// <summary>
-    /// Of a feed: everything up to it is in the page. Of a write: its commit timestamp. Of a get, and of a compare-and-set that failed:
-    /// that of the version it met, a delete marker too; zero: none.
+    /// For a write, its commit timestamp. For a feed, the timestamp up to which the page is complete. For a get or a failed
+    /// compare-and-set, the timestamp of the version or tombstone found, or zero if there was none.
     /// </summary>
     public Timestamp Timestamp { get; init; }
 
-    /// <summary>Of a scan: the page.</summary>
+    /// <summary>For a scan, the entries of the page.</summary>
     public IReadOnlyList<KeyValuePair<byte[], byte[]>> Entries { get; init; } = [];
 
     /// <summary>
-    /// Of a scan whose program has run here, instead of the entries. The key behind the page is <see cref="Value"/>, if there is more.
+    /// For a pushdown scan, the program's result instead of the entries. If there is more, <see cref="Value"/> is the next page's first
+    /// key.
     /// </summary>
     public Reads.IScanResult? Computed { get => _unencoded as Reads.IScanResult; init => _unencoded = value; }
 
@@ -549,17 +592,17 @@ internal sealed record ShardResponse
     public RowLocks.RowLockAnswer? RowLocks { get => _unencoded as RowLocks.RowLockAnswer; init => _unencoded = value; }
 
     /// <summary>
-    /// Of a scan: whether the range may hold more behind the page. Of gets as of a timestamp: whether a value among them expires some day.
+    /// For a scan, whether more entries may follow the page. For a get at a timestamp, whether a returned value has an expiry.
     /// </summary>
     public bool HasMore { get; init; }
 
     /// <summary>
-    /// With <see cref="ShardStatus.Locked"/>, <see cref="ShardStatus.PessimisticallyLocked"/> and <see cref="ShardStatus.Expired"/>: the
-    /// lock, without its value. Of a feed: one that holds it back.
+    /// The lock, without its value, for <see cref="ShardStatus.Locked"/>, <see cref="ShardStatus.PessimisticallyLocked"/> and
+    /// <see cref="ShardStatus.Expired"/>. For a feed, the lock that holds it back.
     /// </summary>
     public Mvcc.LockRecord? Lock { get; init; }
 
-    /// <summary>With <see cref="Lock"/>: the locked key.</summary>
+    /// <summary>The key that <see cref="Lock"/> is on.</summary>
     public byte[]? LockedKey { get; init; }
 }
 
@@ -568,30 +611,32 @@ internal interface IShardReplica
 {
     ShardId Shard { get; }
 
-    /// <summary>Role, term, leader.</summary>
+    /// <summary>The replica's Raft role, term and leader.</summary>
     Consensus.RaftStatus Status { get; }
 
-    /// <summary>Whether it leads and serves (R10).</summary>
+    /// <summary>Whether the replica is the leader and may serve (R10).</summary>
     bool IsServing { get; }
 
-    /// <summary>No write at or below it will come in an entry that is not applied here (R13).</summary>
+    /// <summary>The closed timestamp: no entry that is still unapplied here has a new write at or below it (R13).</summary>
     Timestamp ClosedTimestamp { get; }
 
-    /// <summary>Reads below it fail (R28).</summary>
+    /// <summary>The history limit, below which reads fail (R28).</summary>
     Timestamp HistoryLimit { get; }
 
-    /// <summary>Takes down a leader's answer to <see cref="TransactionQuestion.Close"/>.</summary>
+    /// <summary>Records a leader's response to <see cref="TransactionQuestion.Close"/>.</summary>
     void NoteClosed(ShardResponse promise);
 
     /// <summary>
-    /// A read as of a timestamp that is closed here, by this replica alone. Null: it cannot, or has met an undecided lock; ask the leader.
+    /// Serves a follower read at a timestamp that is closed here. Returns null if it is not, or if the read meets an undecided lock; the
+    /// caller then asks the leader.
     /// </summary>
     ShardResponse? ReadClosed(ShardCall read);
 
     /// <summary>
-    /// Executes a request on the leader. Never throws for what <see cref="ShardStatus"/> can say: a cancelled token ends the wait with
-    /// <see cref="ShardStatus.TimedOut"/> (nothing was done) or, once a write was proposed, with <see cref="ShardStatus.OutcomeUnknown"/>
-    /// (it may still happen). Whoever owns the token knows whether that was a deadline or a cancellation.
+    /// Executes a request on the leader. Failures that <see cref="ShardStatus"/> can express are returned, not thrown. A cancelled token
+    /// ends the wait with <see cref="ShardStatus.TimedOut"/> (nothing was done) or, once a write was proposed, with
+    /// <see cref="ShardStatus.OutcomeUnknown"/> (it may still happen). The token's owner knows whether that was a deadline or a
+    /// cancellation.
     /// </summary>
     ValueTask<ShardResponse> ExecuteAsync(ShardCall call, CancellationToken cancellationToken);
 }

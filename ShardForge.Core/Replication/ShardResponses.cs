@@ -2,7 +2,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Replication;
 
-/// <summary>The answers of a replica, each with a message that says where and what became of the data.</summary>
+/// <summary>Builds a replica's responses. Each error message names the shard and node, and says whether anything was written.</summary>
 internal sealed class ShardResponses(ShardId shard, string nodeId)
 {
     public ShardResponse Value(byte[]? value, Timestamp version, Epoch epoch) =>
@@ -32,7 +32,7 @@ internal sealed class ShardResponses(ShardId shard, string nodeId)
     {
         Status = ShardStatus.WrongShard,
         Epoch = epoch,
-        Message = $"Shard {shard} on {nodeId}: the key is not of this shard at epoch {epoch}. Nothing was done.",
+        Message = $"Shard {shard} on {nodeId}: the key does not belong to this shard at epoch {epoch}. Nothing was done.",
     };
 
     public ShardResponse ConditionFailed(Timestamp version, Epoch epoch) =>
@@ -81,7 +81,7 @@ internal sealed class ShardResponses(ShardId shard, string nodeId)
     public ShardResponse DiskFull(string reason) => new()
     {
         Status = ShardStatus.Overloaded,
-        Message = $"Shard {shard} on {nodeId}: its disk takes no more at the moment ({reason}). Nothing was written.",
+        Message = $"Shard {shard} on {nodeId}: its disk cannot take writes at the moment ({reason}). Nothing was written.",
         Value = [(byte)OverloadReason.DiskFull],
     };
 
@@ -122,7 +122,7 @@ internal sealed class ShardResponses(ShardId shard, string nodeId)
     public ShardResponse Faulted(Exception fault) => new()
     {
         Status = ShardStatus.Faulted,
-        Message = $"Shard {shard} on {nodeId}: the replica does not serve: {fault.Message} Nothing was done.",
+        Message = $"Shard {shard} on {nodeId}: the replica is unavailable: {fault.Message} Nothing was done.",
     };
 
     public ShardResponse TimedOut(string waitedFor, Exception? cause = null) => new()

@@ -5,16 +5,15 @@ using ShardForge.Replication.Feed;
 
 namespace ShardForge.Replication;
 
-/// <summary>
-/// What a shard is responsible for. Immutable: a change is another object, so that a read can tell whether it happened meanwhile.
-/// </summary>
+/// <summary>A shard's slot range and epoch. Immutable: each change creates a new object, so a read can detect one by reference.</summary>
 /// <remarks><code>
 /// key    the replica-local key number 2, from the first split on
 /// value  | version 1 | shard 4 | epoch 8 | first slot 2 | last slot 2 |          little-endian
 /// </code>
-/// It is written in one batch with the applied index of the split. A child's copy of its parent has the parent's record, or none: that is
-/// why it names the shard. Then what the replica was created with counts.
-/// <para>Versions of the format: 1 (this one).</para></remarks>
+/// The record is written atomically with the applied index of a split. It names its shard because a child starts with a copy of its
+/// parent's record; the child ignores that and uses the range that it was created with.
+/// <para>Versions of the format: 1 (this one).</para>
+/// </remarks>
 internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rule)
 {
     public const int RecordBytes = 17;
@@ -22,7 +21,7 @@ internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rul
     private const byte Version = 1, LocalNumber = 2;
     private const int StackKeyBytes = 512;
 
-    /// <summary>Every shard begins with it at formation; whatever has a later one was split, or came out of a split.</summary>
+    /// <summary>The epoch of every shard when the cluster is formed. A shard with a later epoch has taken part in a split.</summary>
     private static readonly Epoch s_first = new(1);
 
     public static byte[] RecordKey { get; } = MvccKey.Local(LocalNumber);
@@ -31,22 +30,24 @@ internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rul
 
     public SlotRange Slots { get; } = slots;
 
-    /// <summary>The engine may hold keys that are another shard's: whoever walks over keys asks for each one.</summary>
+    /// <summary>Whether the engine may still hold keys that a split has moved away, so that scans must check each key.</summary>
     public bool MayHoldForeign { get; } = epoch > s_first;
 
     public bool Contains(ReadOnlySpan<byte> key) => Slots == SlotRange.All || Slots.Contains(rule.SlotOf(key));
 
-    /// <summary>Whether all of these slots are the shard's.</summary>
+    /// <summary>Whether all the given slots belong to the shard.</summary>
     public bool Covers(SlotRange wanted) => wanted.First >= Slots.First && wanted.Last <= Slots.Last;
 
-    /// <summary>For a feed of a range.</summary>
+    /// <summary>Creates the key filter for a change feed.</summary>
     public ChangeFilter Filter(KeyRange range, SlotRange wanted) => new(range, wanted, rule);
 
-    /// <summary>Whether a key that a walk came to is to be passed over.</summary>
+    /// <summary>Whether a scan must skip a user key, because a split has moved it away.</summary>
     public bool Hides(ReadOnlySpan<byte> key) => MayHoldForeign && !Contains(key);
 
-    /// <summary>The same of an engine key of any space that is ordered by user keys.</summary>
-    /// <exception cref="InvalidDataException">It is none.</exception>
+    /// <summary>
+    /// Whether a scan must skip the engine key of a version, lock or operation record, because a split has moved it away.
+    /// </summary>
+    /// <exception cref="InvalidDataException">The engine key is malformed.</exception>
     public bool HidesEngineKey(ReadOnlySpan<byte> engineKey)
     {
         if (!MayHoldForeign)
@@ -60,7 +61,7 @@ internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rul
             return MvccKey.TryReadUserKey(engineKey, MvccKey.SpaceOf(engineKey), userKey, out int length, out _)
                 ? !Contains(userKey[..length])
                 : throw new InvalidDataException(
-                    $"An engine key is none: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
+                    $"The replica is corrupt. Invalid engine key: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
         }
         finally
         {
@@ -69,7 +70,7 @@ internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rul
         }
     }
 
-    /// <summary>Moves a cursor to the next version whose key is of this shard.</summary>
+    /// <summary>Moves a cursor to the next version whose key belongs to this shard.</summary>
     public bool MoveToOwn(MvccCursor cursor)
     {
         while (cursor.MoveNext())
@@ -81,7 +82,7 @@ internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rul
         return false;
     }
 
-    /// <summary>Moves a cursor to the next lock whose key is of this shard.</summary>
+    /// <summary>Moves a cursor to the next lock whose key belongs to this shard.</summary>
     public bool MoveToOwn(LockCursor cursor)
     {
         while (cursor.MoveNext())
@@ -93,7 +94,7 @@ internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rul
         return false;
     }
 
-    /// <summary>What is left after a split.</summary>
+    /// <summary>Returns the parent's range and epoch after a split.</summary>
     public ShardShape Below(SplitSpec split) => new(split.Epoch, new SlotRange(Slots.First, (ushort)(split.At.Value - 1)), rule);
 
     public byte[] Encode(ShardId shard)
@@ -109,13 +110,13 @@ internal sealed class ShardShape(Epoch epoch, SlotRange slots, PartitionRule rul
         return value;
     }
 
-    /// <summary>What a record says of this shard, where that is newer than this shape; else this shape.</summary>
-    /// <exception cref="InvalidDataException">Not what <see cref="Encode"/> writes.</exception>
+    /// <summary>Returns the shape stored in a record if that belongs to this shard and is newer, and otherwise this shape.</summary>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown version.</exception>
     public ShardShape After(ReadOnlySpan<byte> record, ShardId shard)
     {
         if (record.Length != RecordBytes || record[0] != Version)
             throw new InvalidDataException(
-                $"A shard's range of {record.Length} bytes and version {(record.IsEmpty ? 0 : record[0])}; this build reads {RecordBytes} "
+                $"Bad range record: {record.Length} bytes and version {(record.IsEmpty ? 0 : record[0])}; this build reads {RecordBytes} "
                 + $"bytes of version {Version}.");
         Epoch recorded = new(BinaryPrimitives.ReadUInt64LittleEndian(record[5..]));
         return BinaryPrimitives.ReadInt32LittleEndian(record[1..]) == shard.Value && recorded > Epoch

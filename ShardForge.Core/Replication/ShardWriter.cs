@@ -5,7 +5,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Replication;
 
-/// <summary>Writes the parts of <see cref="ShardCodec"/>'s format.</summary>
+/// <summary>Writes the fields of <see cref="ShardCodec"/>'s format.</summary>
 internal readonly ref struct ShardWriter(IBufferWriter<byte> target)
 {
     public void Byte(byte value)

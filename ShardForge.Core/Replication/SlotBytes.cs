@@ -1,9 +1,9 @@
 namespace ShardForge.Replication;
 
-/// <summary>Bytes by slot, and where to cut them into two halves. Pure.</summary>
+/// <summary>A histogram of a shard's bytes by slot, from which a split point is chosen.</summary>
 internal sealed class SlotBytes(SlotRange slots)
 {
-    // What the smaller part has to have for a split to be worth it.
+    // A split is worthwhile only if the smaller half gets at least a twentieth of the data.
     private const int WorthwhilePart = 20;
 
     private readonly long[] _bytes = new long[slots.Last - slots.First + 1];
@@ -15,9 +15,7 @@ internal sealed class SlotBytes(SlotRange slots)
         _total += bytes;
     }
 
-    /// <summary>
-    /// First slot of the upper half: as even as slots allow. Null: (nearly) all lies in one slot, so no cut makes two halves.
-    /// </summary>
+    /// <summary>Returns the first slot of the upper half of the most even split, or null if nearly all data lies in one slot.</summary>
     public Slot? FindMiddle()
     {
         long below = 0, bestPart = 0;

@@ -4,23 +4,25 @@ using ShardForge.Consensus;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// A split, as the parent's log carries it (R40): from the entry on, the slots from <paramref name="At"/> on are the child's.
+/// The split command in a parent shard's log (R40). From that entry on, <paramref name="At"/> and all higher slots belong to the child.
 /// </summary>
 /// <remarks><code>
 /// split | version 1 | child shard 4 | epoch 8 | first slot of the child 2 | first leader 8 | the child's configuration (RaftConfiguration) |      little-endian
 /// </code>
-/// Versions of the format: 1 (this one). An unknown one is refused (R42).</remarks>
+/// This is format version 1; an unknown version is refused (R42).
+/// </remarks>
 /// <param name="Child">The new shard.</param>
-/// <param name="Epoch">Of both from then on.</param>
-/// <param name="At">Its first slot.</param>
-/// <param name="FirstLeader">Its replica that stands for election first: the one beside the parent's leader, which is there.</param>
-/// <param name="Replicas">Its replicas, one beside each of the parent's.</param>
+/// <param name="Epoch">The epoch of both shards after the split.</param>
+/// <param name="At">The child's first slot.</param>
+/// <param name="FirstLeader">The child's replica that stands for election first: the one on the node of the parent's leader, which is known
+/// to be up.</param>
+/// <param name="Replicas">The child's replicas, one on each node of the parent.</param>
 internal sealed record SplitSpec(ShardId Child, Epoch Epoch, Slot At, ReplicaId FirstLeader, IReadOnlyList<RaftMember> Replicas)
 {
     private const byte Version = 1;
     private const int HeadBytes = 23;
 
-    /// <summary>The child's replica on a node; null: it has none there.</summary>
+    /// <summary>Returns the child's replica on a node, or null if it has none there.</summary>
     public RaftMember? ReplicaOn(string nodeId)
     {
         foreach (RaftMember replica in Replicas)
@@ -46,12 +48,12 @@ internal sealed record SplitSpec(ShardId Child, Epoch Epoch, Slot At, ReplicaId 
         return bytes;
     }
 
-    /// <exception cref="ConfigurationException">A newer build wrote it.</exception>
-    /// <exception cref="InvalidDataException">Not what <see cref="Encode"/> writes.</exception>
+    /// <exception cref="ConfigurationException">A newer build wrote the command.</exception>
+    /// <exception cref="InvalidDataException">The command is corrupt.</exception>
     public static SplitSpec Decode(ReadOnlySpan<byte> bytes)
     {
         if (bytes.Length < HeadBytes)
-            throw new InvalidDataException($"A split of {bytes.Length} bytes; its head has {HeadBytes}.");
+            throw new InvalidDataException($"A split command has only {bytes.Length} bytes; its header needs {HeadBytes}.");
         if (bytes[0] != Version)
             throw new ConfigurationException(
                 "Version", $"A split has version {bytes[0]}, this build applies version {Version}. A newer build wrote it: run that one. "

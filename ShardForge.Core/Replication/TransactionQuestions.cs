@@ -7,7 +7,7 @@ using ShardForge.Storage;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Answers what is asked of, or told to, the leader of a transaction's key, and proposes nothing (<see cref="TransactionRequest"/>).
+/// Serves <see cref="TransactionRequest"/>s at a leader: status queries, heartbeats, hints, lock releases, history limits and closes.
 /// </summary>
 internal sealed class TransactionQuestions(
     ReplicaCore core, ReplicaLocks locks, CommitHints hints, ClosedReads closedReads, HistoryLimitRaise history) : ReplicaPart(core)
@@ -38,7 +38,7 @@ internal sealed class TransactionQuestions(
             if (request.Question == TransactionQuestion.Close)
                 return await closedReads.CloseAsync(request.Timestamp, cancellationToken).ConfigureAwait(false);
 
-            // These two change nothing where the keys are not here any more.
+            // Releases and hints need no key check, because they do nothing for keys that have moved away.
             if (request.Question == TransactionQuestion.Release)
             {
                 foreach (ReadOnlyMemory<byte> key in request.Keys)
@@ -73,11 +73,11 @@ internal sealed class TransactionQuestions(
         }
     }
 
-    // Most are decided soon: the answer waits for that, but for no longer than any request for a lock.
+    // Most transactions are decided soon, so wait briefly for the decision before answering that one is live.
     private async ValueTask<ShardResponse> AnswerStatusAsync(
         LeaderState leader, ShardShape shape, TransactionRequest request, CancellationToken cancellationToken)
     {
-        // Before the look, so that what comes after it is not missed.
+        // Subscribe before checking, so that a change right after the check is not missed.
         Task? changed = Options.LockWait > TimeSpan.Zero && locks.TryGet(request.Keys[0].Span, out HeldLock? held)
             && held.Lock.Transaction == request.Transaction
             ? held.Changed
@@ -88,7 +88,7 @@ internal sealed class TransactionQuestions(
         if (!await TryWaitAsync(changed, Options.LockWait, cancellationToken).ConfigureAwait(false))
             return response;
 
-        // It is a read, and time has passed.
+        // Time has passed, so check the lease again before reading.
         return await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) ? AnswerStatus(leader, shape, request) : NotLeader();
     }
 

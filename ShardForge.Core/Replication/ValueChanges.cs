@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Replication;
 
-/// <summary>How a leader changes a value (atomic read-modify-write). They travel.</summary>
+/// <summary>The atomic read-modify-write operations that a leader can apply to a value. The numbers are on the wire.</summary>
 internal enum ValueChange : byte
 {
     None = 0,
@@ -10,7 +10,7 @@ internal enum ValueChange : byte
     /// <summary>Adds a number; an absent key counts as 0. Numbers are 8 bytes, little-endian, signed; they wrap around.</summary>
     Add = 1,
 
-    /// <summary>Puts bytes behind the value; an absent key counts as empty.</summary>
+    /// <summary>Appends bytes to the value; an absent key counts as empty.</summary>
     Append = 2,
 
     /// <summary>The smaller of the value and a number; an absent key takes the number.</summary>
@@ -20,10 +20,10 @@ internal enum ValueChange : byte
     Max = 4,
 }
 
-/// <summary>Computes changed values. Pure.</summary>
+/// <summary>Computes the result of an atomic read-modify-write. Pure.</summary>
 internal static class ValueChanges
 {
-    /// <returns>False: the value is no number, or would be too long; <paramref name="why"/> says so.</returns>
+    /// <returns>False if the value is not a number or would become too long; <paramref name="why"/> then explains it.</returns>
     public static bool TryApply(
         ValueChange change, byte[]? present, ReadOnlySpan<byte> operand, int valueBytesMax, out byte[] changed, out string? why)
     {

@@ -2,9 +2,7 @@ using System.Buffers;
 
 namespace ShardForge.Replication;
 
-/// <summary>
-/// Values of keys that were asked for together, in the order of the question, as they travel in <see cref="ShardResponse.Value"/>.
-/// </summary>
+/// <summary>Encodes the values of a multi-get in request order, for <see cref="ShardResponse.Value"/>.</summary>
 /// <remarks><code>page | (0: absent, or 1 and length varint | value) | ... |          as many as there are; the frame around it says where
 /// it ends</code></remarks>
 internal sealed class ValuePage(int bytesMax)
@@ -13,7 +11,7 @@ internal sealed class ValuePage(int bytesMax)
 
     public int Count { get; private set; }
 
-    /// <summary>False: it is full. The first value always fits.</summary>
+    /// <summary>Adds a value. Returns false if the page is full; the first value always fits.</summary>
     public bool TryAdd(byte[]? value)
     {
         if (Count > 0 && _bytes.WrittenCount + (value?.Length ?? 0) > bytesMax)
@@ -25,9 +23,9 @@ internal sealed class ValuePage(int bytesMax)
 
     public byte[] ToArray() => _bytes.WrittenSpan.ToArray();
 
-    /// <summary>Reads a page into the beginning of <paramref name="values"/>.</summary>
-    /// <returns>How many there were.</returns>
-    /// <exception cref="InvalidDataException">Not what this class writes, or more than were asked for.</exception>
+    /// <summary>Decodes a page into the start of <paramref name="values"/>.</summary>
+    /// <returns>The number of values.</returns>
+    /// <exception cref="InvalidDataException">The page is malformed, empty, or has more values than were requested.</exception>
     public static int Read(ReadOnlySpan<byte> page, Span<byte[]?> values)
     {
         ShardReader reader = new(page);

@@ -4,17 +4,18 @@ using ShardForge.Storage;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Lets the engine's compactions drop versions below the limit of history (R28): of each key the newest at or below it stays, and not even
-/// that one if it deletes or has expired by then; either stays while a hold is there for it (R55). And all that lies under keys that
-/// went to another shard (R40).
+/// The compaction filter that garbage-collects MVCC versions below the history limit (R28), and all records of keys that a split has moved
+/// away (R40).
 /// </summary>
 /// <remarks>
-/// Limit and range are read from the engine's last durable state: what is only in memory could be undone by a crash, while what was dropped
-/// because of it stays gone. The range that the replica was created with is in the node log before the engine is opened.
-/// Every version is written once: a replay begins behind what the engine has.
+/// <para>For each key, the newest version at or below the limit is kept. With k@70, k@50, k@30 and a limit of 60, only k@30 is dropped.
+/// That newest version is dropped too if it is a tombstone or has expired, nothing lies below it, and no hold needs it (R55).</para>
+/// <para>The limit and range come from the engine's last durable state, because a crash could undo a newer limit but not the drops that it
+/// caused. The range that the replica was created with is in the node log before the engine is opened. Each version is written only once,
+/// because a log replay starts after what the engine has.</para>
 /// </remarks>
-/// <param name="shard">Whose engine it is.</param>
-/// <param name="created">What the replica was created with.</param>
+/// <param name="shard">The shard that owns the engine.</param>
+/// <param name="created">The range and epoch that the replica was created with.</param>
 internal sealed class VersionFilter(ShardId shard, ShardShape created) : ICompactionFilterSource
 {
     public ICompactionFilter? Begin(CompactionScope scope)
@@ -73,7 +74,7 @@ internal sealed class VersionFilter(ShardId shard, ShardShape created) : ICompac
                 return CompactionVerdict.DropUnique;
             _hasVisible = true;
 
-            // One that has expired says as much as a delete mark: what it has replaced is gone.
+            // An expired value acts as a tombstone: it hides the older versions, so it may be dropped only at the bottom level.
             return isBottom && commit <= deletesLimit && !VersionHeader.Read(value, out _).IsPresentAt(limit)
                 ? CompactionVerdict.DropUnique
                 : CompactionVerdict.Keep;

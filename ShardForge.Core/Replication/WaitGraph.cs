@@ -3,17 +3,16 @@ using System.Text;
 namespace ShardForge.Replication;
 
 /// <summary>
-/// Which transaction waits for which one's pessimistic lock, over all shards and nodes: finds deadlocks (R20). One leader of the cluster
-/// keeps it; whoever waits tells it, again and again.
+/// The wait-for graph of pessimistic locks over all shards and nodes, which detects deadlocks (R20). One leader keeps it for the cluster,
+/// and waiters report their waits to it repeatedly.
 /// </summary>
 /// <remarks>
-/// A transaction waits for one lock at a time, and for the one who holds it, whoever else is before it in the queue: so each has at most
-/// one edge, a cycle is found by walking along, and everybody in it holds what another needs, so that it ends with any of them. Of a cycle
-/// the youngest gives up, once it has met the cycle twice: an edge whose waiter has just been served is gone by then, or was not told
-/// again. Nothing is kept: after a change of the keeper the waiters tell the next one.
-/// <para>Bounds: a cycle is found when its youngest has told twice after its last edge came. Edges that are not told again are
-/// forgotten.</para>
-/// <para>Threads: safe for concurrent use.</para></remarks>
+/// <para>A transaction waits for one lock at a time, and its edge points to that lock's holder, not to earlier waiters. Each transaction
+/// therefore has at most one edge, a cycle is found by following the edges, and aborting any member breaks it.</para>
+/// <para>The youngest member is aborted once it has seen the cycle in two consecutive reports; by then, the edge of a waiter that was just
+/// served is gone. Edges that are not reported again expire. Nothing is stored: after a leader change, the waiters report to the new
+/// leader. Thread-safe.</para>
+/// </remarks>
 internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
 {
     private const int SightingsNeeded = 2;
@@ -31,12 +30,12 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
         }
     }
 
-    /// <summary>A transaction waits.</summary>
-    /// <param name="waiter">It.</param>
-    /// <param name="age">Its age.</param>
-    /// <param name="holder">For whom.</param>
-    /// <param name="key">At which key.</param>
-    /// <returns>The cycle, for a message: it is to give up. Null: go on waiting.</returns>
+    /// <summary>Records or renews a wait, and checks it for a deadlock.</summary>
+    /// <param name="waiter">The waiting transaction.</param>
+    /// <param name="age">The waiter's age.</param>
+    /// <param name="holder">The transaction that holds the lock.</param>
+    /// <param name="key">The locked key.</param>
+    /// <returns>A description of the cycle if the waiter must abort, or null if it may keep waiting.</returns>
     public string? Wait(OperationId waiter, Timestamp age, OperationId holder, byte[] key)
     {
         lock (_gate)
@@ -44,7 +43,7 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
             long now = timeProvider.GetTimestamp();
             if (!_edges.TryGetValue(waiter, out Edge? edge))
             {
-                // What is over the bound is not looked at: its waits end by their time.
+                // A wait that does not fit into the graph is not checked; it ends at its deadline.
                 if (_edges.Count >= edgesMax && !ForgetOldLocked(now))
                     return null;
                 _edges.Add(waiter, edge = new Edge { Age = age });
@@ -62,7 +61,7 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
         }
     }
 
-    /// <summary>It does not wait any longer.</summary>
+    /// <summary>Removes a transaction's wait.</summary>
     public void End(OperationId waiter)
     {
         lock (_gate)
@@ -82,7 +81,7 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
             at = edge.Holder;
         }
 
-        return false;      // it leads into a cycle of others
+        return false;      // the path leads into a cycle that the waiter is not part of
     }
 
     private static bool IsYounger(Timestamp age, OperationId id, Timestamp otherAge, OperationId other) =>

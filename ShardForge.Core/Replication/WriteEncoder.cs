@@ -9,7 +9,7 @@ internal static class WriteEncoder
 {
     private const int StackKeyBytes = 256;
 
-    /// <summary>A commit in one shard: versions at its M.</summary>
+    /// <summary>Writes the versions of a single-shard commit at its commit timestamp.</summary>
     public static void WriteVersions(StorageBatch batch, RegisteredWrite write)
     {
         if (write.Request.Packed is { } packed)
@@ -34,7 +34,7 @@ internal static class WriteEncoder
         }
     }
 
-    /// <summary>A step of a commit over shards: locks, the decision, what becomes of locks, a mark.</summary>
+    /// <summary>Writes one step of a cross-shard commit: prewrite locks, the decision, a resolution or a rollback mark.</summary>
     public static void WriteStep(StorageBatch batch, RegisteredWrite write)
     {
         WriteRequest request = write.Request;
@@ -59,7 +59,7 @@ internal static class WriteEncoder
         }
     }
 
-    // Nobody will look for the id of a write that is never sent again.
+    // A packed write is never retried, so its versions need no operation id.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static void PutPacked(StorageBatch batch, PackedWrites packed, Timestamp commit)
     {
@@ -84,7 +84,7 @@ internal static class WriteEncoder
                 continue;
             KeyWrite keyWrite = write.Request.Writes[i];
 
-            // The lock that was there before goes with this one in its place.
+            // A committed transaction's lock on this key becomes a version, and the new lock overwrites it.
             PutMetVersion(batch, write, i);
             LockView record = new()
             {
@@ -103,7 +103,7 @@ internal static class WriteEncoder
         }
     }
 
-    /// <summary>Locks of committed transactions that a commit in one shard met become versions below its own.</summary>
+    /// <summary>Resolves the committed transactions' locks that a single-shard commit found, into versions below its own.</summary>
     public static void EndMetLocks(StorageBatch batch, RegisteredWrite write)
     {
         if (write.Met is null)
@@ -127,7 +127,7 @@ internal static class WriteEncoder
         return true;
     }
 
-    // Lock to version, or to nothing.
+    // Turns the locks into versions for a commit, or only deletes them for an abort.
     private static void EndLocks(StorageBatch batch, RegisteredWrite write)
     {
         if (write.Locks is not { } locks)
@@ -135,7 +135,7 @@ internal static class WriteEncoder
         Timestamp commit = write.Request.CommitAt;
         KeyWrite[] keys = write.Request.Writes;
 
-        // All versions, then all locks: an engine takes neighbours faster than keys that alternate between two places.
+        // Write all versions and then delete all locks: an engine inserts adjacent keys faster than keys that alternate between two spaces.
         for (int i = 0; i < locks.Length && !commit.IsZero; i++)
         {
             if (locks[i].IsEmpty)

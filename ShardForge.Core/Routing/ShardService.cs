@@ -7,13 +7,15 @@ using ShardForge.Replication.Reads;
 
 namespace ShardForge.Routing;
 
-/// <summary>Answers requests to this node's shards that came over a peer link.</summary>
-/// <remarks>Each tells the highest timestamp that its sender knew. So a read at a timestamp that the oracle gave to its sender is not above
-/// what is known here, and costs no question to the oracle (R07).</remarks>
+/// <summary>Serves the shard requests that other nodes send to this node's replicas.</summary>
+/// <remarks>
+/// Each request carries the highest oracle timestamp that its sender knows. This node learns it first, so a read at a timestamp that the
+/// sender took needs no further oracle request here (R07).
+/// </remarks>
 internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShardLink link, Action<Timestamp> learn,
     TimeProvider timeProvider) : IPeerRequestHandler
 {
-    /// <summary>Reads the program of a scan; null: this build cannot run it.</summary>
+    /// <summary>Decodes a scan's pushdown program. Returns null if this build cannot run it.</summary>
     public Func<byte[], CancellationToken, IScanProgram?> DecodeProgram { get; init; } = static (_, _) => null;
 
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
@@ -34,7 +36,7 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
         if (replicas.Find(call.Shard) is not { } replica)
             return Reply(new ShardResponse { Status = ShardStatus.NotLeader, Message = "no replica here" });
 
-        // Not tied to the link: a write that was proposed goes on when the link breaks, and its retry finds the result.
+        // The deadline is not tied to the link: a proposed write continues when the link breaks, and its retry finds the result.
         using Deadline deadline = new(timeout, timeProvider, cancellationToken);
         try
         {
@@ -63,7 +65,7 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
     private async ValueTask<ShardResponse> ComputeAsync(
         IShardReplica replica, ShardCall call, ScanRequest scan, CancellationToken cancellationToken)
     {
-        // It takes milliseconds, in which the link goes on with other requests.
+        // A pushdown page takes milliseconds, so leave the link's thread free for other requests.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         ShardCall computing = call with { Request = scan with { Program = DecodeProgram(scan.EncodedProgram!, cancellationToken) } };
         ShardResponse response = await replica.ExecuteAsync(computing, cancellationToken).ConfigureAwait(false);
@@ -75,7 +77,9 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
     private bool IsSelfOr(string other, string node) =>
         string.Equals(node, nodeId, StringComparison.Ordinal) || string.Equals(node, other, StringComparison.Ordinal);
 
-    /// <summary>The leader's answer; null: it did not get the request. It is passed on once only.</summary>
+    /// <summary>
+    /// Forwards a request to the leader, at most one hop. Returns the leader's response, or null if the request may safely go elsewhere.
+    /// </summary>
     private async ValueTask<ShardResponse?> RelayAsync(string leader, ShardCall call, Deadline deadline)
     {
         try
@@ -102,13 +106,14 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
     }
 }
 
-/// <summary>A shard request as it travels: how long its sender waits, then the request.</summary>
+/// <summary>The envelope of a shard request on the wire: the sender's timeout and latest timestamp, followed by the request.</summary>
 /// <remarks><code>
 /// frame | milliseconds 4 | flags 1 | known timestamp 8 | request (ShardCodec) |            little-endian
-///   flags             bit 0: a node that does not lead may pass the request on; the others are 0
+///   flags             bit 0: a follower may forward the request to the leader; the others are 0
 ///   known timestamp   the highest that the oracle has given to the sender
 /// </code>
-/// The link carries the checksum.</remarks>
+/// The link carries the checksum.
+/// </remarks>
 internal static class ShardFrame
 {
     private const int HeadBytes = sizeof(uint) + 1 + sizeof(ulong);
@@ -129,11 +134,11 @@ internal static class ShardFrame
     public static ShardCall ReadRequest(ReadOnlyMemory<byte> frame, out bool mayRelay, out TimeSpan timeout, out Timestamp known)
     {
         if (frame.Length < HeadBytes)
-            throw new InvalidDataException($"A shard request of {frame.Length} bytes.");
+            throw new InvalidDataException($"A shard request of {frame.Length} bytes is too short for its header.");
         uint milliseconds = BinaryPrimitives.ReadUInt32LittleEndian(frame.Span);
         byte flags = frame.Span[sizeof(uint)];
         if ((flags & ~RelayFlag) != 0)
-            throw new InvalidDataException($"A shard request with the flags {flags:x2}.");
+            throw new InvalidDataException($"A shard request has the unknown flags {flags:x2}.");
         mayRelay = flags == RelayFlag;
         known = new(BinaryPrimitives.ReadUInt64LittleEndian(frame.Span[(sizeof(uint) + 1)..]));
         timeout = TimeSpan.FromMilliseconds(Math.Clamp(milliseconds, 1u, (uint)s_timeoutMax.TotalMilliseconds));

@@ -207,7 +207,7 @@ internal sealed class RowLockCalls(
         {
             using Deadline deadline = transaction.StartDeadline(cancellationToken);
 
-            // Such a wait cannot be cut into parts, so the short first one is left out.
+            // A pessimistic lock wait cannot be resumed in a later call, so a short first wait becomes a no-wait attempt.
             bool waits = request.WaitMilliseconds > 100;
             if (await pessimistic.TakeAsync(wish.Key, transaction.Start, mayMove: true, waits, isShared, deadline).ConfigureAwait(false)
                 is not { } held)

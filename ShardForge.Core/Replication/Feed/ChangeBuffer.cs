@@ -4,37 +4,40 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Feed;
 
 /// <summary>
-/// The newest changes of a replica, in the order of their commits, while somebody watches: so that a feed need not look for them in the
-/// engine.
+/// Buffers a replica's latest changes in commit order while a change feed watches, so that the feed need not scan the engine.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 ///     in the engine only    |  here too: every version above CoveredFrom that was applied
 /// ──────────────────────────┼──────────────────────────────────────────────────────────► commit timestamp
 ///                       CoveredFrom
 /// </code>
-/// Invariant: an applied version above <c>CoveredFrom</c> is here before whoever waited for its write goes on, and before its lock is out
-/// of <see cref="ReplicaLocks"/>. It begins with a fresh timestamp, asked for after the apply loop was told to add: what was applied before
-/// was fixed before, so it is at or below that one. Over its bound it drops the oldest and raises <c>CoveredFrom</c>; who is behind that
-/// reads the engine. Without a request for a while it is empty and costs the apply loop one look at a flag.
-/// Threads: the apply loop adds, anybody else reads. One gate, under which nobody is woken.</remarks>
+/// <para>Invariant: an applied version above <c>CoveredFrom</c> is in the buffer before anyone who waited for its write continues, and
+/// before its lock leaves <see cref="ReplicaLocks"/>.</para>
+/// <para><c>CoveredFrom</c> starts at a fresh timestamp, requested after the apply loop was told to add changes. Every write applied
+/// earlier got its commit timestamp earlier, and so is at or below it. When the buffer is full, it drops the oldest changes and raises
+/// <c>CoveredFrom</c>; a feed that is further behind reads the engine. Without watchers, the buffer is empty and costs the apply loop one
+/// flag check.</para>
+/// <para>Threads: the apply loop adds, and any thread reads. Waiters are woken outside the lock.</para>
+/// </remarks>
 internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, TaskCreationOptions continuations)
 {
-    /// <summary>A watcher that asked nothing for so long is gone, or so slow that it reads the engine.</summary>
+    /// <summary>A watcher that sends no request for this long is dropped. If it was only slow, it catches up from the engine.</summary>
     internal static readonly TimeSpan WatcherLife = TimeSpan.FromSeconds(10);
 
     private readonly Lock _gate = new();
-    private readonly List<ChangeEvent> _events = [];        // ascending; those before _head are dropped
+    private readonly List<ChangeEvent> _events = [];        // in commit order; entries before _head are dropped
     private readonly Dictionary<OperationId, long> _watchers = [];
     private readonly List<ChangeWaiter> _waiters = [];
     private int _head;
     private long _bytes, _generation;
-    private Timestamp _droppedUpTo, _coveredFrom = Timestamp.Max;   // Max: not known yet
+    private Timestamp _droppedUpTo, _coveredFrom = Timestamp.Max;   // Max until coverage starts
     private volatile bool _isActive;
 
-    /// <summary>Somebody watches: what is applied has to be added.</summary>
+    /// <summary>Whether a feed is watching, so that the apply loop must add its changes.</summary>
     public bool IsActive => _isActive;
 
-    /// <summary>What it holds, in bytes.</summary>
+    /// <summary>The size of the buffered changes, in bytes.</summary>
     public long HeldBytes
     {
         get
@@ -44,8 +47,8 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         }
     }
 
-    /// <summary>Notes that a watcher is there; the first one starts the buffer, with a fresh timestamp.</summary>
-    /// <returns>Every applied version above it is here.</returns>
+    /// <summary>Registers or renews a watcher. The first one starts the buffer at a fresh timestamp.</summary>
+    /// <returns>The timestamp above which every applied version is buffered.</returns>
     public async ValueTask<Timestamp> WatchAsync(OperationId watcher, ITimestampSource timestamps, CancellationToken cancellationToken)
     {
         long generation;
@@ -61,7 +64,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         Timestamp fresh = await timestamps.NextAsync(cancellationToken).ConfigureAwait(false);
         lock (_gate)
         {
-            // Stopped meanwhile: nothing is covered, and the engine has it all.
+            // The buffer was stopped meanwhile and covers nothing, so the feed will read the engine.
             if (generation != _generation)
                 return fresh;
             if (_coveredFrom == Timestamp.Max)
@@ -74,7 +77,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         }
     }
 
-    /// <summary>A watcher is gone; with the last one the buffer ends.</summary>
+    /// <summary>Removes a watcher, and stops the buffer if that was the last one.</summary>
     public void End(OperationId watcher)
     {
         List<ChangeWaiter> woken = [];
@@ -87,7 +90,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         Wake(woken);
     }
 
-    /// <summary>Lets go of watchers that are gone without a word.</summary>
+    /// <summary>Removes the watchers that have timed out.</summary>
     public void EndSilent()
     {
         if (!_isActive)
@@ -108,7 +111,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         Wake(woken);
     }
 
-    /// <summary>The engine has another content, which was not applied here: nothing is covered any more.</summary>
+    /// <summary>Empties the buffer, because a snapshot has replaced the engine's content without passing through the apply loop.</summary>
     public void Stop()
     {
         List<ChangeWaiter> woken = [];
@@ -152,7 +155,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         Wake(woken);
     }
 
-    /// <summary>A lock is gone: what was held back behind it may go on.</summary>
+    /// <summary>Wakes the feeds that a lock on this key may have held back, now that the lock is gone.</summary>
     public void NoteUnlocked(ReadOnlySpan<byte> key)
     {
         if (!_isActive)
@@ -163,7 +166,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         Wake(woken);
     }
 
-    /// <summary>Wakes all who wait: this replica leads no more.</summary>
+    /// <summary>Wakes all waiting feeds, because this replica has lost its leadership or its range has changed.</summary>
     public void WakeAll()
     {
         if (!_isActive)
@@ -178,13 +181,13 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         Wake(woken);
     }
 
-    /// <summary>Puts into a page what is above one timestamp and at or below another.</summary>
-    /// <param name="after">Exclusive.</param>
-    /// <param name="upTo">Inclusive.</param>
-    /// <param name="filter">Which keys.</param>
-    /// <param name="page">Gets them.</param>
-    /// <param name="isCut">The page was full before the end.</param>
-    /// <returns>False: not all of it is here.</returns>
+    /// <summary>Copies the changes between two timestamps into a page.</summary>
+    /// <param name="after">The start of the interval, exclusive.</param>
+    /// <param name="upTo">The end of the interval, inclusive.</param>
+    /// <param name="filter">The keys to include.</param>
+    /// <param name="page">The page to fill.</param>
+    /// <param name="isCut">Whether the page filled up before the end of the interval.</param>
+    /// <returns>False if the buffer does not cover the whole interval.</returns>
     public bool TryCollect(Timestamp after, Timestamp upTo, ChangeFilter filter, ChangePage page, out bool isCut)
     {
         isCut = false;
@@ -207,7 +210,9 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         }
     }
 
-    /// <summary>Whether nothing was applied in a range above one timestamp and up to another. False also where that is not known.</summary>
+    /// <summary>
+    /// Whether the buffer proves that nothing was applied in a range between two timestamps. False if it does not cover them.
+    /// </summary>
     public bool IsKnownUnchanged(KeyRange range, Timestamp after, Timestamp upTo)
     {
         lock (_gate)
@@ -224,9 +229,11 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         }
     }
 
-    /// <summary>Completes when there may be something above a timestamp; at once if it is not known whether there is.</summary>
-    /// <param name="after">Exclusive.</param>
-    /// <param name="filter">Which keys.</param>
+    /// <summary>
+    /// Returns a waiter that completes when there may be a change above a timestamp, or at once if the buffer cannot tell.
+    /// </summary>
+    /// <param name="after">The timestamp, exclusive.</param>
+    /// <param name="filter">The keys to watch.</param>
     public ChangeWaiter WaitFor(Timestamp after, ChangeFilter filter)
     {
         ChangeWaiter waiter = new(after, filter, continuations);
@@ -252,7 +259,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
             _waiters.Remove(waiter);
     }
 
-    // Mostly the newest: those that are below others in flight find their place from behind.
+    // Changes arrive nearly in commit order, so search for the position from the end.
     private void InsertLocked(ChangeEvent change)
     {
         if (change.Timestamp <= _droppedUpTo)
@@ -331,7 +338,7 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
     }
 }
 
-/// <summary>Waits for a change.</summary>
+/// <summary>A feed's long poll for the next matching change.</summary>
 internal sealed class ChangeWaiter(Timestamp after, ChangeFilter filter, TaskCreationOptions continuations)
 {
     private readonly TaskCompletionSource _come = new(continuations);

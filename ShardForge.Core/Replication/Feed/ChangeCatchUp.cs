@@ -4,18 +4,21 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Feed;
 
 /// <summary>
-/// Changes from the engine, in the order of their commits, for a feed that is behind what <see cref="ChangeBuffer"/> covers.
+/// A catch-up scan: reads changes from the engine in commit order, for a feed that is behind the <see cref="ChangeBuffer"/>.
 /// </summary>
-/// <remarks><code>
-/// 1  walk over the versions of the range, a part per request; note key and timestamp of those in the window, up to a bound: over it, the latest are let go
-///    and the window is cut there
-/// 2  sort what was noted
-/// 3  pages of it, values read by key and timestamp; asked again, the same page
-/// then, where the window was cut, all over from the cut
+/// <remarks>
+/// <code>
+/// 1  Scan the range's versions, a bounded step per request, and record the key and timestamp of those in the time window.
+///    If the records exceed the memory limit, drop the latest ones and cut the window there.
+/// 2  Sort the records by timestamp.
+/// 3  Serve pages, reading each value by key and timestamp. A repeated request gets the same page.
+/// If the window was cut, a new scan starts at the cut.
 /// </code>
-/// Versions at or below the window's end do not change any more (it is resolved), so parts need no common snapshot; collection can only
-/// take what is below the limit of history, and whoever asks looks at that afterwards. Memory: the bound, or one timestamp's changes if
-/// they are more. Threads: one request at a time until it is complete, then any number (<see cref="ChangeCatchUps"/>).</remarks>
+/// <para>The window is resolved, so its versions no longer change and the steps need no common snapshot. Garbage collection removes only
+/// versions below the history limit, which the caller checks afterwards. Memory is bounded by the limit, or by the changes of one timestamp
+/// if those are larger.</para>
+/// <para>Threads: one request at a time until the scan is complete, then any number (<see cref="ChangeCatchUps"/>).</para>
+/// </remarks>
 internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timestamp upTo, int bytesMax)
 {
     private const int NoteOverheadBytes = 64;
@@ -27,24 +30,24 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
     private Timestamp _cut = upTo, _earliest = Timestamp.Max;
     private long _bytes;
 
-    /// <summary>Everything in the window up to here is in it, once it is complete.</summary>
+    /// <summary>The end of the window: once the scan is complete, it holds every change up to this timestamp.</summary>
     public Timestamp Cut => _cut;
 
     public bool IsComplete => _sorted is not null;
 
-    /// <summary>Memory of what was noted.</summary>
+    /// <summary>The memory used by the recorded keys, in bytes.</summary>
     public long HeldBytes => _bytes;
 
-    /// <summary>Whether it can answer a request, once it is complete.</summary>
+    /// <summary>Whether the completed scan can answer a request.</summary>
     public bool Serves(ChangeFilter wanted, Timestamp wantedAfter) => Covers(wanted, wantedAfter) && wantedAfter < _cut;
 
-    /// <summary>Whether its window begins early enough, in the same range. May be asked while it walks.</summary>
+    /// <summary>Whether the scan is for the same keys and its window starts early enough. Safe to call while it is running.</summary>
     public bool Covers(ChangeFilter wanted, Timestamp wantedAfter) =>
         wanted.Range == filter.Range && wanted.Slots == filter.Slots && wantedAfter >= after;
 
-    /// <summary>Walks on.</summary>
-    /// <param name="engine">Where to read.</param>
-    /// <param name="entriesMax">How many versions to look at.</param>
+    /// <summary>Runs the next step of the scan.</summary>
+    /// <param name="engine">The engine to read.</param>
+    /// <param name="entriesMax">The number of versions to examine in this step.</param>
     public void Continue(IStorageEngine engine, int entriesMax)
     {
         if (IsComplete)
@@ -67,7 +70,7 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
             if (userKey.Length < key.Length)
                 userKey = new byte[2 * key.Length];
             if (!MvccKey.TryReadVersion(key, userKey, out int userKeyBytes, out _))
-                throw new InvalidDataException($"An engine key among the versions is none ({key.Length} bytes).");
+                throw new InvalidDataException($"The replica's data is corrupt: invalid MVCC key ({key.Length} bytes).");
             if (filter.Matches(userKey.AsSpan(0, userKeyBytes)))
                 Note(timestamp, userKey[..userKeyBytes]);
         }
@@ -82,12 +85,12 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
             : left.Key.AsSpan().SequenceCompareTo(right.Key));
     }
 
-    /// <summary>Reads a page of what was noted.</summary>
-    /// <param name="engine">Where to read.</param>
-    /// <param name="wantedAfter">Exclusive.</param>
-    /// <param name="page">Gets it.</param>
-    /// <param name="isCut">The page was full before the end.</param>
-    /// <returns>False: a version is gone; only collection can have taken it.</returns>
+    /// <summary>Reads a page of the recorded changes.</summary>
+    /// <param name="engine">The engine to read.</param>
+    /// <param name="wantedAfter">The timestamp after which the page starts.</param>
+    /// <param name="page">The page to fill.</param>
+    /// <param name="isCut">Whether the page filled up before the end of the window.</param>
+    /// <returns>False if a recorded version is gone, which means that it was garbage-collected.</returns>
     public bool TryRead(IStorageEngine engine, Timestamp wantedAfter, ChangePage page, out bool isCut)
     {
         isCut = false;
@@ -118,7 +121,7 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
         _bytes += key.Length + NoteOverheadBytes;
         _earliest = Timestamp.Earlier(_earliest, timestamp);
 
-        // A timestamp is kept whole or not at all, and the earliest one always.
+        // The changes of one timestamp are kept or dropped together, and those of the earliest are always kept.
         while (_bytes > bytesMax && _latestFirst.TryPeek(out _, out Timestamp latest) && latest > _earliest)
         {
             _cut = latest.Previous;

@@ -1,32 +1,32 @@
 namespace ShardForge.Replication.Feed;
 
-/// <summary>
-/// The catch-ups of a replica: watchers that want the same share one, few walk at a time, and what was found is kept while there is room.
-/// </summary>
-/// <remarks><code>
-/// watcher → a finished one that has what it wants?  → a page of it; any number of readers
-///         → one that walks?                         → walk on with it, one request at a time
-///         → a place for another walk?               → begin
-///         → wait a little, and ask again
+/// <summary>Manages a replica's catch-up scans: shares them between watchers, limits how many run, and caches the finished ones.</summary>
+/// <remarks>
+/// <code>
+/// watcher → a finished scan covers its request?  → read a page; any number of readers
+///         → a running scan covers it?            → advance that scan, one request at a time
+///         → room for another scan?               → start one
+///         → otherwise wait briefly, and ask again
 /// </code>
-/// So any number of watchers gets on: each walk ends, and gives at least one page to who ends it, before what it found may have to make
-/// room. A slow consumer keeps no place, only memory that others may take. Memory: <see cref="WalksMax"/> and <see cref="KeptBytesMax"/>
-/// bound it for a replica. Threads: safe for concurrent use.</remarks>
+/// Any number of watchers make progress, because each scan ends and gives at least one page to the request that finished it before it can
+/// be evicted. A slow consumer occupies no scan slot, only evictable memory. <see cref="WalksMax"/> and <see cref="KeptBytesMax"/> bound a
+/// replica's memory. Thread-safe.
+/// </remarks>
 internal sealed class ChangeCatchUps(TimeProvider timeProvider)
 {
-    /// <summary>Walks at a time; each reads the disk.</summary>
+    /// <summary>The limit on running scans, each of which reads the disk.</summary>
     internal const int WalksMax = 4;
 
-    /// <summary>Notes of one walk.</summary>
+    /// <summary>The memory limit of one scan.</summary>
     private const int RunBytesMax = 4 * 1024 * 1024;
 
-    /// <summary>Notes of all finished walks.</summary>
+    /// <summary>The memory limit of all finished scans together.</summary>
     private const long KeptBytesMax = 16 * 1024 * 1024;
 
-    /// <summary>Longer than a consumer needs for a page.</summary>
+    /// <summary>How long an unused finished scan is kept, which is longer than a consumer needs for a page.</summary>
     private static readonly TimeSpan s_life = TimeSpan.FromMinutes(1);
 
-    /// <summary>An answer must not take much longer than the link's patience.</summary>
+    /// <summary>The longest wait within one request, well below the router's attempt timeout.</summary>
     private static readonly TimeSpan s_waitMax = TimeSpan.FromMilliseconds(200);
 
     private readonly Lock _gate = new();
@@ -38,13 +38,15 @@ internal sealed class ChangeCatchUps(TimeProvider timeProvider)
     {
         public ChangeCatchUp Run => run;
 
-        /// <summary>A request walks with it just now; until it is back, nobody else touches the run.</summary>
+        /// <summary>Whether a request is advancing the scan. Until it returns, nobody else may touch the scan.</summary>
         public bool IsWalking { get; set; }
 
-        /// <summary>Set under the lock when the walk is back: from then on the run does not change.</summary>
+        /// <summary>Whether the scan has finished and is immutable. Set under the lock when its last step returns.</summary>
         public bool IsComplete { get; set; }
 
-        /// <summary>End of its window when a request was last back: it may have come down below what a watcher wants.</summary>
+        /// <summary>
+        /// The end of the scan's window after its latest step. The window may have shrunk to before a watcher's position.
+        /// </summary>
         public Timestamp Cut { get; set; } = run.Cut;
 
         public long Seen { get; set; }
@@ -61,11 +63,13 @@ internal sealed class ChangeCatchUps(TimeProvider timeProvider)
         }
     }
 
-    /// <summary>All that were begun so far.</summary>
+    /// <summary>The number of scans started so far.</summary>
     public long Begun => Interlocked.Read(ref _begun);
 
-    /// <summary>Takes a catch-up that has what a watcher wants, or will have it, until <see cref="Return"/>.</summary>
-    /// <returns>Null: not now; <see cref="WaitAsync"/>, and ask again.</returns>
+    /// <summary>
+    /// Borrows a scan that covers a watcher's request, starting one if needed. Pass it to <see cref="Return"/> afterwards.
+    /// </summary>
+    /// <returns>The scan, or null if none is available; then call <see cref="WaitAsync"/> and ask again.</returns>
     public ChangeCatchUp? TryTake(OperationId watcher, ChangeFilter filter, Timestamp after, Timestamp upTo)
     {
         lock (_gate)
@@ -92,15 +96,16 @@ internal sealed class ChangeCatchUps(TimeProvider timeProvider)
         }
     }
 
-    /// <summary>Gives it back.</summary>
-    /// <param name="run">What was taken.</param>
-    /// <param name="isWhole">False: the engine failed during the walk, which would meet some versions again if it went on.</param>
+    /// <summary>Returns a borrowed scan.</summary>
+    /// <param name="run">The scan.</param>
+    /// <param name="isWhole">False if the engine failed during the step. The scan is then dropped, since resuming would record versions
+    /// twice.</param>
     public void Return(ChangeCatchUp run, bool isWhole)
     {
         TaskCompletionSource moved;
         lock (_gate)
         {
-            // Gone from the list: its watchers ended meanwhile.
+            // The scan is already complete, or was removed because its watchers have ended.
             if (_runs.Find(entry => ReferenceEquals(entry.Run, run)) is not { IsComplete: false } entry)
                 return;
             entry.IsWalking = false;
@@ -118,7 +123,7 @@ internal sealed class ChangeCatchUps(TimeProvider timeProvider)
         moved.SetResult();
     }
 
-    /// <summary>Waits until a walk has come further, a moment at most.</summary>
+    /// <summary>Waits briefly for some scan to advance.</summary>
     public async ValueTask WaitAsync(CancellationToken cancellationToken)
     {
         Task moved;
@@ -130,11 +135,11 @@ internal sealed class ChangeCatchUps(TimeProvider timeProvider)
         }
         catch (TimeoutException)
         {
-            // Asked again all the same: a place may have become free without a word.
+            // The caller asks again anyway, because a slot can become free without a signal.
         }
     }
 
-    /// <summary>The watcher needs none any more.</summary>
+    /// <summary>Detaches a watcher from its scans, and drops those that have no other watcher.</summary>
     public void End(OperationId watcher)
     {
         lock (_gate)
@@ -149,7 +154,7 @@ internal sealed class ChangeCatchUps(TimeProvider timeProvider)
 
     private void LeaveLocked(OperationId watcher) => _runs.RemoveAll(entry => entry.Watchers.Remove(watcher) && entry.Watchers.Count == 0);
 
-    // One that walks for nobody holds up others.
+    // Drops idle scans. An unfinished one that nobody advances would block a slot.
     private void EndSilentLocked(long now) => _runs.RemoveAll(entry =>
         !entry.IsWalking && timeProvider.GetElapsedTime(entry.Seen, now) > (entry.IsComplete ? s_life : ChangeBuffer.WatcherLife));
 

@@ -2,21 +2,27 @@ using System.Buffers;
 
 namespace ShardForge.Replication.Feed;
 
-/// <summary>Collects a shard's changes in the order of their commits, up to a bound, but never a part of one timestamp.</summary>
+/// <summary>
+/// Encodes a size-limited page of a shard's changes in commit order. The changes of one timestamp are never divided between pages.
+/// </summary>
 /// <remarks><code>page | (timestamp 8 | key | value?) | ... |          little-endian; parts as in ShardCodec; travels in
 /// ShardResponse.Value</code>
-/// A value that expires has a 2 before it instead of a 1, and its expiry (8) behind it; there is none before the cluster has the feature
-/// level for it.</remarks>
+/// A value with an expiry has the tag 2 instead of 1 and is followed by its expiry (8 bytes). Such values occur only once the cluster has
+/// the feature level for them.
+/// </remarks>
 internal sealed class ChangePage(int bytesMax)
 {
     private const byte ValueWithExpiry = 2;
 
     private readonly ArrayBufferWriter<byte> _bytes = new();
 
-    /// <summary>Commit of the last change in it; zero: it is empty.</summary>
+    /// <summary>The commit timestamp of the last change, or zero if the page is empty.</summary>
     public Timestamp Last { get; private set; }
 
-    /// <summary>False: it is full, and holds everything up to <see cref="Last"/>. What belongs to the last timestamp always fits.</summary>
+    /// <summary>
+    /// Adds a change. Returns false if the page is full; it then holds everything up to <see cref="Last"/>. Further changes of the last
+    /// timestamp always fit.
+    /// </summary>
     public bool TryAdd(ChangeEvent change)
     {
         Invariant.Check(change.Timestamp >= Last);
@@ -43,7 +49,7 @@ internal sealed class ChangePage(int bytesMax)
 
     public byte[] ToArray() => _bytes.WrittenSpan.ToArray();
 
-    /// <exception cref="InvalidDataException">Not what this class writes.</exception>
+    /// <exception cref="InvalidDataException">The bytes are not a valid page of changes.</exception>
     public static List<ChangeEvent> Read(ReadOnlySpan<byte> page)
     {
         List<ChangeEvent> changes = [];

@@ -5,30 +5,31 @@ namespace ShardForge.Replication.Feed;
 
 /// <summary>The shard's side of a change feed.</summary>
 /// <remarks>
-/// A page is a read of the range at a timestamp (R07), so nothing at or below that one comes later, with one difference: it does not wait
-/// for undecided locks, but says that it is resolved only below the smallest M among them (R13). It writes nothing to the log.
+/// A page is a snapshot read of the range (R07), so no write at or below its timestamp can arrive later. Unlike a scan, a page does not
+/// wait for undecided locks; instead, it reports a resolved timestamp below their smallest minimum commit timestamp (R13). A feed writes
+/// nothing to the log.
 /// </remarks>
 internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuffer changes) : ReplicaPart(core)
 {
-    // Versions that one request looks at in the engine: some milliseconds.
+    // The number of versions that one catch-up request examines, which takes a few milliseconds.
     private const int CatchUpEntriesMax = 20_000;
 
     private readonly ChangeCatchUps _catchUps = new(core.Options.TimeProvider);
 
-    /// <summary>Memory held for feeds, in bytes, and catch-ups under way.</summary>
+    /// <summary>The memory held for feeds, in bytes, and the number of catch-up scans.</summary>
     public (long Bytes, int CatchUps) Held => (changes.HeldBytes, _catchUps.Count);
 
-    /// <summary>How often a feed had to read the engine.</summary>
+    /// <summary>How often a feed had to catch up from the engine.</summary>
     public long CatchUpsBegun => _catchUps.Begun;
 
-    /// <summary>Lets go of what is kept for feeds that ended without a word.</summary>
+    /// <summary>Frees the state of feeds that have timed out.</summary>
     public void EndSilent()
     {
         changes.EndSilent();
         _catchUps.EndSilent();
     }
 
-    /// <summary>A feed's next page.</summary>
+    /// <summary>Returns a feed's next page of changes.</summary>
     public async ValueTask<ShardResponse> ChangesAsync(ChangesRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         try
@@ -38,7 +39,7 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
                 return refusal!;
             Timestamp covered = await changes.WatchAsync(request.Watch, Timestamps, cancellationToken).ConfigureAwait(false);
 
-            // Whoever has to read the engine reads it up to where the memory begins, so that it need not do so again.
+            // A catch-up scan reads up to where the buffer starts, so that the feed can continue from the buffer afterwards.
             Timestamp readAt = request.After >= covered ? request.UpTo : Timestamp.Later(request.UpTo, covered);
             (leader, refusal) = await EnterAtAsync(readAt, cancellationToken).ConfigureAwait(false);
             if (leader is null)
@@ -76,7 +77,7 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
         }
     }
 
-    /// <summary>A feed begins, waits for something new, or ends.</summary>
+    /// <summary>Opens or renews a watch, long-polls for new changes, or ends the watch.</summary>
     public async ValueTask<ShardResponse> WatchAsync(WatchRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         if (request.Step == WatchStep.End)
@@ -124,7 +125,7 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
         isQueued = false;
         ChangeFilter filter = shape.Filter(request.Range, request.Slots);
 
-        // Before the changes: see ReplicaLocks.
+        // Check the locks before reading the changes; see ReplicaLocks.
         HeldLock? lowest = Rules.R13FeedBelowLocks ? LowestLock(filter, readAt) : null;
         Timestamp resolved = lowest?.Lowest.Previous ?? readAt;
         ChangePage page = new(request.BytesMax);
@@ -148,8 +149,8 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
         };
     }
 
-    // Null: the page has everything up to `resolved`, or to its end where it is cut. A walk that is not finished yet, or has no place yet,
-    // comes back with nothing, and is asked again.
+    // Fills the page from a catch-up scan, and returns an error response or null. On success, the page has every change up to `resolved`,
+    // or up to its own end if it is cut. While the scan is unfinished or waiting for a slot, the page stays empty and the feed asks again.
     private ShardResponse? CatchUp(
         ShardShape shape, ChangesRequest request, ChangeFilter filter, ref Timestamp resolved, ChangePage page, ref bool isCut,
         out bool isQueued)
@@ -172,13 +173,13 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
                 run.Continue(engine.Engine, CatchUpEntriesMax);
                 isWhole = true;
 
-                // Another watcher's, with its window cut before this one's begin, is of no use either.
+                // A shared scan is also useless if its window was cut before this watcher's position.
                 bool isReady = run.IsComplete && run.Serves(filter, request.After);
                 resolved = isReady ? run.Cut : request.After;
                 if (isReady && !run.TryRead(engine.Engine, request.After, page, out isCut))
                 {
                     return BelowLimit(request.After) ?? Responses.Faulted(
-                        new InvalidDataException("A version that a feed has met is gone, and the limit of history is below it."));
+                        new InvalidDataException("A version that a change feed needs is missing, although it is above the history limit."));
                 }
 
                 return null;

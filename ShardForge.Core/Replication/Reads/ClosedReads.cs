@@ -3,21 +3,23 @@ using System.Buffers.Binary;
 namespace ShardForge.Replication.Reads;
 
 /// <summary>
-/// Reads that any replica answers by itself, as of a timestamp at or below which no write will come any more: a closed timestamp (R13). A
-/// leader closes timestamps in its entries, some seconds behind the oracle. Whoever wants a later one, or one of a shard in which nothing
-/// is written, asks the leader for it. Nothing is asked and nothing closed while nobody reads so.
+/// Follower reads: any replica can serve a read at or below its closed timestamp, because no new write can land there (R13). A leader's
+/// entries close timestamps a few seconds behind the oracle. A node that needs a later one, or reads an idle shard, asks the leader for it;
+/// without such reads, no extra messages are sent.
 /// </summary>
 /// <remarks>
-/// The leader's promise is "closed at t, as of index i, in epoch e". It took t from the oracle, then looked at its lease, and in one
-/// critical section raised <c>highestRead</c> to t, stayed below every fixed write that is not applied, and noted its applied index i. So
-/// every write at or below t is at or below i in the log, or never was. What comes later is above t: from this leader because of
-/// <c>highestRead</c>, from the next one because it begins at a timestamp that is asked for after that lease.
-/// <para>A replica counts the promise once it has applied i. The promise is about the leader's range: a replica whose epoch is another one
-/// does not take it, since a half that was handed over may have a leader already.</para>
-/// <para>A lock with M at or below t may still become a version below t: a read that meets one asks the leader.</para></remarks>
+/// <para>The leader's promise is "closed at t, as of index i, in epoch e". The leader takes t from the oracle and checks its lease. Then,
+/// in one critical section, it lowers t below every fixed but unapplied write, raises <c>highestRead</c> to t, and records its applied
+/// index i. Every write at or below t is therefore at or before i in the log. Later writes land above t: this leader's because of
+/// <c>highestRead</c>, and the next leader's because it starts at a timestamp requested after the lease.</para>
+/// <para>A replica uses the promise once it has applied i. It ignores a promise from another epoch, because the half that a split moved
+/// away may already have its own leader.</para>
+/// <para>A lock with a minimum commit timestamp at or below t may still become a version below t, so a read that meets one goes to the
+/// leader.</para>
+/// </remarks>
 internal sealed class ClosedReads(ReplicaCore core, PointReads points, ScanReads scans) : ReplicaPart(core)
 {
-    /// <summary>Takes down a leader's promise.</summary>
+    /// <summary>Records a leader's closed-timestamp promise.</summary>
     public void Note(ShardResponse promise)
     {
         if (promise.Value is not { Length: sizeof(long) } index)
@@ -31,7 +33,8 @@ internal sealed class ClosedReads(ReplicaCore core, PointReads points, ScanReads
     }
 
     /// <summary>
-    /// Answers a read, if its timestamp is closed here. Null: it is not, or the read has met an undecided lock; ask the leader.
+    /// Serves a read if its timestamp is closed here. Returns null if it is not, or if the read meets an undecided lock; the caller then
+    /// asks the leader.
     /// </summary>
     public ShardResponse? Read(ShardCall read)
     {
@@ -49,7 +52,7 @@ internal sealed class ClosedReads(ReplicaCore core, PointReads points, ScanReads
         return response is { Status: ShardStatus.Ok } ? response : null;
     }
 
-    /// <summary>On the leader: promises that no write at or below a timestamp will come any more.</summary>
+    /// <summary>On the leader, closes a timestamp: promises that no new write will land at or below it.</summary>
     public async ValueTask<ShardResponse> CloseAsync(Timestamp wanted, CancellationToken cancellationToken)
     {
         (LeaderState? leader, ShardResponse? refusal) = await EnterAtAsync(wanted, cancellationToken).ConfigureAwait(false);

@@ -1,45 +1,54 @@
 namespace ShardForge.Replication.Reads;
 
-/// <summary>What a scan makes of the entries where they are, instead of copies of them.</summary>
-/// <remarks>A leader on another node gets the program as bytes and answers with bytes. Where the program cannot travel, or fails there,
-/// that leader sends the entries, and the client runs the program. Threads: pages are worked on side by side, each by one thread.</remarks>
+/// <summary>
+/// A pushdown program: a computation, such as a filter or an aggregate, that a scan runs at the shard instead of returning entries.
+/// </summary>
+/// <remarks>
+/// A remote leader receives the program as bytes and answers with bytes. If the program cannot be sent or fails there, the leader returns
+/// the entries, and the client runs the program. Pages are processed in parallel, each by one thread.
+/// </remarks>
 internal interface IScanProgram
 {
-    /// <summary>For a leader on another node; null: it does not travel.</summary>
+    /// <summary>The program encoded for a remote leader, or null if it cannot be sent.</summary>
     byte[]? Encoded => null;
 
-    /// <summary>False: its results may be given empty keys.</summary>
+    /// <summary>Whether the program needs the keys. If not, its results may be given empty keys.</summary>
     bool ReadsKeys => true;
 
-    /// <summary>True: the range is read once, and shall not push out of the engine's cache what is read often.</summary>
+    /// <summary>Whether the scan bypasses the engine's block cache, so that a one-time read does not evict frequently read data.</summary>
     bool PassesCacheBy => false;
 
-    /// <summary>Begins a page. One whose scan fails is left, and begun again.</summary>
+    /// <summary>Starts the result of a page. If the page's scan fails, the result is abandoned and a new one is started.</summary>
     IScanResult Begin();
 
-    /// <summary>Reads what <see cref="IScanResult.TryEncode"/> gave on another node.</summary>
-    IScanResult Decode(ReadOnlySpan<byte> result) => throw new InvalidDataException("The result of a program that was not sent.");
+    /// <summary>Decodes a result that <see cref="IScanResult.TryEncode"/> produced on another node.</summary>
+    IScanResult Decode(ReadOnlySpan<byte> result) => throw new InvalidDataException("Received a pushdown result, but sent no pushdown.");
 }
 
-/// <summary>What came out of one page.</summary>
+/// <summary>Accumulates the entries of one scan page into a result.</summary>
 internal interface IScanResult
 {
-    /// <summary>It holds enough: the page ends here.</summary>
+    /// <summary>Whether the result is large enough to end the page.</summary>
     bool IsFull => false;
 
-    /// <summary>The next entry, in key order. Its bytes are there for the time of the call.</summary>
+    /// <summary>Adds the next entry, in key order. The spans are valid only during the call.</summary>
     void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
 
-    /// <summary>It has all its entries, and is on the client's node: for work that is better done beside that on other pages.</summary>
+    /// <summary>Called on the client's node once the page is complete, for work that should run in parallel with other pages.</summary>
     void Complete()
     {
     }
 
-    /// <summary>For the node that sent the program; null: the program has failed, and that node is to meet the error itself.</summary>
+    /// <summary>
+    /// Encodes the result for the node that sent the program. Returns null if the program failed, so that the sender reruns it and meets
+    /// the error itself.
+    /// </summary>
     byte[]? TryEncode() => null;
 
-    /// <summary>Told before the result is shown: no later result of the scan is made of a key below this one; null, or not told: none
-    /// is made of a key below any that was read so far.</summary>
+    /// <summary>
+    /// Called before the result is returned, with a lower bound for the keys of all later results. Null, or no call, means that later
+    /// results come only from keys above all those read so far.
+    /// </summary>
     void NoteRest(ReadOnlyMemory<byte>? lowestKey)
     {
     }

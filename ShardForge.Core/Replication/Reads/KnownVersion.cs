@@ -2,8 +2,8 @@ using ShardForge.Mvcc;
 
 namespace ShardForge.Replication.Reads;
 
-/// <summary>The version of one key that was read last, for as long as <see cref="RecentVersions"/> shows no newer one.</summary>
-/// <remarks>Safe for concurrent use. All callers get the same array, and nobody changes it.</remarks>
+/// <summary>Caches the last version read of one key, which stays valid while <see cref="RecentVersions"/> shows no newer write.</summary>
+/// <remarks>Thread-safe. All callers get the same array and must not change it.</remarks>
 internal sealed class KnownVersion(byte[] key)
 {
     private readonly ulong _hash = KeyComparer.Hash(key);
@@ -11,7 +11,10 @@ internal sealed class KnownVersion(byte[] key)
 
     public byte[] Key => key;
 
-    /// <summary>Asked once no write is registered on the key and no lock is in the way: the bound counts all writes before.</summary>
+    /// <summary>
+    /// Returns the cached value if it is still current. Call this only after checking that the key has no registered write and no lock, so
+    /// that the bound covers all earlier writes.
+    /// </summary>
     public bool TryGet(LeaderState leader, Timestamp readAt, out byte[]? value)
     {
         Reading? last = _last;
@@ -19,7 +22,7 @@ internal sealed class KnownVersion(byte[] key)
         return last?.Bounds == leader.Recent && last.Written <= readAt && leader.Recent.Bound(_hash) <= last.UpTo;
     }
 
-    /// <summary><paramref name="upTo"/>: the read has seen every version at or below it.</summary>
+    /// <summary>Caches a version from a read that saw every version at or below <paramref name="upTo"/>.</summary>
     public void Keep(LeaderState leader, VersionRead version, Timestamp upTo) =>
         _last = new Reading(leader.Recent, version.Value, version.Timestamp, upTo);
 

@@ -4,20 +4,20 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication.Reads;
 
-/// <summary>Reads of single keys: the newest version (R08), or that of a timestamp (R07).</summary>
+/// <summary>Serves reads of single keys: the newest version (R08), or the version at a timestamp (R07).</summary>
 /// <remarks>
-/// A read first waits for the writes that are registered on its key and could land below it, then looks for a lock, then reads the engine,
-/// and last looks again at what may have changed meanwhile: the shard's range, and the limit of history.
-/// <para>Threads: any. The engine is read on the caller's thread.</para></remarks>
+/// A read waits for the registered writes on its key that could land below it, checks for a lock, and reads the engine. Last, it checks
+/// that the shard's range and the history limit still allow the read. Thread-safe; the engine is read on the caller's thread.
+/// </remarks>
 internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHints hints) : ReplicaPart(core)
 {
-    /// <summary>The newest committed version (R08), or that of the request's timestamp (R07).</summary>
+    /// <summary>Reads the newest committed version (R08), or the version at the request's timestamp (R07).</summary>
     public ValueTask<ShardResponse> GetAsync(GetRequest request, Epoch epoch, CancellationToken cancellationToken) =>
         request.ReadAt is { } readAt
             ? GetAtAsync(request, epoch, readAt, cancellationToken)
             : GetNewestAsync(request, epoch, cancellationToken);
 
-    // R08. Complete at once where the lease is valid and no write is registered on the key.
+    // Reads the newest version (R08). Completes synchronously if the lease is valid and no write is registered on the key.
     private ValueTask<ShardResponse> GetNewestAsync(GetRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         LeaderState? leader = Core.Leader;
@@ -32,7 +32,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         return expiry.IsZero ? new(response) : GetNowAsync(request, epoch, cancellationToken);
     }
 
-    // R07: as of a timestamp.
+    // Reads the version at a timestamp (R07).
     private async ValueTask<ShardResponse> GetAtAsync(
         GetRequest request, Epoch epoch, Timestamp readAt, CancellationToken cancellationToken)
     {
@@ -66,16 +66,16 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
-    /// <summary>
-    /// A get where all that it needs is here and nothing has to be waited for. Allocates nothing but the value.
-    /// </summary>
-    /// <remarks>It need not raise <c>highestRead</c>: no write is registered on the key, and one that registers later asks the oracle
-    /// later (R06), so it lands above every timestamp that the oracle has given out by now.</remarks>
+    /// <summary>The synchronous fast path for a local get that need not wait. Allocates only the value.</summary>
+    /// <remarks>
+    /// The read need not raise <c>highestRead</c>. No write is registered on the key, and a write that registers later also asks the oracle
+    /// later (R06), so it lands above every timestamp issued so far.
+    /// </remarks>
     /// <param name="key">The user key.</param>
-    /// <param name="epoch">Under which its sender took this for the key's shard.</param>
-    /// <param name="readAt">As of when (R07); <see cref="Timestamp.Max"/>: the newest version (R08).</param>
-    /// <param name="value">Null: there is none.</param>
-    /// <returns>False: not known; ask with a request, which also says what is wrong.</returns>
+    /// <param name="epoch">The shard's epoch in the caller's map.</param>
+    /// <param name="readAt">The read timestamp (R07), or <see cref="Timestamp.Max"/> for the newest version (R08).</param>
+    /// <param name="value">The value, or null if the key is absent.</param>
+    /// <returns>False if the caller must send a normal request, which waits or reports the error.</returns>
     public bool TryGetNow(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt, out byte[]? value)
     {
         VersionRead version = default;
@@ -86,7 +86,9 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         return isRead;
     }
 
-    /// <summary>The same of a key that is seldom written: the engine is not read while no version can be newer than a known one.</summary>
+    /// <summary>
+    /// The fast path for a rarely written key, which skips the engine while the cached version is known to be the newest.
+    /// </summary>
     public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value)
     {
         value = null;
@@ -104,8 +106,8 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         return true;
     }
 
-    /// <summary>The same of the keys at some places of a batch: those that cannot be read now stay unknown.</summary>
-    /// <remarks><paramref name="places"/>: changed.</remarks>
+    /// <summary>The fast path for the keys at some indexes of a batch. Keys that cannot be read without waiting stay unknown.</summary>
+    /// <remarks>The call overwrites <paramref name="places"/>.</remarks>
     public void ReadNow(ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt)
     {
         ShardShape shape = Core.Shape;
@@ -126,7 +128,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {
-            // A request meets it again, and tells.
+            // The normal request meets the error again and reports it.
         }
         finally
         {
@@ -146,7 +148,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         (readAt == Timestamp.Max || readAt <= Timestamps.LastKnown)
         && Core.Leader is { IsServing: true } leader && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term) ? leader : null;
 
-    // False: a write or a lock may be in the way. Before the engine is read: see ReplicaLocks.
+    // Whether no registered write or lock can affect the read. Check this before reading the engine; see ReplicaLocks.
     private bool IsSettled(LeaderState leader, ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
         MayRead(shape, key, epoch)
         && (leader.IsIdle || !IsRegistered(leader, KeyComparer.Hash(key)))
@@ -167,7 +169,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {
-            return false;       // a request meets it again, and tells
+            return false;       // the normal request meets the error again and reports it
         }
         finally
         {
@@ -176,7 +178,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     }
 
     /// <summary>
-    /// Several keys as of one timestamp (R07). What does not fit into the page, or is not of this shard any more, is left to another
+    /// Reads several keys at one timestamp (R07). Keys that do not fit into the page, or have moved to another shard, are left for another
     /// request.
     /// </summary>
     public async ValueTask<ShardResponse> GetManyAsync(GetManyRequest request, Epoch epoch, CancellationToken cancellationToken)
@@ -210,12 +212,15 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
-    /// <summary>Looks for a lock, reads, and only then looks at what may have changed: range and epoch, limit of history (R07).</summary>
-    /// <param name="shape">The range and epoch under which the request came.</param>
+    /// <summary>
+    /// Checks for a lock, reads the key, and then checks that the shard's range and the history limit still allow the read (R07).
+    /// </summary>
+    /// <param name="shape">The shard's range and epoch when the request arrived.</param>
     /// <param name="key">The user key.</param>
-    /// <param name="readAt">The read's timestamp; <see cref="Timestamp.Max"/>: the newest version.</param>
-    /// <param name="decided">Transactions whose locks are read through.</param>
-    /// <param name="expiry">Of a newest value: when it expires, which only a timestamp can judge (R27); zero: never.</param>
+    /// <param name="readAt">The read timestamp, or <see cref="Timestamp.Max"/> for the newest version.</param>
+    /// <param name="decided">Transactions with a known outcome, whose locks do not block the read.</param>
+    /// <param name="expiry">For a read of the newest version, its expiry, which the caller must compare with a timestamp (R27). Zero if
+    /// none.</param>
     public ShardResponse ReadChecked(
         ShardShape shape, ReadOnlySpan<byte> key, Timestamp readAt, IReadOnlyList<DecidedTransaction> decided, out Timestamp expiry)
     {
@@ -226,7 +231,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         {
             ShardResponse? locked = null;
             VersionRead version;
-            // Before the engine is read: see ReplicaLocks.
+            // Check for a lock before reading the engine; see ReplicaLocks.
             if (locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
             {
                 using IStorageSnapshot snapshot = engine.Engine.CreateSnapshot();
@@ -258,7 +263,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
-    /// <summary>The same for as many of the keys as fit into the answer.</summary>
+    /// <summary>Reads as many of a request's keys as fit into the response, with the same checks as for a single key.</summary>
     public ShardResponse ReadMany(ShardShape shape, GetManyRequest request, Epoch epoch)
     {
         if (!TryEnterEngine(out EngineHandle? engine))
@@ -335,8 +340,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
-    // R27: whether a value has expired can only be told as of a timestamp. One from the oracle, taken after the request arrived, makes it a
-    // read of this moment.
+    // Expiry can be judged only at a timestamp (R27). Reading at one taken after the request arrived keeps the get linearizable.
     private async ValueTask<ShardResponse> GetNowAsync(GetRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         try
@@ -359,11 +363,11 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             return leader.IsRegisteredLocked(keyHash);
     }
 
-    // Null: the version counts.
+    // Returns the response that a lock on the key dictates, or null if `version` is the result.
     private ShardResponse? ReadOneOfMany(
         IStorageEngine engine, ShardShape shape, GetManyRequest request, ReadOnlySpan<byte> key, out VersionRead version)
     {
-        // Before the engine is read: see ReplicaLocks.
+        // Check for a lock before reading the engine; see ReplicaLocks.
         if (locks.TryGet(key, out HeldLock? held) && held.Lowest <= request.ReadAt)
         {
             using IStorageSnapshot snapshot = engine.CreateSnapshot();
@@ -376,7 +380,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         return null;
     }
 
-    // The one place where a read of a single key meets a lock, in the snapshot in which it reads. Null: the version alone counts.
+    // Applies a key's lock to a point read, within the read's engine snapshot. Returns null if the lock does not affect the read.
     private ShardResponse? ReadThroughLock(
         IStorageEngine engine, ShardShape shape, ReadOnlySpan<byte> key, Timestamp readAt, IReadOnlyList<DecidedTransaction> decided,
         IStorageSnapshot snapshot, VersionRead version, ref Timestamp expiry)

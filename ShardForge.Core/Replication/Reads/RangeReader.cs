@@ -3,15 +3,16 @@ using ShardForge.Replication.Upkeep;
 
 namespace ShardForge.Replication.Reads;
 
-/// <summary>A range of one shard, read in place by a caller on this node. It keeps the engine open, so it never lives across an
-/// await.</summary>
-/// <param name="engine">Entered; left with the reader.</param>
-/// <param name="cursor">Taken over.</param>
-/// <param name="shape">Hides what a split has left behind.</param>
-/// <param name="surveyor">Hears of long runs of deleted keys.</param>
+/// <summary>
+/// Reads a range of one shard in place, for a caller on this node. The reader keeps the engine open and must not be held across an await.
+/// </summary>
+/// <param name="engine">The engine, already entered. Disposing the reader exits it.</param>
+/// <param name="cursor">The cursor, which the reader disposes.</param>
+/// <param name="shape">Hides the keys that a split has moved away.</param>
+/// <param name="surveyor">Is told about long runs of deleted keys.</param>
 internal sealed class RangeReader(EngineHandle engine, MvccCursor cursor, ShardShape shape, VacancySurveyor surveyor) : IDisposable
 {
-    /// <summary>Lives until the next move, as the value does.</summary>
+    /// <summary>The current key. Like the value, it is valid until the next move.</summary>
     public ReadOnlySpan<byte> Key => cursor.Key;
 
     public ReadOnlySpan<byte> Value => cursor.Value;

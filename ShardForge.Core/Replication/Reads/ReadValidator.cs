@@ -5,24 +5,28 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Reads;
 
 /// <summary>
-/// What a serializable transaction read in this shard, and the timestamps between which nothing of another may lie on it (R16).
+/// A serializable transaction's reads in this shard, which nobody else may have changed between its start and commit (R16).
 /// </summary>
-/// <param name="Transaction">Its own locks do not count.</param>
-/// <param name="Start">The snapshot at which it read.</param>
-/// <param name="Commit">Its commit timestamp.</param>
-/// <param name="Keys">Point reads.</param>
-/// <param name="Ranges">Scans.</param>
-/// <param name="Decided">Transactions that are known to be decided: their locks are read through.</param>
+/// <param name="Transaction">The transaction, whose own locks are ignored.</param>
+/// <param name="Start">The snapshot timestamp.</param>
+/// <param name="Commit">The commit timestamp.</param>
+/// <param name="Keys">The keys read.</param>
+/// <param name="Ranges">The ranges scanned.</param>
+/// <param name="Decided">Transactions with a known outcome, whose locks do not block the validation.</param>
 internal readonly record struct ReadSet(
     OperationId Transaction, Timestamp Start, Timestamp Commit, IReadOnlyList<ReadOnlyMemory<byte>> Keys, IReadOnlyList<KeyRange> Ranges,
     IReadOnlyList<DecidedTransaction> Decided);
 
-/// <summary>Validates the reads of serializable transactions (R16): as if they were read again at the commit timestamp.</summary>
+/// <summary>
+/// Validates a serializable transaction's reads by checking that they would give the same result at its commit timestamp (R16).
+/// </summary>
 internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, CommitHints hints, VacantRanges vacant, ChangeBuffer changes)
     : ReplicaPart(core)
 {
-    /// <summary>Reads of a transaction over several shards, up to its commit timestamp C: as a read at C (R16).</summary>
-    /// <remarks>It waits until the oracle has passed C, and looks at the lease after that (R07).</remarks>
+    /// <summary>
+    /// Validates a cross-shard transaction's reads in this shard. The validation counts as a read at the commit timestamp (R16).
+    /// </summary>
+    /// <remarks>The leader first waits until the oracle has passed the commit timestamp, and checks its lease after that (R07).</remarks>
     public async ValueTask<ShardResponse> ValidateAsync(ValidateRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         try
@@ -58,7 +62,7 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         }
         catch (OperationCanceledException error)
         {
-            return Responses.TimedOut("writes of what was read", error);
+            return Responses.TimedOut("writes of the validated keys", error);
         }
         catch (ShardForgeException error) when (error.IsTransient)
         {
@@ -66,10 +70,13 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         }
     }
 
-    /// <summary>Null: nothing of another transaction lies on what was read, above the transaction's start and up to C.</summary>
+    /// <summary>
+    /// Returns null if no other transaction changed the read set between the start and the commit, and otherwise the conflict or blocking
+    /// lock.
+    /// </summary>
     public ShardResponse? Validate(IStorageEngine engine, ShardShape shape, ReadSet reads)
     {
-        // Before the snapshot: see ReplicaLocks.
+        // Fetch the locks before taking the engine snapshot; see ReplicaLocks.
         SortedMap mayBeLocked = locks.Ordered;
         if (reads.Ranges.Count == 0 && AreKnownUnchanged(reads, mayBeLocked))
             return null;
@@ -106,8 +113,8 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
                     return locked;
             }
 
-            // A table may be far larger than what was written of late. Its rows do not expire, so only a write changes them.
-            // A lock that ended meanwhile may be gone from the engine before its version is in the buffer.
+            // Avoid scanning a large table if recent writes show that it is unchanged; rows never expire, so only a write can change them.
+            // The change buffer is not trusted if the range had a lock, which may leave the engine before its version reaches the buffer.
             if (IsKnownUnchanged(range, reads.Start) || (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables
                 && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, reads.Start, reads.Commit)))
                 continue;
@@ -116,15 +123,15 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
             {
                 return Responses.Conflict(
                     range.Start.Span,
-                    $"behind it, in a range that its transaction read, a version between {reads.Start} and {reads.Commit}");
+                    $"been scanned as the start of a range that has a new version between {reads.Start} and {reads.Commit}");
             }
         }
 
         return null;
     }
 
-    // Every commit in SQL checks the epochs of its tables, which hardly ever change. The rows that it reads do not expire, and a lock
-    // that has ended is in the bounds by then.
+    // Validates keys without reading the engine, as every SQL commit does for its tables' rarely changing epochs. Table keys never expire,
+    // and a resolved lock is already reflected in the recent-version bounds.
     private bool AreKnownUnchanged(ReadSet reads, SortedMap mayBeLocked)
     {
         if (Core.Leader is not { IsServing: true } leader)

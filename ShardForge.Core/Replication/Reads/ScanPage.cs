@@ -5,12 +5,14 @@ using ShardForge.Mvcc;
 
 namespace ShardForge.Replication.Reads;
 
-/// <summary>A page of a scan while it is filled, up to its bounds.</summary>
-/// <remarks>A program may take long over each entry. Where it <paramref name="takesTurns"/>, its page pauses and is filled on from
-/// <see cref="Rest"/>, so that where a page ends depends on the data alone.</remarks>
+/// <summary>Builds one page of a scan, up to the request's entry and byte limits.</summary>
+/// <remarks>
+/// A pushdown program may take long per entry. With <paramref name="takesTurns"/>, the page pauses after a time slice and resumes at
+/// <see cref="Rest"/>, so that where it ends depends only on the data.
+/// </remarks>
 internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
 {
-    // A program keeps little of what it reads.
+    // A pushdown page may read this many times the usual bytes, because a program keeps little of what it reads.
     private const int ProgramPageTimes = 8;
 
     private readonly ArrayBufferWriter<byte>? _expiries = request.Content == ScanContent.ValuesAndExpiries ? new() : null;
@@ -25,15 +27,15 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
 
     public bool IsEmpty => _count == 0;
 
-    /// <summary>What is still to be read into it.</summary>
+    /// <summary>The part of the range that remains to be read after a pause.</summary>
     public KeyRange Rest { get; private set; } = request.Range;
 
-    /// <summary>It is not full, but has had the thread for long enough. Whoever fills it on takes this back.</summary>
+    /// <summary>Whether the page has used up its time slice without being full. The caller resets this before resuming.</summary>
     public bool IsPaused { get; set; }
 
     private bool HasMore { get; set; }
 
-    /// <summary>The page ends before a key, which the next one begins with.</summary>
+    /// <summary>Ends the page before a key, at which the next page starts.</summary>
     public void EndBefore(ReadOnlySpan<byte> key)
     {
         HasMore = true;
@@ -41,7 +43,7 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
             _next = key.ToArray();
     }
 
-    /// <summary>Adds what a cursor comes to, until the page is full.</summary>
+    /// <summary>Adds the cursor's entries until the page is full or paused.</summary>
     public void Fill(MvccCursor cursor, ShardShape shape)
     {
         if (_computed is not { } computed || request.Program!.ReadsKeys || shape.MayHoldForeign)
@@ -69,11 +71,11 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
         }
     }
 
-    /// <summary>Adds what a cursor stands on. False: the page is full or paused, and there is more.</summary>
+    /// <summary>Adds the cursor's current entry. Returns false, without adding it, if the page is full or paused.</summary>
     public bool TryAdd(MvccCursor cursor) =>
         TryAdd(cursor.Key, cursor.Value, new() { Commit = cursor.Timestamp, Expiry = cursor.Expiry, IsDeleted = cursor.IsDeleted });
 
-    /// <summary>False: it is full or paused, and there is more.</summary>
+    /// <summary>Adds an entry. Returns false, without adding it, if the page is full or paused.</summary>
     public bool TryAdd(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, StoredVersion version)
     {
         if (request.Content == ScanContent.None)

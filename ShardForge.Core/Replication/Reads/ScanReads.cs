@@ -5,11 +5,11 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication.Reads;
 
-/// <summary>Scans as of a timestamp (R07), page by page. Each page enters anew: between two pages the leadership may have gone.</summary>
+/// <summary>Serves range scans at a timestamp (R07), one page per request. Each page checks the leadership again.</summary>
 internal sealed class ScanReads(
     ReplicaCore core, ReplicaLocks locks, CommitHints hints, VacantRanges vacant, VacancySurveyor surveyor) : ReplicaPart(core)
 {
-    /// <summary>One page.</summary>
+    /// <summary>Reads one page of a scan.</summary>
     public async ValueTask<ShardResponse> ScanAsync(ScanRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         try
@@ -37,7 +37,8 @@ internal sealed class ScanReads(
             if (early is not null)
                 return early;
 
-            // All versions of the range up to the timestamp are here by now, whatever becomes of the leadership during a pause.
+            // The engine now has all versions of the range up to the timestamp, so the page may pause and resume even if leadership
+            // changes.
             ScanPage page = new(request, takesTurns: true);
             while (true)
             {
@@ -54,13 +55,13 @@ internal sealed class ScanReads(
         }
     }
 
-    /// <summary>Opens a range for a caller on this node, where no write and no lock is in the way.</summary>
-    /// <param name="range">Which keys.</param>
-    /// <param name="epoch">Of the shard, as the caller knows it.</param>
-    /// <param name="readAt">As of when.</param>
-    /// <param name="reverse">From the last key to the first.</param>
-    /// <param name="reader">Stands on the first entry; null: there is none.</param>
-    /// <returns>False: not now; ask with a request, which waits or says what is wrong.</returns>
+    /// <summary>The synchronous fast path that opens a range for a local caller, if no registered write or lock affects it.</summary>
+    /// <param name="range">The keys to read.</param>
+    /// <param name="epoch">The shard's epoch in the caller's map.</param>
+    /// <param name="readAt">The read timestamp.</param>
+    /// <param name="reverse">Whether to go from the last key to the first.</param>
+    /// <param name="reader">A reader on the first entry, or null if the range is empty.</param>
+    /// <returns>False if the caller must send a normal request, which waits or reports the error.</returns>
     public bool TryOpen(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader)
     {
         reader = null;
@@ -72,7 +73,7 @@ internal sealed class ScanReads(
         RangeReader? opened = null;
         try
         {
-            // The iterator is the snapshot, so the vacant ranges are taken after it.
+            // The iterator acts as the engine snapshot, so the vacant ranges are fetched after it is created.
             MvccCursor cursor = new(engine.Engine, range.Keys, readAt, reverse, snapshot: null) { Vacant = vacant.Ranges };
             opened = new RangeReader(engine, cursor, shape, surveyor);
             if (Core.Shape != shape || readAt < Core.Applied.HistoryLimit)
@@ -90,13 +91,13 @@ internal sealed class ScanReads(
         }
     }
 
-    // Whether the engine has every version of the range up to the timestamp that there will ever be (R07).
+    // Whether the engine already has every version that the range will ever have at or below the timestamp (R07).
     private bool IsSettled(LeaderState leader, KeyRange range, Timestamp readAt)
     {
         if (!leader.IsServing || Core.Fault is not null || readAt > Timestamps.LastKnown || !Core.Group!.HasLease(leader.Term))
             return false;
 
-        // A write that registers from now on asks the oracle later, and lands above the read by itself (R06).
+        // If no write is registered, highestRead need not rise: a later write asks the oracle later, and so lands above the read (R06).
         if (!leader.IsIdle)
         {
             lock (Core.Gate)
@@ -110,7 +111,7 @@ internal sealed class ScanReads(
         return !locks.Ordered.HasAny(range) && !leader.IsLost;
     }
 
-    /// <summary>Reads a page of what is here, without a wait.</summary>
+    /// <summary>Reads a page from the replica's current state, without waiting.</summary>
     public ShardResponse ReadPage(ShardShape shape, ScanRequest request) => ReadOn(shape, request, new ScanPage(request));
 
     private ShardResponse ReadOn(ShardShape shape, ScanRequest request, ScanPage page)
@@ -119,7 +120,7 @@ internal sealed class ScanReads(
             return NotLeader();
         try
         {
-            // Before the snapshot: see ReplicaLocks.
+            // Fetch the locks before taking the engine snapshot; see ReplicaLocks.
             SortedMap locked = locks.Ordered;
             using IStorageSnapshot snapshot = engine.Engine.CreateSnapshot();
             if (Rules.R07ChecksAgain)
@@ -165,11 +166,11 @@ internal sealed class ScanReads(
         }
     }
 
-    // R55: what was deleted above that moment may be gone without a trace.
+    // Refuses an incremental scan if tombstones written after its start may have been collected (R55).
     private ShardResponse? DeletesGone(ScanRequest request) =>
         request.After < Core.Applied.DeletesLimit ? Responses.HistoryGone(request.After.Value, Core.Applied.DeletesLimit) : null;
 
-    // The value of a lock whose transaction is committed. False: the page is full.
+    // Adds the value from a committed transaction's lock. Returns false if the page is full.
     private static bool TryAdd(ScanPage page, LockCursor at, Timestamp commit, ScanRequest request)
     {
         LockRecord met = at.Lock!;
@@ -185,7 +186,7 @@ internal sealed class ScanReads(
         return page.TryAdd(at.Key, value, version);
     }
 
-    // Versions and locks in one order. False: an undecided lock is next, and what lies before it is in the page.
+    // Merges versions and locks in key order. Returns false at an undecided lock; the page then holds everything before it.
     private bool MergeLocks(ShardShape shape, ScanPage page, MvccCursor cursor, LockCursor lockCursor, ScanRequest request)
     {
         bool hasVersion = shape.MoveToOwn(cursor), hasLock = shape.MoveToOwn(lockCursor);
@@ -216,7 +217,7 @@ internal sealed class ScanReads(
                         hasVersion = shape.MoveToOwn(cursor);
                     break;
                 default:
-                    // The version below it, if there is one, is next.
+                    // The lock does not affect this read. The key's version, if any, is added in the next step.
                     break;
             }
 

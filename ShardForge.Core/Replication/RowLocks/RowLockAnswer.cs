@@ -2,25 +2,27 @@ using System.Buffers;
 
 namespace ShardForge.Replication.RowLocks;
 
-/// <summary>What became of one key of a request. The numbers are on the wire.</summary>
+/// <summary>The outcome for one key of a row lock request. The numbers are on the wire.</summary>
 internal enum RowLockOutcome : byte
 {
     /// <summary>Another transaction holds a conflicting lock.</summary>
     Blocked = 0,
 
-    /// <summary>The key has a value. It is not sent if the sender knows it.</summary>
+    /// <summary>The key has a value, which is omitted if the sender already has it.</summary>
     Present = 1,
 
     Absent = 2,
 
-    /// <summary>The answer was full. The key has to be asked for again.</summary>
+    /// <summary>The response was full, so the key must be requested again.</summary>
     Postponed = 3,
 }
 
 /// <summary>The newest committed version of a key, read under its lock. <paramref name="Written"/> is its commit timestamp.</summary>
 internal readonly record struct RowLockResult(RowLockOutcome Outcome, byte[]? Value = null, Timestamp Written = default)
 {
-    /// <summary>When the row of the snapshot was deleted or given another key, or zero. The key may have another row by now.</summary>
+    /// <summary>
+    /// When the row that the snapshot saw was deleted or moved to another key, or zero. The key may hold another row by now.
+    /// </summary>
     public Timestamp EndedAt { get; init; }
 
     /// <summary>The key that an UPDATE of the primary key gave the row at <see cref="EndedAt"/>, or null if it was deleted.</summary>

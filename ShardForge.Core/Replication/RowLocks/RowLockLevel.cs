@@ -54,10 +54,12 @@ internal enum RowLockKeep : byte
     Never = 3,
 }
 
-/// <summary>One key of a <see cref="RowLockRequest"/>.</summary>
+/// <summary>The lock requested on one key of a <see cref="RowLockRequest"/>.</summary>
 internal readonly record struct RowLockWish(byte[] Key, RowLockLevel Level, RowLockKeep Keep)
 {
-    /// <summary>What the transaction held before. A lock that is not kept goes back to this, so a request can be sent twice.</summary>
+    /// <summary>
+    /// The level that the transaction held before. A lock that is not kept reverts to it, which makes the request idempotent.
+    /// </summary>
     public RowLockLevel Held { get; init; }
 
     public bool IsKeptFor(bool isPresent) =>

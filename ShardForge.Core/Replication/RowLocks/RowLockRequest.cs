@@ -32,10 +32,12 @@ internal sealed record RowLockRequest : ReadRequest
 
     public required OperationId Transaction { get; init; }
 
-    /// <summary>Rises with each request of the transaction, so that a lock which is overtaken by its own release is refused.</summary>
+    /// <summary>
+    /// A sequence number within the transaction, by which the leader refuses a lock request that its own release has overtaken.
+    /// </summary>
     public int Number { get; init; }
 
-    /// <summary>On a release: an earlier request was never answered, and may still arrive.</summary>
+    /// <summary>For a release: whether an earlier request was never answered and may still arrive.</summary>
     public bool MayBeOvertaken { get; init; }
 
     public IReadOnlyList<RowLockWish> Wishes { get; init; } = [];
@@ -43,10 +45,10 @@ internal sealed record RowLockRequest : ReadRequest
     /// <summary>Later writes of the keys get timestamps above this one, so the commit can validate them from it.</summary>
     public Timestamp Start { get; init; }
 
-    /// <summary>When the statement read the rows. The answer tells whether a row was deleted or moved since.</summary>
+    /// <summary>The timestamp at which the statement read the rows. The response tells whether a row was deleted or moved since.</summary>
     public Timestamp Snapshot { get; init; }
 
-    /// <summary>The sender has the values as of <see cref="Snapshot"/>, so only newer ones are sent.</summary>
+    /// <summary>Whether the sender has the values as of <see cref="Snapshot"/>, so that only newer ones need to be sent.</summary>
     public bool KnowsValues { get; init; }
 
     public int WaitMilliseconds { get; init; }

@@ -15,7 +15,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         && Array.Exists(write.Writes, static each => NamespaceKey.NamespaceOf(each.Key.Span) == KeyNamespace.Tables)
         && Core.Leader is { } leader && !(leader.RowLocks is { Recovery.IsCompleted: true } table && table.IsOf(Core.Shape));
 
-    /// <returns>The answer for a write that cannot go on, or null.</returns>
+    /// <returns>Null once the lock table is rebuilt, or a refusal if the write cannot proceed.</returns>
     public async ValueTask<ShardResponse?> PrepareWriteAsync(CancellationToken cancellationToken)
     {
         try
@@ -28,7 +28,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         }
     }
 
-    /// <returns>The table of this leadership and range, or null if this replica does not lead.</returns>
+    /// <returns>The rebuilt lock table of the current term and range, or null if this replica does not lead.</returns>
     private async ValueTask<RowLockTable?> RecoverAsync(CancellationToken cancellationToken)
     {
         (LeaderState? leader, _) = await EnterAsync(cancellationToken).ConfigureAwait(false);
@@ -109,7 +109,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         }
     }
 
-    // The lease is checked last: a lock counts only if no other leader had begun when it was granted.
+    // The lease is checked last: a lock is valid only if no other leader had started when it was granted.
     private async ValueTask<ShardResponse> ConfirmAsync(
         LeaderState leader, RowLockTable table, RowLockAnswer answer, CancellationToken cancellationToken) =>
         !await MayReadAsync(leader, cancellationToken).ConfigureAwait(false) || leader.IsLost ? NotLeader()
@@ -142,9 +142,11 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         return refusal ?? await ConfirmAsync(leader, table, new(results, [], table.Count), cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Reads the keys that were granted, and takes back the locks that are not to be kept.</summary>
-    /// <remarks>A write registers before it looks for locks, and the lock is granted before this looks for registered writes, so one of
-    /// the two sees the other. Later writes land above <see cref="RowLockRequest.Start"/> (R06).</remarks>
+    /// <summary>Reads the keys that were granted, and releases the locks that are not to be kept.</summary>
+    /// <remarks>
+    /// A write registers before it looks for locks, and the lock is granted before this looks for registered writes, so one of the two sees
+    /// the other. Later writes land above <see cref="RowLockRequest.Start"/> (R06).
+    /// </remarks>
     private async ValueTask<ShardResponse?> ReadAllAsync(
         LeaderState leader, RowLockTable table, RowLockRequest request, RowLockResult[] results, CancellationToken cancellationToken)
     {
@@ -214,7 +216,9 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         return null;
     }
 
-    /// <summary>Walks back to the snapshot, and finds the oldest version after it that has a value, or that has none.</summary>
+    /// <summary>
+    /// Walks a key's versions back to the snapshot, and finds the oldest later one that is a value or a tombstone, as requested.
+    /// </summary>
     private ShardResponse? FindFirst(
         ShardShape shape, RowLockRequest request, byte[] key, ShardResponse version, bool isPresent, out ShardResponse? first)
     {

@@ -1,10 +1,12 @@
 namespace ShardForge.Replication.RowLocks;
 
 /// <summary>The row locks of one shard, in the memory of its leader (R59). Safe for concurrent use.</summary>
-/// <remarks>The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait.
-/// The others are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
-/// <para>There is no timer. A holder whose node has been silent for <paramref name="ownerLife"/> loses all its locks here when somebody
-/// meets one of them.</para></remarks>
+/// <remarks>
+/// The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait. The others
+/// are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
+/// <para>There is no timer. A holder whose node has been silent for <paramref name="ownerLife"/> loses all its locks here when a request
+/// conflicts with one of them.</para>
+/// </remarks>
 internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, TimeSpan ownerLife, TaskCreationOptions continuations)
 {
     private readonly Lock _gate = new();
@@ -29,7 +31,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
         public Owner Owner { get; } = owner;
 
-        /// <summary>It is none once the lock has been released.</summary>
+        /// <summary>The granted level, which is none once the lock has been released.</summary>
         public RowLockLevel Level { get; set; }
 
         public Grant? Next { get; set; }
@@ -51,19 +53,21 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         public Waiter? Waiter { get; set; }
     }
 
-    /// <summary>The range that the locks are of. A split makes a new table.</summary>
+    /// <summary>The slot range that the table covers. A split creates a new table.</summary>
     public ShardShape Shape => shape;
 
-    /// <summary>Whether it is still the table of this range.</summary>
+    /// <summary>Whether the table is still valid for the shard's current range.</summary>
     public bool IsOf(ShardShape current) => current == shape && !Volatile.Read(ref _isLost);
 
-    /// <summary>Completes when the locks that an earlier leader had granted are back.</summary>
+    /// <summary>Completes when the locks that an earlier leader had granted are restored.</summary>
     public required Task Recovery { get; init; }
 
     /// <summary>The number of keys that are locked.</summary>
     public int Count => Volatile.Read(ref _count);
 
-    /// <summary>Grants each wish that no holder conflicts with, and marks it in <paramref name="results"/> as postponed.</summary>
+    /// <summary>
+    /// Grants each requested lock that no holder conflicts with, and marks its result as postponed until the key is read.
+    /// </summary>
     public void TryLock(RowLockRequest request, RowLockResult[] results)
     {
         List<Waiter>? woken = null;
@@ -108,7 +112,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return ended;
     }
 
-    /// <summary>Sets locks back to what their wishes say was held before.</summary>
+    /// <summary>
+    /// Downgrades each lock to the level that the request says was held before, and removes the transaction from its queue.
+    /// </summary>
     public void Lower(RowLockRequest request, IReadOnlyList<RowLockWish> wishes)
     {
         List<Waiter>? woken = null;
@@ -135,7 +141,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         Wake(woken);
     }
 
-    /// <summary>Releases everything of a transaction, and refuses its requests below <paramref name="numberMin"/> for a while.</summary>
+    /// <summary>
+    /// Releases all locks of a transaction, and refuses its requests numbered below <paramref name="numberMin"/> for a while.
+    /// </summary>
     public void End(OperationId transaction, int numberMin = 0)
     {
         List<Waiter>? woken = null;
@@ -156,7 +164,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             _owners.GetValueOrDefault(transaction)?.HeardAt = timeProvider.GetTimestamp();
     }
 
-    /// <summary>Puts back what the nodes have reported: first the locks that are held, then the queues.</summary>
+    /// <summary>Restores the locks that the nodes have reported: first the held ones, then the queues.</summary>
     public void Restore(IReadOnlyList<ReportedRowLock> locks)
     {
         lock (_gate)
@@ -169,7 +177,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             _ = EnqueueAsync(waiting.Transaction, number: 0, waiting.Key, waiting.Level);
     }
 
-    /// <summary>The leadership or the range has changed, so those who wait ask again.</summary>
+    /// <summary>Drops all locks because the leadership or the range has changed. Waiters are woken to ask again.</summary>
     public void Lose()
     {
         List<Waiter> woken;
@@ -184,7 +192,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         Wake(woken);
     }
 
-    /// <summary>Whether the transaction has locks here, and so has waited for every commit that it could meet.</summary>
+    /// <summary>
+    /// Whether the transaction has row locks here, which means that it has already waited for every commit that could block it.
+    /// </summary>
     public bool HasLocks(OperationId transaction)
     {
         lock (_gate)
@@ -192,7 +202,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     /// <summary>
-    /// The transaction whose lock keeps a commit from writing the key. A commit that has locked the key itself meets none.
+    /// Returns the transaction whose row lock blocks a commit's write of the key, or null. A commit that has locked the key for writing is
+    /// never blocked.
     /// </summary>
     public OperationId? FindHolder(ReadOnlySpan<byte> key, OperationId writer)
     {
@@ -212,7 +223,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
     }
 
-    /// <summary>Whom a transaction waits for. As in PostgreSQL, that is those ahead of it in the queue, or else the holders.</summary>
+    /// <summary>
+    /// Returns the transactions that a transaction waits for. As in PostgreSQL, these are the waiters ahead of it, or else the holders.
+    /// </summary>
     public OperationId[] FindBlockers(OperationId transaction)
     {
         lock (_gate)
@@ -275,7 +288,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return owner;
     }
 
-    /// <summary>Frees the memory of dead transactions whose locks nobody has met. It looks seldom, and long after their death.</summary>
+    /// <summary>Frees the locks of long-dead transactions that no request has run into. Most calls return at once.</summary>
     public void Sweep()
     {
         long now = timeProvider.GetTimestamp();

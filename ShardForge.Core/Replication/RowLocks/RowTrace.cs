@@ -8,7 +8,7 @@ namespace ShardForge.Replication.RowLocks;
 /// </code></remarks>
 internal static class RowTrace
 {
-    /// <summary>A statement that has run for longer takes a moved row for a deleted one.</summary>
+    /// <summary>A trace's time to live. A statement that has run for longer sees a moved row as deleted.</summary>
     public const long LifeMilliseconds = 60 * 60 * 1000;
 
     private static ReadOnlySpan<byte> Prefix => [0x81, 50, 0x81, 1];

@@ -4,18 +4,19 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Upkeep;
 
 /// <summary>
-/// Gives values that have expired (R27) a delete mark: so change feeds tell of it, and their room comes back as that of any deleted key.
+/// Writes tombstones for expired values (R27), so that change feeds report the expiry and the space is reclaimed as for any delete.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// key    the replica-local key number 4, once a value that expires was applied
 /// value  | version 1 |
 /// </code>
-/// A shard without that key is never walked through. Every replica writes it with the first such value, and a split's child has its
-/// parent's.
-/// <para>Versions of the format: 1 (this one); what it says is that it is there.</para></remarks>
+/// This marker says that the shard has had a value with an expiry; a shard without it is never searched. Every replica writes it with the
+/// first such value, and a split's child inherits it. Only its presence matters.
+/// </remarks>
 /// <param name="core">The replica.</param>
-/// <param name="expired">Knows where values expire: <see cref="VacantRanges"/> looks at every batch, and tells it.</param>
-/// <param name="execute">Executes a write, as any sender's.</param>
+/// <param name="expired">Tracks the earliest expiry, which <see cref="VacantRanges"/> reports from each applied batch.</param>
+/// <param name="execute">Executes a write like any other request.</param>
 internal sealed class ExpiredDeletes(
     ReplicaCore core, ExpiredValues expired, Func<ShardCall, CancellationToken, ValueTask<ShardResponse>> execute) : ReplicaPart(core)
 {
@@ -24,8 +25,8 @@ internal sealed class ExpiredDeletes(
 
     private bool _isMarked;
 
-    /// <summary>Looks for expired values in a part of the shard, if this replica leads it, and deletes them.</summary>
-    /// <param name="nextId">Makes ids of requests.</param>
+    /// <summary>If this replica leads, searches a part of the shard for expired values and deletes them.</summary>
+    /// <param name="nextId">Creates request ids.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
     public async ValueTask RunAsync(Func<OperationId> nextId, CancellationToken cancellationToken)
     {
@@ -47,8 +48,8 @@ internal sealed class ExpiredDeletes(
 
         foreach ((byte[] Key, Timestamp Commit)[] part in found.Chunk(KeysPerWrite))
         {
-            // As a transaction that has locked the keys when their versions were committed: anything newer is a conflict, also what is in
-            // flight or in a lock now, below the timestamp by which they had expired. The next walk looks at the part again then.
+            // Delete as a transaction that read each key at its expired version. Any newer write of a key is then a conflict, even one that
+            // is still in flight or prewritten, and the next search retries these keys.
             WriteRequest request = new()
             {
                 Id = nextId(),
@@ -63,7 +64,9 @@ internal sealed class ExpiredDeletes(
         }
     }
 
-    /// <summary>Before the engine gets a batch: into that which brings the first such value goes the mark that there are some.</summary>
+    /// <summary>
+    /// Adds the marker to the batch that contains the shard's first value with an expiry. Call this before the engine write.
+    /// </summary>
     public void Mark(StorageBatch batch)
     {
         if (_isMarked || !expired.HasNoted)
@@ -72,7 +75,7 @@ internal sealed class ExpiredDeletes(
         _isMarked = true;
     }
 
-    /// <summary>Begins with what an engine says that was just opened.</summary>
+    /// <summary>Loads the marker from a newly opened engine.</summary>
     public void Load(IStorageEngine engine)
     {
         VersionBuffer value = VersionBuffer.Rent();
@@ -87,7 +90,8 @@ internal sealed class ExpiredDeletes(
         }
     }
 
-    // An idle node hears of no timestamp by itself. Its clock only says when it is worth asking.
+    // An idle node learns no new timestamps, so its own clock decides when asking the oracle is worthwhile. Only the oracle's time decides
+    // expiry.
     private async ValueTask<Timestamp> KnowNowAsync(CancellationToken cancellationToken)
     {
         Timestamp known = Timestamps.LastKnown;

@@ -1,14 +1,12 @@
 namespace ShardForge.Replication.Upkeep;
 
-/// <summary>Raises the timestamp from which on the shard keeps history (R28).</summary>
+/// <summary>Raises a shard's history limit, below which old versions may be garbage-collected (R28).</summary>
 internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Proposals proposals) : ReplicaPart(core)
 {
-    /// <summary>
-    /// Proposes that history below <paramref name="wanted"/> may go (R28), as far as no write is fixed and no lock undecided below it.
-    /// </summary>
-    /// <returns>False: this replica does not lead, or it is not known whether the limit was raised.</returns>
-    /// <param name="wanted">Zero: only to confirm the list of holds.</param>
-    /// <param name="held">From which list of holds it was computed, and up to where delete marks may go (R54, R55).</param>
+    /// <summary>Proposes a new history limit (R28), capped below every write in flight and every unresolved lock.</summary>
+    /// <returns>False if this replica does not lead, or if it is unknown whether the limit was raised.</returns>
+    /// <param name="wanted">The desired limit, or zero to only confirm the list of holds.</param>
+    /// <param name="held">The list of holds that the limit was computed from, and the tombstone limit (R54, R55).</param>
     /// <param name="cancellationToken">Ends the wait.</param>
     public async ValueTask<bool> RunAsync(Timestamp wanted, HeldHistory held, CancellationToken cancellationToken)
     {
@@ -18,8 +16,8 @@ internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Pr
         LimitCommand command;
         while (true)
         {
-            // A prewrite becomes a lock between its registration and the table's; the table's changes tell whether it did while this looked
-            // at both.
+            // A prewrite may turn from a registered write into a lock between the two checks below, and be missed by both. Retry if the
+            // locks changed.
             long lockChanges = locks.Changes;
             Timestamp limit = Timestamp.Earlier(wanted, Timestamp.Earlier(Timestamps.LastKnown, locks.LowestMinimumCommit().Previous));
             lock (Core.Gate)

@@ -4,15 +4,15 @@ using ShardForge.Storage;
 
 namespace ShardForge.Replication.Upkeep;
 
-/// <summary>Finds and removes marks and decisions of transactions whose horizon has passed (R18).</summary>
+/// <summary>Finds and removes a shard's rollback marks and transaction decisions that are older than the horizon (R18).</summary>
 internal sealed class OperationSweep(ReplicaCore core, Proposals proposals) : ReplicaPart(core)
 {
-    /// <summary>Looks through a part of the space of operations for records from before a moment.</summary>
-    /// <param name="before">The horizon: a fresh oracle timestamp less its length.</param>
-    /// <param name="after">The engine key behind which to look; null: from the start.</param>
-    /// <param name="entriesMax">How many to look at.</param>
-    /// <param name="expired">Gets those that were found.</param>
-    /// <returns>Where to go on; null: the end was reached.</returns>
+    /// <summary>Scans a part of the operation records for those written before a timestamp.</summary>
+    /// <param name="before">A fresh oracle timestamp minus the horizon.</param>
+    /// <param name="after">The engine key to resume at, or null to start at the beginning.</param>
+    /// <param name="entriesMax">The number of records to examine.</param>
+    /// <param name="expired">Receives the expired records.</param>
+    /// <returns>The key to resume at, or null if the end was reached.</returns>
     public byte[]? FindExpired(Timestamp before, byte[]? after, int entriesMax, List<ExpiredOperation> expired)
     {
         if (!TryEnterEngine(out EngineHandle? engine))
@@ -43,7 +43,7 @@ internal sealed class OperationSweep(ReplicaCore core, Proposals proposals) : Re
         }
     }
 
-    /// <summary>Removes them, if this replica leads.</summary>
+    /// <summary>Removes records through the Raft log, if this replica leads.</summary>
     public async ValueTask RemoveAsync(IReadOnlyList<byte[]> engineKeys, CancellationToken cancellationToken)
     {
         (LeaderState? leader, _) = await EnterAsync(cancellationToken).ConfigureAwait(false);

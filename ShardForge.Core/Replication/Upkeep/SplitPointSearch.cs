@@ -6,14 +6,15 @@ namespace ShardForge.Replication.Upkeep;
 /// <summary>Finds the slot at which a split makes two halves of about the same size.</summary>
 internal sealed class SplitPointSearch(ReplicaCore core) : ReplicaPart(core)
 {
-    // Keys that are measured in one go: some milliseconds.
+    // The number of keys measured in one step, which takes a few milliseconds.
     private const int PartEntriesMax = 20_000;
 
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(20);
 
     /// <summary>
-    /// The first slot of the upper half; null: no cut makes two halves. Whole keys spread evenly over the slots, so there it is the middle.
-    /// Under another partition rule, or with rows of tables, many keys share a slot, and the shard is walked through, in parts.
+    /// Returns the first slot of the upper half, or null if the data cannot be divided usefully. Keys that are hashed whole spread evenly,
+    /// so the middle slot will do. With another partition rule or with table rows, many keys share a slot, and the shard is scanned in
+    /// steps.
     /// </summary>
     public async ValueTask<Slot?> RunAsync(CancellationToken cancellationToken)
     {

@@ -5,16 +5,18 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Upkeep;
 
 /// <summary>
-/// What a split left behind (R40): keys of the other half, hidden since, and dropped here in the background. Each replica for itself.
+/// Removes, in the background, the other half's keys that a split left in a replica's engine (R40). Each replica cleans up independently.
 /// </summary>
-/// <remarks><code>
-/// key    the replica-local key number 3, once it is done
-/// value  | version 1 | shard 4 | epoch 8 | own bytes 8 | disk bytes 8 |          of the engine, then; little-endian
+/// <remarks>
+/// <code>
+/// key    the replica-local key number 3, once the cleanup is done
+/// value  | version 1 | shard 4 | epoch 8 | own bytes 8 | disk bytes 8 |          the engine's sizes at that time; little-endian
 /// </code>
-/// Only a hint, so that it is not done again: keys are hidden for ever, whether or not they are there. Nothing is dropped before the range
-/// that hides it is in the engine, and an engine comes back as a prefix of what was written (compactions look at what is durable:
-/// <see cref="VersionFilter"/>).
-/// <para>Versions of the format: 1 (this one); another one is taken for none.</para></remarks>
+/// <para>The record only avoids repeating the work: moved keys stay hidden whether or not they are removed. A record of another version is
+/// ignored.</para>
+/// <para>A crash cannot bring back the old range without its keys. Nothing is deleted before the new range is in the engine, and an engine
+/// recovers a prefix of its writes. Compactions use only the durable range (<see cref="VersionFilter"/>).</para>
+/// </remarks>
 internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
 {
     private const int RecordBytes = 29, Version = 1, PartEntriesMax = 20_000;
@@ -24,13 +26,15 @@ internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
 
     public static byte[] RecordKey { get; } = MvccKey.Local(3);
 
-    /// <summary>Keys of other shards may still take room.</summary>
+    /// <summary>Whether keys that a split has moved away may still take up space.</summary>
     public bool NeedsCleaning =>
         Core.AppliedShape is { MayHoldForeign: true } shape && (ulong)Interlocked.Read(ref _cleanedEpoch) < shape.Epoch.Value;
 
-    /// <summary>About how many bytes the shard's own keys have, once nothing else is there.</summary>
-    /// <remarks>An engine that says nothing of what is live is measured by its file, which does not shrink: what it has lost since the
-    /// cleaning is used again before it grows.</remarks>
+    /// <summary>The approximate size in bytes of the shard's own data, once the leftovers of splits are removed.</summary>
+    /// <remarks>
+    /// An engine that does not report its live bytes is measured by its file, which never shrinks. The estimate is then the data counted at
+    /// the cleanup plus the file's growth since.
+    /// </remarks>
     public long SizeEstimate => Core.Engine.GetStatistics() switch
     {
         null => 0,
@@ -40,7 +44,7 @@ internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
         StorageStatistics engine => engine.LiveBytesEstimate + engine.MemtableBytes,
     };
 
-    /// <summary>Drops them. May be stopped anywhere, and begins anew then.</summary>
+    /// <summary>Removes the keys that a split has moved away. If interrupted, the next call starts over.</summary>
     public async ValueTask CleanAsync(CancellationToken cancellationToken)
     {
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
@@ -51,7 +55,7 @@ internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
         {
             if (Core.Engine.CollectsInCompactions)
             {
-                // Not entered: it may take long, and the engine may have to be closed meanwhile; then it says so.
+                // The engine is not entered, because a long compaction must not delay closing it. Closing makes this call throw.
                 await handle.Engine.CompactAsync(KeyRange.All, either.Token).ConfigureAwait(false);
             }
             else
@@ -82,7 +86,7 @@ internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
         }
     }
 
-    /// <summary>Takes down what an engine's record says. A child's copy has its parent's, which counts for nothing.</summary>
+    /// <summary>Loads the cleanup record. A record that a child inherited from its parent is ignored.</summary>
     public void Load(ReadOnlySpan<byte> value)
     {
         if (value.Length == RecordBytes && value[0] == Version && BinaryPrimitives.ReadInt32LittleEndian(value[1..]) == Shard.Value)
@@ -98,7 +102,7 @@ internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
         }
     }
 
-    /// <returns>Bytes of what stays.</returns>
+    /// <returns>The size of the remaining data, in bytes.</returns>
     private static async ValueTask<long> DeleteForeignAsync(
         EngineHandle handle, KeySpace space, ShardShape shape, CancellationToken cancellationToken)
     {
@@ -106,7 +110,7 @@ internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
         long ownBytes = 0;
         do
         {
-            // Whoever closes the engine waits for one part of it at most.
+            // Enter the engine for each step, so that closing it waits for one step at most.
             if (!handle.TryEnter())
                 return ownBytes;
             try
@@ -127,7 +131,7 @@ internal sealed class SplitRemains(ReplicaCore core) : ReplicaPart(core)
         return ownBytes;
     }
 
-    /// <returns>Where to go on; null: the end was reached.</returns>
+    /// <returns>The key to resume at, or null if the end was reached.</returns>
     private static byte[]? CollectForeign(
         StorageBatch batch, IStorageEngine engine, KeySpace space, ShardShape shape, byte[]? from, ref long ownBytes)
     {

@@ -4,29 +4,30 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Upkeep;
 
 /// <summary>
-/// Looks for ranges in which everything was deleted (<see cref="VacantRanges"/>), behind the deletes, so that scans do not have to step
-/// over them.
+/// Finds, in the background, the ranges in which every key is deleted (<see cref="VacantRanges"/>), so that scans can skip them.
 /// </summary>
-/// <remarks>Threads: one survey at a time, on the pool; it begins with a scan that had to step over many deleted keys, or behind a batch of
-/// deletes.</remarks>
+/// <remarks>
+/// One survey runs at a time, on the thread pool. It starts after many deletes are applied, or after a scan has stepped over many deleted
+/// keys.
+/// </remarks>
 internal sealed class VacancySurveyor(ReplicaCore core, VacantRanges vacant) : ReplicaPart(core)
 {
-    // Keys that one work item on the pool walks over: some milliseconds.
+    // The number of keys that one thread-pool work item scans, which takes a few milliseconds.
     private const int SurveyKeysMax = 4 * VacantRanges.RangeKeysMax;
 
-    // Merging two tables costs more than what fewer keys take.
+    // For fewer keys, a compaction costs more than it frees.
     private const int CollectedKeysMin = 50_000;
 
     /// <summary>
-    /// Has the engine merge what was deleted, once the limit of history has passed it: where new keys always come behind the old ones,
-    /// tables never overlap, and no compaction would come by.
+    /// Compacts the deleted ranges that the history limit has passed. If new keys always sort after the old ones, as in a queue, SSTables
+    /// never overlap and no automatic compaction would reach these ranges.
     /// </summary>
     public async ValueTask CollectAsync(CancellationToken cancellationToken)
     {
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
         try
         {
-            // Not entered: see VersionCollector.
+            // The engine is not entered, because a long compaction must not delay closing it.
             while (vacant.TakeCollectable(Core.Applied.HistoryLimit, CollectedKeysMin) is { } range)
                 await Core.Engine.Handle.Engine.CompactAsync(range, either.Token).ConfigureAwait(false);
         }
@@ -36,24 +37,24 @@ internal sealed class VacancySurveyor(ReplicaCore core, VacantRanges vacant) : R
         }
     }
 
-    /// <summary>The engine is about to get a batch. By the apply loop.</summary>
+    /// <summary>Called by the apply loop before it writes a batch to the engine.</summary>
     public void BeginGroup(ReadOnlySpan<byte> encodedBatch) => vacant.BeginGroup(encodedBatch);
 
-    /// <summary>The engine has the batch.</summary>
+    /// <summary>Called by the apply loop after the engine write. Starts a survey if there are candidates.</summary>
     public void EndGroup(ReadOnlySpan<byte> encodedBatch)
     {
         if (vacant.EndGroup(encodedBatch))
             Start();
     }
 
-    /// <summary>A scan had to step over many deleted keys from here on.</summary>
+    /// <summary>Reports an engine key from which a scan had to step over many deleted keys.</summary>
     public void Add(byte[] engineKey)
     {
         vacant.AddPlace(engineKey);
         Start();
     }
 
-    // There are places to look at: one survey walks over them, however many ask for it.
+    // Starts a survey of the candidates, unless one is already running.
     private void Start()
     {
         if (vacant.TryBecomeSurveyor())
@@ -75,7 +76,8 @@ internal sealed class VacancySurveyor(ReplicaCore core, VacantRanges vacant) : R
             }
             catch (Exception)
             {
-                // Whoever reads there meets it again, and tells. An engine may throw anything, which here would end the process.
+                // An engine may throw anything, and here that would end the process. A read of the same keys meets the error again and
+                // reports it.
                 keyCount++;
             }
             finally
@@ -84,12 +86,13 @@ internal sealed class VacancySurveyor(ReplicaCore core, VacantRanges vacant) : R
             }
         }
 
-        // Another work item on the pool; or the end of the group that one has to wait for begins it.
+        // Continue in a new work item. If an apply group must end first, EndGroup restarts the survey.
         if (vacant.LeaveSurvey(waiting) && Core.Fault is null)
             Start();
     }
 
-    // From the end of the last known range, so that the two touch; and where a value lies between, from the place itself.
+    // Start at the end of the previous vacant range, so that the two are adjacent. If a value lies in between, start again at the
+    // candidate.
     private int SurveyFrom(IStorageEngine engine, byte[] place, out VacantRanges.Survey? waiting)
     {
         int keyCount = 1;

@@ -4,21 +4,21 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Upkeep;
 
 /// <summary>
-/// Drops old versions below the limit of history (R28), in engines whose compactions do not do that by themselves (
-/// <see cref="VersionFilter"/>).
+/// Garbage-collects versions below the history limit (R28), by deleting them in engines whose compactions do not use a
+/// <see cref="VersionFilter"/>.
 /// </summary>
-/// <remarks>Threads: one caller at a time.</remarks>
+/// <remarks>One caller at a time.</remarks>
 internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
 {
     private byte[]? _collectedUpTo;
-    private Timestamp _collectedLimit;      // with which the last round began
+    private Timestamp _collectedLimit;      // the limit at the start of the last pass
 
     /// <summary>
-    /// Has the engine merge all it has, where its compactions drop old versions: what the limit of history allows is gone then.
+    /// Runs a full compaction, which drops all versions that the history limit allows. Does nothing in engines without a compaction filter.
     /// </summary>
-    /// <param name="reached">What the limit must have reached.</param>
-    /// <param name="cancellationToken">Stops it.</param>
-    /// <returns>False: the engine has no such limit, so a merge would drop nothing. Readers know a new limit before the engine has it.</returns>
+    /// <param name="reached">The history limit that the engine must have reached.</param>
+    /// <param name="cancellationToken">Cancels the compaction.</param>
+    /// <returns>False if the engine does not have that limit yet. Readers learn a new limit before the engine does.</returns>
     public async ValueTask<bool> CompactAsync(Timestamp reached, CancellationToken cancellationToken)
     {
         if (!Core.Engine.CollectsInCompactions)
@@ -27,20 +27,20 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
             return false;
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
 
-        // Compactions look at the limit that is durable: the engine flushes first. It is not entered: it may take long, and the engine may
-        // have to be closed meanwhile; then it says so.
+        // Compactions use the durable limit, and this call flushes first. The engine is not entered, because a long compaction must not
+        // delay closing it; closing makes the call throw.
         await Core.Engine.Handle.Engine.CompactAsync(KeyRange.All, either.Token).ConfigureAwait(false);
         return true;
     }
 
     /// <summary>
-    /// Drops a part of what the limit of history allows; each replica for itself, since reads below the limit are refused on all of them.
+    /// Deletes the next portion of obsolete versions. Each replica does this independently, since all refuse reads below the limit.
     /// </summary>
-    /// <param name="entriesMax">How many versions to look at.</param>
-    /// <param name="cancellationToken">Ends it between two parts.</param>
+    /// <param name="entriesMax">The number of versions to examine.</param>
+    /// <param name="cancellationToken">Cancels the engine write.</param>
     /// <remarks>
-    /// The limit is in the engine before the deletes are, and an engine comes back as a prefix of what was written: what is gone is below a
-    /// limit that is there.
+    /// The limit reaches the engine before the deletes, and an engine recovers a prefix of its writes. After a crash, every missing version
+    /// is therefore below the stored limit.
     /// </remarks>
     public async ValueTask CollectAsync(int entriesMax, CancellationToken cancellationToken)
     {
@@ -57,7 +57,7 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
             if (batch.Count > 0)
                 await engine.Engine.WriteAsync(batch, StorageDurability.Buffered, cancellationToken).ConfigureAwait(false);
 
-            // That of the round's first part: what a higher one allows there goes with the next round.
+            // Remember the limit of the pass's first step. If the limit has risen since, the next pass revisits the earlier keys.
             if (_collectedUpTo is null)
                 _collectedLimit = limit;
             _collectedUpTo = upTo;
@@ -82,7 +82,7 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
         }
     }
 
-    // Whole keys only, so that a delete marker goes together with what it hides.
+    // A step always covers all versions of a key, so that a tombstone is deleted together with the versions that it hides.
     private static byte[]? CollectInto(
         StorageBatch batch, IStorageEngine engine, Timestamp limit, Timestamp deletesLimit, byte[]? from, int entriesMax)
     {

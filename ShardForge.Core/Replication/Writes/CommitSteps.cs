@@ -5,16 +5,16 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Writes;
 
 /// <summary>
-/// Evaluates the steps of a commit over shards: prewrites, which put locks (R14), the decision at the primary (R15), what becomes of the
-/// locks, and marks that keep a late prewrite out (R17).
+/// Evaluates the steps of a cross-shard commit at a leader: prewrites (R14), the decision at the primary (R15), lock resolutions, and the
+/// rollback marks that keep out a late prewrite (R17).
 /// </summary>
-/// <remarks>Called with the latches of the step's keys held, so what the table of locks and the engine say of these keys stays
-/// so.</remarks>
+/// <remarks>The caller holds the latches of the step's keys, so their state in the lock table and the engine cannot change.</remarks>
 internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOperations ended, WriteConflicts conflicts) : ReplicaPart(core)
 {
-    /// <summary>A prewrite (R14). Null: it may put its locks.</summary>
-    /// <remarks>What earlier attempts left counts first. A key that is locked or written already is left alone; with all of them so, that
-    /// is the answer.</remarks>
+    /// <summary>Checks a prewrite (R14). Returns null if it may write its locks, and otherwise its response.</summary>
+    /// <remarks>
+    /// A key that an earlier attempt has already locked or written is skipped. If that is true of all keys, the earlier result is returned.
+    /// </remarks>
     public ShardResponse? LookAtPrewrite(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
     {
         WriteRequest request = write.Request;
@@ -46,7 +46,9 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         return doneCount == request.Writes.Length ? Responses.Written(write.EarlierTimestamp, shape.Epoch) : null;
     }
 
-    /// <summary>A decision, resolution or mark. Null: it is queued to be proposed.</summary>
+    /// <summary>
+    /// Evaluates a decision, resolution or rollback mark. Returns null if it was queued for proposal, and otherwise its response.
+    /// </summary>
     public ShardResponse? Evaluate(IStorageEngine engine, RegisteredWrite write, ShardShape shape, Timestamp answer)
     {
         write.Written = answer;
@@ -69,7 +71,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         }
     }
 
-    // R15: the first decision counts. R21: a rollback that finds no lock leaves the abort, which refuses the late prewrite.
+    // The first decision wins (R15). A rollback that finds no lock still writes the abort, which refuses a late prewrite (R21).
     private ShardResponse? LookAtDecision(IStorageEngine engine, RegisteredWrite write)
     {
         WriteRequest request = write.Request;
@@ -77,7 +79,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         CollectLocks(engine, write);
         if (write.Locks is null || write.Locks[0].IsEmpty)
         {
-            // With its lock there it is undecided: both change in one entry.
+            // Only without the primary's lock can a decision exist, because one entry writes the decision and removes that lock.
             if (FindOutcome(engine, key, request.Id, request.Age, snapshot: null) is { } decided)
                 return decided;
             if (!request.CommitAt.IsZero)
@@ -97,7 +99,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         return write.Locks is null ? write.Answer : null;
     }
 
-    // R17: the latch has waited for a prewrite in flight.
+    // The mark holds the key's latch, so any prewrite that was in flight has been applied (R17).
     private ShardResponse? LookAtMark(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
     {
         WriteRequest request = write.Request;
@@ -112,7 +114,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         return Rules.R17MarksMissing ? null : write.Answer;
     }
 
-    // The lock's M or the commit's C; a mark or abort refuses.
+    // Finds an earlier attempt's lock or commit timestamp on a key. Returns a refusal if the transaction has a rollback mark or an abort.
     private ShardResponse? FindOwnTrace(IStorageEngine engine, RegisteredWrite write, int at, out Timestamp trace)
     {
         WriteRequest request = write.Request;
@@ -127,7 +129,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         return Rules.R14FindsOwnTraces ? FindEndedTrace(engine, write, at, out trace) : null;
     }
 
-    // What is left where its lock is gone: a version, a mark, or the decision.
+    // Looks for what remains of the transaction once its lock is gone: a version, a rollback mark or the decision.
     private ShardResponse? FindEndedTrace(IStorageEngine engine, RegisteredWrite write, int at, out Timestamp trace)
     {
         WriteRequest request = write.Request;
@@ -151,8 +153,8 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         return null;
     }
 
-    // R21: of a write in one entry the only trace is its version, which goes with the history. Locks leave a decision, which is kept for
-    // the horizon.
+    // Whether the outcome may be lost (R21). A single-entry write leaves only its version, which is collected with the history, whereas
+    // locks leave a decision that is kept for the horizon.
     private bool MayBeCollected(WriteRequest request) =>
         request.IsRetry && request.Age < Core.Applied.HistoryLimit && Rules.R22BeginsAboveLimit;
 
@@ -178,14 +180,14 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     }
 
     /// <summary>
-    /// What is durable here of a transaction's outcome: the decision, a mark (at the primary it is as good as an abort), or its version
-    /// (R15).
+    /// Finds a transaction's durable outcome at a key: its decision, a rollback mark (which means an abort) or its version (R15). Returns
+    /// null if there is none.
     /// </summary>
-    /// <param name="engine">Where to look.</param>
-    /// <param name="key">The transaction's primary.</param>
+    /// <param name="engine">The engine to read.</param>
+    /// <param name="key">The key, normally the transaction's primary.</param>
     /// <param name="id">The transaction.</param>
-    /// <param name="above">A timestamp below its commit.</param>
-    /// <param name="snapshot">As of when; null: now.</param>
+    /// <param name="above">A timestamp below any commit of the transaction.</param>
+    /// <param name="snapshot">The engine snapshot to read, or null for the current state.</param>
     public static ShardResponse? FindOutcome(
         IStorageEngine engine, ReadOnlySpan<byte> key, OperationId id, Timestamp above, IStorageSnapshot? snapshot)
     {

@@ -2,42 +2,45 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Replication.Writes;
 
-/// <summary>What a <see cref="JointWrite"/> asks of one shard. It may only read there.</summary>
+/// <summary>One shard's part of a one-phase commit (<see cref="JointWrite"/>). A part may have only reads to validate.</summary>
 internal sealed class JointPart(JointParts shard, WriteRequest request, Epoch epoch)
 {
     public JointParts Shard => shard;
 
     public WriteRequest Request => request;
 
-    /// <summary>Under which its sender took its keys for the shard's.</summary>
+    /// <summary>The shard's epoch in the sender's map.</summary>
     public Epoch Epoch => epoch;
 
-    /// <summary>Null: it is not registered yet.</summary>
+    /// <summary>The registered write, or null before registration.</summary>
     public RegisteredWrite? Write { get; set; }
 
-    /// <summary>The range under which it is evaluated.</summary>
+    /// <summary>The range and epoch under which the part is evaluated.</summary>
     public ShardShape? Shape { get; set; }
 
-    /// <summary>Its entry is being appended.</summary>
+    /// <summary>Whether the part's entry is being appended.</summary>
     public bool IsAppending { get; set; }
 
     public bool Writes => request.Writes.Length > 0;
 }
 
-/// <summary>A shard's steps of a <see cref="JointWrite"/>: those of a commit in one shard, one by one and without a wait.</summary>
-/// <remarks>Threads: any; a part has one.</remarks>
+/// <summary>
+/// A shard's side of a one-phase commit (<see cref="JointWrite"/>): the steps of a single-shard commit, exposed one by one and without
+/// waiting.
+/// </summary>
+/// <remarks>Thread-safe, but each part is driven by one thread.</remarks>
 internal sealed class JointParts(
     ReplicaCore core, ShardWrites writes, WriteEvaluation evaluation, WriteConflicts conflicts, Proposals proposals) : ReplicaPart(core)
 {
     public ShardId Id => Shard;
 
-    /// <summary>How many bytes all parts may have together; 0: this shard cannot have a part now.</summary>
+    /// <summary>The size limit for all parts together, or 0 if this shard cannot take part now.</summary>
     public int BytesMax => Core is { Leader: { IsServing: true } leader, Fault: null } ? Core.Group!.GetJointBytesMax(leader.Term) : 0;
 
-    /// <summary>What so many parts that write share.</summary>
+    /// <summary>Creates the outcome that the given number of writing parts share.</summary>
     public AwaitedFate CreateFate(int partCount) => new(Core.Continuations, partCount);
 
-    /// <summary>Registers the part, with the latches of its keys (R06, R09).</summary>
+    /// <summary>Registers the part and takes the latches of its keys (R06, R09). Returns false if that would have to wait.</summary>
     public bool TryHold(JointPart part, AwaitedFate awaited)
     {
         part.Shape = Core.Shape;
@@ -46,7 +49,10 @@ internal sealed class JointParts(
         return part.Write is not null;
     }
 
-    /// <summary>Before M is fixed: locks, and versions above the start. Afterwards: what was read. Null: nothing is in the way.</summary>
+    /// <summary>
+    /// Before the commit timestamp is fixed, checks for locks and write conflicts; afterwards, validates the reads. Returns null on
+    /// success.
+    /// </summary>
     public ShardResponse? Look(JointPart part)
     {
         if (!TryEnterEngine(out EngineHandle? engine))
@@ -70,7 +76,7 @@ internal sealed class JointParts(
 
     public bool TryFixAt(JointPart part, Timestamp commit) => evaluation.TryFixAt(part.Write!, part.Shape!, commit);
 
-    /// <summary>Of a part that only reads: whether this replica still leads, and has the range and the history that it read (R07).</summary>
+    /// <summary>For a read-only part: whether this replica still leads, with the range and the history that the part read (R07).</summary>
     public bool HasReadRight(JointPart part)
     {
         if (!Core.Group!.HasLease(part.Write!.Leader.Term))
@@ -79,8 +85,8 @@ internal sealed class JointParts(
             return conflicts.CheckBeforeQueueLocked(part.Write, part.Shape!) is null;
     }
 
-    /// <summary>Makes the part's entry. It closes no timestamp: entries of the queue may be appended before or behind it.</summary>
-    /// <returns>False: the shard has changed. Else <see cref="EndAppend"/> follows.</returns>
+    /// <summary>Encodes the part's log entry. It closes no timestamp, because queued entries may be appended before or after it.</summary>
+    /// <returns>False if the leadership or range has changed. Otherwise the caller must call <see cref="EndAppend"/>.</returns>
     public bool TryBeginAppend(JointPart part, out JointEntry entry)
     {
         RegisteredWrite write = part.Write!;
@@ -95,7 +101,9 @@ internal sealed class JointParts(
         }
     }
 
-    /// <summary>With an index, only its fate ends the write (R09). Without one, it is given up, whatever step it has come to.</summary>
+    /// <summary>
+    /// Finishes the append. With an index, the write stays registered until its outcome is known (R09); without one, it is abandoned.
+    /// </summary>
     public void EndAppend(JointPart part, LogIndex? index)
     {
         if (part.IsAppending)
@@ -105,6 +113,6 @@ internal sealed class JointParts(
         part.IsAppending = false;
     }
 
-    /// <summary>Whether the part's entry is in the log is not known.</summary>
+    /// <summary>Stops the replica, because it is unknown whether the part's entry is in the log.</summary>
     public void Stop(Exception error) => proposals.Stop(error);
 }

@@ -3,26 +3,31 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Replication.Writes;
 
-/// <summary>Commits in several shards at once, without locks, where this node has the only replica of each (R57).</summary>
-/// <remarks><code>
-/// in each shard    register, with the latches ─ look for locks and conflicts ─┐
+/// <summary>
+/// One-phase commit: commits in several shards at once, without prewrite locks, when this node has the only replica of each (R57).
+/// </summary>
+/// <remarks>
+/// <code>
+/// in each shard    register and latch ─ check for locks and conflicts ────────┐
 ///                                                                   one timestamp from the oracle
-/// in each shard    fix M at it ─ validate what was read ─ make the entry ─────┤
+/// in each shard    fix the timestamp ─ validate the reads ─ encode the entry ─┤
 ///                                                                   one batch of the node's log
-/// in each shard    apply ─ the registration ends
+/// in each shard    apply ─ unregister
 /// </code>
-/// For each shard it is a commit in that shard alone. It is atomic since all have one M, are registered before any is applied (R07, R08),
-/// and share a flush. It waits for nothing while it holds a latch: where something is in the way, it gives up, and nothing was written.
-/// <para>Threads: runs on its caller's, up to the append.</para></remarks>
+/// <para>Each shard sees an ordinary single-shard commit. The whole is atomic because all parts have the same timestamp, are registered
+/// before any is applied (R07, R08), and share one fsync.</para>
+/// <para>The commit never waits while it holds a latch. If anything blocks it, it gives up without having written. It runs on the caller's
+/// thread up to the append.</para>
+/// </remarks>
 internal static class JointWrite
 {
-    // A read or a write with a later timestamp may be quicker in one of the shards.
+    // How many timestamps to try. A concurrent read or write with a later timestamp can make one too low for a shard.
     private const int TimestampsMax = 4;
 
-    /// <param name="parts">In the order of their slots. The id was never sent anywhere.</param>
-    /// <param name="timestamps">The node's.</param>
-    /// <param name="refusal">Where it has given up since a shard has found something in the way: what, and of which part.</param>
-    /// <returns>M: each part that writes has its entry, and all wait for one fate. Zero: it has given up.</returns>
+    /// <param name="parts">The parts, in slot order. Their id must never have been sent before.</param>
+    /// <param name="timestamps">The node's timestamp source.</param>
+    /// <param name="refusal">If a shard refused its part, that shard's response and the part.</param>
+    /// <returns>The commit timestamp if every writing part was appended, or zero if the commit gave up.</returns>
     public static Timestamp TryPropose(JointPart[] parts, ITimestampSource timestamps, out (ShardResponse Answer, JointPart Part)? refusal)
     {
         InlineArray4<JointEntry> few = default;
@@ -105,7 +110,7 @@ internal static class JointWrite
         }
         catch (Exception error)
         {
-            // No read may pass the writes, so none is served any more.
+            // The entries may be in the log, and no read may miss them, so these replicas stop serving.
             foreach (JointPart part in parts)
                 part.Shard.Stop(error);
             throw;

@@ -3,22 +3,24 @@ using ShardForge.Mvcc;
 namespace ShardForge.Replication.Writes;
 
 /// <summary>
-/// Lets the ends of committed transactions' locks wait for an entry that they can share: an entry costs three nodes far more than what is
-/// in it.
+/// Defers the decisions and lock resolutions of committed transactions until they can share a log entry, because on three nodes an entry
+/// costs far more than its content.
 /// </summary>
 /// <remarks>
-/// What nobody waits for has the time. A decision is as good as a hint until then (<see cref="CommitHints"/>), and a resolution says that
-/// nothing but the lock's end is left, which the next write of the key takes along.
-/// <para>Threads: any. What waits is in the leader's state, under the gate; a timer ends the wait where no entry comes.</para></remarks>
+/// <para>The delay blocks nobody. A deferred decision already acts as a hint for reads (<see cref="CommitHints"/>), and a deferred
+/// resolution lets the next write of the key resolve the lock in its own entry.</para>
+/// <para>Thread-safe. The deferred steps are kept in the leader's state, under the gate, and a timer proposes them if no other entry
+/// comes.</para>
+/// </remarks>
 internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
 {
-    // More of them get their entry at once.
+    // Beyond this many deferred steps, further ones are proposed at once.
     private const int LingeringMax = 1_024;
 
-    // So many keys are worth an entry, and would delay the write whose entry they shared.
+    // A step with this many keys is worth its own entry, and would delay the write whose entry it shared.
     private const int OwnEntryKeysMin = 256;
 
-    // Where entries come often enough, they wait so many times as long: a flush of their own would be in the way of the next commit.
+    // If entries are frequent, steps are deferred this many times longer, because their own fsync would delay the next commit.
     private const int BusyLingers = 8;
 
     private readonly ReplicaLocks _locks;
@@ -35,7 +37,7 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
         _timer = new Timer(static ends => ((LockEnds)ends!).Hurry(), this, Timeout.Infinite, Timeout.Infinite);
     }
 
-    /// <summary>How many wait.</summary>
+    /// <summary>The number of deferred steps.</summary>
     public int Count
     {
         get
@@ -45,13 +47,13 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
         }
     }
 
-    /// <summary>Waits until there is an entry to share, or somebody who waits for the locks.</summary>
+    /// <summary>Defers a step until there is an entry to share, or until a request waits for its locks.</summary>
     public async ValueTask LingerAsync(LeaderState leader, WriteRequest request)
     {
         bool isAwaited = request.IsRetry;
 
-        // Another than the owner concludes from the locks that it is committed. The owner may be rolling it back, if an answer was lost:
-        // the first decision counts, and nobody sees it before.
+        // A resolver, not the owner, has inferred this commit from the locks. The owner may be rolling back after a lost response, so
+        // nobody may see this decision before it is durable and known to be the first.
         if (request is { Step: WriteStep.Decide, IsRetry: true } && Rules.R15OnlyTheOwnerHints)
             return;
         foreach (KeyWrite write in request.Writes)
@@ -59,7 +61,7 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
             if (!_locks.TryGet(write.Key.Span, out HeldLock? held) || held.Lock.Transaction != request.Id)
                 continue;
 
-            // Until it is durable, the decision of an explicit one may still be another (R16).
+            // An explicit transaction can still be aborted until its decision is durable (R16).
             if (held.Lock.IsExplicit && request.Step == WriteStep.Decide)
                 return;
             isAwaited |= request.Step == WriteStep.Decide && held.IsAwaited;
@@ -84,7 +86,7 @@ internal sealed class LockEnds : ReplicaPart, IAsyncDisposable
         await step.GoesOn.ConfigureAwait(false);
     }
 
-    /// <summary>Somebody waits for one of these locks, or the time is over: they get an entry of their own.</summary>
+    /// <summary>Proposes the deferred steps now, because a request waits for one of their locks or the delay is over.</summary>
     public void Hurry()
     {
         lock (Core.Gate)

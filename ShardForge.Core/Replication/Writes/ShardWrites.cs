@@ -1,21 +1,25 @@
 namespace ShardForge.Replication.Writes;
 
-/// <summary>The way of a write on the leader, from its arrival to its answer.</summary>
-/// <remarks><code>
-/// limits → registration on its keys (R06), a place in their latches' queues (R09) → a timestamp from the oracle → the latches
-///        → WriteEvaluation, which fixes M → Proposals → its fate → the answer
+/// <summary>Takes a write through the leader, from its arrival to its response.</summary>
+/// <remarks>
+/// <code>
+/// check the limits → register on its keys (R06) and queue for their latches (R09) → ask the oracle → wait for the latches
+///        → WriteEvaluation fixes the commit timestamp → Proposals → the outcome → the response
 /// </code>
-/// Once it is queued to be proposed, only its fate ends it, whatever becomes of the caller (R09).</remarks>
+/// Once a write is queued for proposal, it stays registered until its outcome is known, even if the caller gives up (R09).
+/// </remarks>
 internal sealed class ShardWrites(
     ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, LockEnds lockEnds, Proposals proposals, EngineStall stall)
     : ReplicaPart(core)
 {
     private const int StallsForDeletesMax = 6;
 
-    // What a packed key takes in its entry beside itself and its value: lengths, escapes, timestamp, header.
+    // The bytes that a packed key adds to its entry besides key and value: lengths, escapes, timestamp and header.
     private const int PackedOverheadBytes = 20;
 
-    /// <summary>Executes a write. Its answer comes once it is applied here, or certainly not in the log, or unknown.</summary>
+    /// <summary>
+    /// Executes a write. The response comes once it is applied here, is certainly not in the log, or has an unknown outcome.
+    /// </summary>
     public async ValueTask<ShardResponse> WriteAsync(WriteRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         long bytes = CheckWrites(request);
@@ -97,8 +101,8 @@ internal sealed class ShardWrites(
         return AnswerOf(write, shape, fate);
     }
 
-    /// <summary>Registers a write that is to hold its keys alone, for a caller that evaluates and proposes it by itself.</summary>
-    /// <returns>Null: it would have to wait, or is refused.</returns>
+    /// <summary>Registers a write with exclusive latches, for a caller that evaluates and proposes it itself.</summary>
+    /// <returns>The write, or null if it is refused or would have to wait.</returns>
     public RegisteredWrite? TryHold(WriteRequest request, AwaitedFate awaited, LeaderState leader, ShardShape shape, Epoch epoch)
     {
         RegisteredWrite write = new(request, awaited) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
@@ -127,8 +131,8 @@ internal sealed class ShardWrites(
         return request.ReadRanges.Count > 0 || request.Packed is not null ? CheckRanges(shape, epoch) : null;
     }
 
-    // What ends locks fixes no M and is not judged by the horizon: it does something only where it meets the lock. A decision to commit is
-    // kept from C on, and whatever may still ask for it knew a timestamp below C when it began (R18).
+    // A resolution or commit decision needs no oracle timestamp and no horizon check, because it affects only locks that still exist. The
+    // decision's horizon starts at the commit timestamp, which is above the known timestamp of any request that may still need it (R18).
     private ValueTask<Timestamp> AskAsync(WriteRequest request, CancellationToken cancellationToken) =>
         Rules.R06AsksTheOracle && !request.EndsLocks
             ? Timestamps.NextAsync(cancellationToken)
@@ -151,16 +155,16 @@ internal sealed class ShardWrites(
         return null;
     }
 
-    // R34: deletes may use what is kept for them, until apply has found several times that even that is used up.
+    // When the disk is full, deletes may use the reserve, until the apply loop has failed several times even with it (R34).
     private ShardResponse? RefuseForRoom(RegisteredWrite write)
     {
         Exception? stalledBy = stall.Cause;
         if (write.OnlyDeletes)
             return stalledBy is not null && stall.Count > StallsForDeletesMax ? Responses.DiskFull(stalledBy.Message) : null;
-        return stalledBy is not null || !Core.Group!.HasRoom ? Responses.DiskFull(stalledBy?.Message ?? "deletes are still taken") : null;
+        return stalledBy is not null || !Core.Group!.HasRoom ? Responses.DiskFull(stalledBy?.Message ?? "deletes still work") : null;
     }
 
-    /// <summary>Only for a write that was not handed over to be proposed.</summary>
+    /// <summary>Unregisters a write and releases its latches. Use this only for a write that was not queued for proposal.</summary>
     public void Release(RegisteredWrite write)
     {
         ReleasedWaiters released = new();
@@ -176,7 +180,7 @@ internal sealed class ShardWrites(
 
     private ShardResponse AnswerOf(RegisteredWrite write, ShardShape shape, CommandFate fate)
     {
-        // A transaction of one shard ends here, and so do its pessimistic locks.
+        // A single-shard transaction ends here, so release its locks.
         if (write.Request is { Step: WriteStep.Commit, Start: not null })
         {
             write.Leader.PessimisticLocks.Release(write.Request.Id);
@@ -192,13 +196,13 @@ internal sealed class ShardWrites(
                 write.Answer ?? Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch),
             CommandFate.NotWritten when Core.Shape != shape => Responses.WrongShard(Core.Shape.Epoch),
             CommandFate.NotWritten =>
-                write.Leader.IsLost || Core.Group!.HasRoom ? NotLeader() : Responses.DiskFull("the log takes no more"),
+                write.Leader.IsLost || Core.Group!.HasRoom ? NotLeader() : Responses.DiskFull("the log is full"),
             _ => Responses.OutcomeUnknown(),
         };
     }
 
 #if RULE_SWITCHES
-    // The anomaly of R09, for the test that shows it.
+    // Reproduces, for a test, the anomaly that R09 prevents.
     private void TakeOut(RegisteredWrite write)
     {
         ReleasedWaiters released = new();
@@ -208,7 +212,7 @@ internal sealed class ShardWrites(
     }
 #endif
 
-    // Limits, and the rule that each key comes once (two places in one queue would wait for each other).
+    // Checks the size limits and returns the bytes to charge. A duplicate key is refused, because the write would wait for its own latch.
     private long CheckWrites(WriteRequest request)
     {
         if (request.Packed is { } packed)

@@ -4,13 +4,14 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Writes;
 
 /// <summary>
-/// What keeps a write from one of its keys: a lock of another transaction, a pessimistic lock, or a version above its transaction's start.
+/// Checks what can block a write on a key: another transaction's prewrite lock, a pessimistic or row lock, or a version above the
+/// transaction's start.
 /// </summary>
-/// <remarks>Called with the latches of the write's keys held.</remarks>
+/// <remarks>The caller holds the latches of the write's keys.</remarks>
 internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, CommitHints hints) : ReplicaPart(core)
 {
-    // The one place where a write meets a foreign lock: it lets go of everything and comes again (R12); but where nothing is left of the
-    // lock but its end, that goes into the write's own entry.
+    // Handles another transaction's prewrite lock. Normally the write releases its latches, waits and is evaluated again (R12). If the
+    // lock's commit is already durable, the write resolves it in its own entry instead.
     public ShardResponse? MeetForeignLock(IStorageEngine engine, RegisteredWrite write, int at, OperationId own)
     {
         WriteRequest request = write.Request;
@@ -22,7 +23,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             if (request.StartOf(at) is { } start && commit > start && Rules.R12ConflictsAboveStart)
                 return Responses.Conflict(key, $"a version at {commit}, above the transaction's start at {start}");
 
-            // What is computed from the key's value, and what shares its latch, wait for the version.
+            // A write that reads the key's value, or shares its latch, must wait until the lock has become a version.
             if (request is { HasCondition: false, Change: ValueChange.None } && !write.IsShared
                 && MvccReader.ReadLock(engine, key) is { } bytes
                 && LockRecord.Decode(bytes) is { } met && met.Transaction == held.Lock.Transaction)
@@ -35,8 +36,8 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
         return IsDoomed(write, at, held.Lock) ?? Responses.Locked(held.Key, held.Lock);
     }
 
-    // The one place where a write meets another transaction's pessimistic lock. A put, which holds nothing, queues for the key. A
-    // transaction's write would mostly find a newer version afterwards, and its transaction may hold locks elsewhere, so it fails at once.
+    // Handles another transaction's pessimistic or row lock. A blind put holds nothing, and queues for a pessimistic lock. A transaction
+    // fails at once, because it may hold locks elsewhere and would usually find a newer version after waiting.
     public ShardResponse? FindPessimisticLock(RegisteredWrite write, int at)
     {
         WriteRequest request = write.Request;
@@ -50,7 +51,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             : Responses.PessimisticallyLocked(key.ToArray(), holder.Id, holder.Age);
     }
 
-    // R12: a version above the transaction's start.
+    // First committer wins: a version above the transaction's start is a conflict (R12).
     public ShardResponse? FindConflict(IStorageEngine engine, RegisteredWrite write, int at)
     {
         if (write.Request.StartOf(at) is not { } start || !Rules.R12ConflictsAboveStart
@@ -65,7 +66,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
     }
 
     /// <summary>
-    /// What may have changed since the write came: the leadership, the range, the limit of history. Null: it may be queued to be proposed.
+    /// Checks again what may have changed since the write arrived: leadership, range and history limit. Returns null if it may be proposed.
     /// </summary>
     public ShardResponse? CheckBeforeQueueLocked(RegisteredWrite write, ShardShape shape)
     {
@@ -78,8 +79,8 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
         if (request.Start is { } start)
             return start < limit && Rules.R12StartsAboveLimit ? Responses.HistoryGone(start, limit) : null;
 
-        // R22: a blind one looks for nothing but what an earlier attempt of its id wrote. That may be collected, and this one would write
-        // it again.
+        // A blind write needs history only to find an earlier attempt of its id. If that may have been collected, this attempt could apply
+        // the write twice (R22).
         if (request.Step is not (WriteStep.Commit or WriteStep.Prewrite) || request.KnownTimestamp >= limit || !Rules.R22BeginsAboveLimit)
             return null;
         return request.Step == WriteStep.Prewrite
@@ -87,15 +88,15 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             : TracesGone(request.KnownTimestamp, limit);
     }
 
-    /// <summary>An earlier attempt may have written what is collected by now.</summary>
+    /// <summary>Returns the response for a request whose earlier attempt may have been written and since been garbage-collected.</summary>
     public ShardResponse TracesGone(Timestamp begun, Timestamp limit) =>
         Responses.TracesGone(begun, limit, Timestamp.Later(Timestamps.LastKnown, limit));
 
-    // R20 lets it wait; but a lock with M above its start ends in a version above its start, unless the other is rolled back. So it fails
-    // at once: a re-run waits where waiting pays, in its reads.
+    // R20 would let the write wait, but a lock above its start becomes a conflicting version unless the owner aborts. Fail at once instead;
+    // the retry waits for the lock in its reads, where waiting helps.
     private ShardResponse? IsDoomed(RegisteredWrite write, int at, LockRecord met)
     {
-        // A transaction that has locked its rows has read through every lock on them, so this one is decided.
+        // A transaction with row locks has already read through every prewrite lock on its rows, so this lock is decided.
         WriteRequest request = write.Request;
         if (write.Leader.RowLocks?.HasLocks(request.Id) == true)
             return null;
@@ -105,6 +106,6 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             return null;
         return Responses.Conflict(
             request.Writes[0].Key.Span,
-            $"beside it a lock of transaction {met.Transaction}, which commits above the transaction's start at {start}");
+            $"been refused because of a lock of transaction {met.Transaction}, which commits above the transaction's start at {start}");
     }
 }

@@ -5,14 +5,14 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Writes;
 
 /// <summary>
-/// Decides whether a write may be done, computes what it writes, and fixes its commit timestamp M (R06). Followers apply the result without
-/// looking at anything.
+/// Evaluates a write at the leader: checks whether it may proceed, computes what it writes, and fixes its commit timestamp (R06). Followers
+/// apply the result unconditionally.
 /// </summary>
 internal sealed class WriteEvaluation(
     ReplicaCore core, ReplicaLocks locks, EndedOperations ended, WriteConflicts conflicts, CommitSteps steps, ReadValidator validator)
     : ReplicaPart(core)
 {
-    // For so many keys a newer timestamp costs less than a look at each one's newest version.
+    // For this many keys, taking a newer timestamp is cheaper than reading each key's newest version.
     private const int ManyKeys = 256, NewerTimestampsMax = 3;
 
     private enum FixOutcome : byte
@@ -23,15 +23,18 @@ internal sealed class WriteEvaluation(
         NeedsNewest,
         AskAgain,
 
-        /// <summary>M would not be below the expiry of the value that was looked at (R27).</summary>
+        /// <summary>The commit timestamp would not be below the expiry of the value that the write read (R27).</summary>
         Expired,
         Validate,
     }
 
-    /// <summary>Looks at the engine with the latches held, and fixes M. Null: the write is queued to be proposed.</summary>
-    /// <param name="write">Holds the latches of its keys.</param>
-    /// <param name="shape">The range and epoch under which it came.</param>
-    /// <param name="answer">The oracle's.</param>
+    /// <summary>
+    /// Checks a write against the engine and fixes its commit timestamp. Returns null if the write was queued for proposal, and otherwise
+    /// its response.
+    /// </summary>
+    /// <param name="write">The write, which holds the latches of its keys.</param>
+    /// <param name="shape">The shard's range and epoch when the write arrived.</param>
+    /// <param name="answer">The timestamp that the oracle returned for the write.</param>
     /// <param name="cancellationToken">Ends the waits.</param>
     public async ValueTask<ShardResponse?> EvaluateAsync(
         RegisteredWrite write, ShardShape shape, Timestamp answer, CancellationToken cancellationToken)
@@ -45,7 +48,7 @@ internal sealed class WriteEvaluation(
         {
             if (request.Step is WriteStep.Decide or WriteStep.Resolve or WriteStep.Mark)
             {
-                // What is answered without a proposal is a read.
+                // A response without a proposal is in effect a read, so it needs the lease.
                 return steps.Evaluate(engine.Engine, write, shape, answer) is not { } known ? null
                     : await MayReadAsync(write.Leader, cancellationToken).ConfigureAwait(false) ? known : NotLeader();
             }
@@ -56,7 +59,7 @@ internal sealed class WriteEvaluation(
                 : Look(engine.Engine, write, shape, answer, out needsLease);
             if (refusal is not null)
             {
-                // A compare-and-set that does not write is a plain get (R08): nothing is proposed, so only the lease notices a deposed
+                // A compare-and-set that does not write is a plain get (R08). Nothing is proposed, so only the lease can reveal a deposed
                 // leader.
                 return needsLease && !await MayReadAsync(write.Leader, cancellationToken).ConfigureAwait(false) ? NotLeader() : refusal;
             }
@@ -104,8 +107,8 @@ internal sealed class WriteEvaluation(
         }
     }
 
-    // What the engine says, without choosing M. Stable from here on: the latches are held and all earlier writes of the keys are applied,
-    // except where the latch is shared, and a blind write looks at nothing that the other holders change.
+    // Checks the write against the engine, before a timestamp is chosen. The result is stable: the latches are held, so all earlier writes
+    // of the keys are applied. Shared latches are the exception, but a blind write depends on nothing that the other holders change.
     private ShardResponse? Look(IStorageEngine engine, RegisteredWrite write, ShardShape shape, Timestamp answer, out bool needsLease)
     {
         needsLease = false;
@@ -113,8 +116,8 @@ internal sealed class WriteEvaluation(
         ReadOnlySpan<byte> primary = request.Writes[0].Key.Span;
         if (Rules.R22FindsOwnTraces)
         {
-            // R22: an earlier attempt left a version that carries the id. All keys of the request are in one entry, so the first one tells
-            // for all. Its M is above what its node knew when the call began.
+            // Look for a version with this id from an earlier attempt (R22). It would lie above the timestamp known when the call began.
+            // All keys of the request are in one entry, so checking the first is enough.
             if (write.Leader.Recent.Bound(write.KeyHashes[0]) > request.KnownTimestamp
                 && MvccReader.FindOperation(engine, primary, request.Id, request.KnownTimestamp) is { IsZero: false } committed)
             {
@@ -123,7 +126,7 @@ internal sealed class WriteEvaluation(
                     : Responses.Value(MvccReader.Read(engine, primary, committed).Value, committed, shape.Epoch);
             }
 
-            // R14, R17: a mark or an abort makes every later attempt of the id fail.
+            // A rollback mark or an abort makes every later attempt with this id fail (R14, R17).
             if (ended.Contains(request.Id))
                 return Responses.Conflict(primary, $"a mark or an abort of {request.Id}");
         }
@@ -148,7 +151,7 @@ internal sealed class WriteEvaluation(
             ? ComputeChange(engine, write, shape, answer, ref needsLease) : FindConflict(engine, write);
     }
 
-    /// <summary>Null: no lock of another transaction is on a key of the write.</summary>
+    /// <summary>Returns null if no other transaction has a lock on any of the write's keys, and otherwise the refusal.</summary>
     public ShardResponse? FindLock(IStorageEngine engine, RegisteredWrite write)
     {
         for (int i = 0; i < write.KeyHashes.Length && !locks.IsEmpty; i++)
@@ -166,7 +169,9 @@ internal sealed class WriteEvaluation(
         return null;
     }
 
-    /// <summary>Null: no key of the write has a version above its transaction's start (R12).</summary>
+    /// <summary>
+    /// Returns null if none of the write's keys has a version above its transaction's start (R12), and otherwise the conflict.
+    /// </summary>
     public ShardResponse? FindConflict(IStorageEngine engine, RegisteredWrite write)
     {
         for (int i = 0; i < write.KeyHashes.Length; i++)
@@ -178,7 +183,8 @@ internal sealed class WriteEvaluation(
         return null;
     }
 
-    // R27: judged at the oracle's answer. M may be later, and is kept below the expiry of a value that was there.
+    // Expiry is judged at the oracle's timestamp (R27). The commit timestamp may be later, so it is kept below the expiry of the value
+    // found.
     private static byte[]? NoteFound(RegisteredWrite write, VersionRead found, Timestamp answer)
     {
         byte[]? present = found.ValueAt(answer);
@@ -186,8 +192,7 @@ internal sealed class WriteEvaluation(
         return present;
     }
 
-    // Read, change and write under the latch: nobody else comes between, so it conflicts with nothing. What the value becomes lives as long
-    // as it would have.
+    // A read-modify-write runs under the key's latch, so it never conflicts. The new value keeps the old value's expiry.
     private ShardResponse? ComputeChange(
         IStorageEngine engine, RegisteredWrite write, ShardShape shape, Timestamp answer, ref bool needsLease)
     {
@@ -208,7 +213,7 @@ internal sealed class WriteEvaluation(
         return null;
     }
 
-    // R06's critical section: M, its registration and its place in the proposal.
+    // The critical section of R06: chooses the commit timestamp, publishes it to readers, and queues the write for proposal.
     private FixOutcome TryFix(
         RegisteredWrite write, ShardShape shape, Timestamp answer, Timestamp newest, bool knowsNewest, out ShardResponse? refusal)
     {
@@ -243,8 +248,8 @@ internal sealed class WriteEvaluation(
             if (write.Met is { } met)
                 commit = Timestamp.Later(commit, met.Highest.Next);
 
-            // M passes the oracle's last by at most one, so that whoever asks after this write is acknowledged gets a timestamp at or above
-            // it. A validation is a read at M, and no read is above the oracle's last (R07, R16).
+            // The commit timestamp may exceed the oracle's last by at most one, so that a timestamp taken after the acknowledgement sees
+            // the write. A validation is a read at that timestamp, and a read may not exceed the oracle's last at all (R07, R16).
             Timestamp last = Timestamps.LastKnown;
             if (Rules.R06AsksAgain && commit > (validates ? last : last.Next))
                 return FixOutcome.AskAgain;
@@ -256,7 +261,7 @@ internal sealed class WriteEvaluation(
                 {
                     refusal = Responses.Conflict(
                         request.Writes[0].Key.Span,
-                        $"among what its transaction read a write in flight at or below {commit}");
+                        $"been refused: its transaction read a key with a write in flight at or below {commit}");
                     return FixOutcome.Refused;
                 }
 
@@ -273,8 +278,10 @@ internal sealed class WriteEvaluation(
         }
     }
 
-    /// <summary>R06's critical section for an M that is given: a timestamp that the oracle has answered after the registration.</summary>
-    /// <returns>False: it is too low, or the write is refused.</returns>
+    /// <summary>
+    /// The critical section of R06 for a given commit timestamp, which the oracle must have issued after the write registered.
+    /// </summary>
+    /// <returns>False if the timestamp is too low or the write is refused.</returns>
     public bool TryFixAt(RegisteredWrite write, ShardShape shape, Timestamp commit)
     {
         LeaderState leader = write.Leader;
@@ -315,9 +322,11 @@ internal sealed class WriteEvaluation(
         return newest;
     }
 
-    /// <summary>R16 within one shard: its reads, as a read at M.</summary>
-    /// <remarks>Later writes of what it read land above M, since highestRead is there; earlier ones in flight were looked at when M was
-    /// fixed. What is left is what is applied: any version above its start and up to M is a conflict.</remarks>
+    /// <summary>Validates a single-shard transaction's reads at its commit timestamp (R16).</summary>
+    /// <remarks>
+    /// Later writes of the read keys land above that timestamp because of <c>highestRead</c>, and writes in flight were checked when it was
+    /// fixed. That leaves the applied versions: any between the start and the commit is a conflict.
+    /// </remarks>
     public ShardResponse? Validate(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
     {
         WriteRequest request = write.Request;
