@@ -20,7 +20,9 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
-/// <summary>What administration does, on the node that it came to.</summary>
+/// <summary>
+/// Carries out administration requests on the node that received them, by wiring the admin layer to the node's components.
+/// </summary>
 internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 {
     private static readonly string s_version = VersionOfBuild();
@@ -128,7 +130,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         await node.Client.GetAsync(key, options, cancellationToken).ConfigureAwait(false);
 
     public IAsyncEnumerable<ScanEntry> ScanAsync(KeyRange range, ScanOptions? options, CancellationToken cancellationToken) =>
-        // A cluster in which values cannot expire yet has none that do.
+        // Below the feature level for expiry, no value has a TTL, so a plain scan is enough.
         node.Transactions.Features.AreKnown(FeatureLevels.Expiry)
             ? node.Client.ScanEntriesAsync(range, options, cancellationToken)
             : node.Client.ScanAsync(range, options, cancellationToken).Select(static entry => new ScanEntry(entry.Key, entry.Value));
@@ -227,7 +229,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         (await node.Settings.SetAsync(setting, value, ifRevision: null, by, cancellationToken).ConfigureAwait(false))!;
 
     /// <summary>
-    /// Each engine writes a checkpoint, which costs hard links, and that is read: what is checked neither changes nor goes meanwhile.
+    /// Verifies the node's files online. Each engine writes a checkpoint of hard links and that copy is verified, so that files cannot
+    /// change or disappear during the check.
     /// </summary>
     public async Task<DataVerification> VerifyAsync(CancellationToken cancellationToken)
     {
@@ -250,7 +253,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
                     Replicas = found.Replicas + 1,
                     Files = found.Files + checkedFiles.Files,
                     Bytes = found.Bytes + checkedFiles.Bytes,
-                    // The files are the replica's own, by another name.
+                    // The checkpoint's files are hard links, so report the replica's own paths.
                     Damage = [.. found.Damage, .. checkedFiles.Damage.Select(damage =>
                         damage with { Path = damage.Path.Replace(copy, FolderOf(replica), StringComparison.Ordinal) })],
                 };
@@ -268,7 +271,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         return found;
     }
 
-    // One generation is there, the one that counts (R33).
+    // A replica has exactly one generation directory, the current one (R33).
     private static string FolderOf(ShardReplica replica) =>
         replica.Options.FileSystem.ListDirectories(replica.Options.Directory!).Max() ?? replica.Options.Directory!;
 

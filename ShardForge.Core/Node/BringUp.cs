@@ -2,19 +2,22 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Node;
 
-/// <summary>Opens the node's replicas once it is a member of a cluster, and then has the loops started that look after them.</summary>
-/// <param name="core">Of the node.</param>
-/// <param name="maps">Get the first map.</param>
-/// <param name="replicas">Opened here, all at once.</param>
-/// <param name="folders">What removed replicas have left is deleted first.</param>
-/// <param name="startLoops">Starts the loops, with the state with which the cluster was formed.</param>
+/// <summary>
+/// The second phase of node startup: once the node is a member of a cluster, it opens the node's replicas and starts the background loops.
+/// </summary>
+/// <param name="core">The node's shared services.</param>
+/// <param name="maps">Receives the first shard map.</param>
+/// <param name="replicas">Opens the replicas, in parallel.</param>
+/// <param name="folders">Deletes the directories of removed replicas first.</param>
+/// <param name="startLoops">Starts the background loops, given the state with which the cluster was formed.</param>
 internal sealed class BringUp(
     NodeCore core, ShardMaps maps, OpenReplicas replicas, ReplicaFolders folders, Func<ClusterState, Task> startLoops)
 {
     private Task _running = Task.CompletedTask, _loops = Task.CompletedTask;
 
     /// <summary>
-    /// A node that is a member already has its replicas open when this returns, so that what is wrong with them is an error of its opening.
+    /// Starts the bring-up. If the node is already a member, its replicas are open when this returns, so a replica error fails the node's
+    /// open.
     /// </summary>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
@@ -24,10 +27,10 @@ internal sealed class BringUp(
             _running = RunWhenFormedAsync();
     }
 
-    /// <summary>Completes when nothing runs any more, after the node's end was announced.</summary>
+    /// <summary>Completes when the bring-up and the loops have ended, after the node was told to stop.</summary>
     public async Task WaitForEndAsync()
     {
-        // The first one starts the others.
+        // The bring-up starts the loops, so it is awaited first.
         await _running.ConfigureAwait(false);
         await _loops.ConfigureAwait(false);
     }
@@ -42,8 +45,8 @@ internal sealed class BringUp(
         folders.RemoveOrphans();
         maps.Of(core.Metadata.State);
 
-        // A directory that the cluster refuses must neither vote nor serve (R38): looked at before the groups take part, and again for what
-        // came meanwhile.
+        // A data directory that the cluster rejects must neither vote nor serve (R38). This is checked before the groups open, and again
+        // afterwards.
         core.ThrowIfRejected();
         Task[] opening = [.. core.Directory.Log.Replicas.Select(
             log => replicas.OpenAsync(log, record, created.Contains(log.Replica), cancellationToken))];
@@ -55,12 +58,12 @@ internal sealed class BringUp(
         core.BroughtUp.TrySetResult();
     }
 
-    /// <summary>Logs for the replicas that the formation record gives this node and that it never had (R40).</summary>
+    /// <summary>Creates the logs of the replicas that the formation record assigns to this node and that it has never had (R40).</summary>
     private async Task<HashSet<ReplicaId>> CreateReplicasAsync(ClusterState record, CancellationToken cancellationToken)
     {
         List<HostedReplica> missing = [];
-        // A later state names members that are at work already: an empty one must not stand in for them. Whoever joins gets its replicas by
-        // placement.
+        // A later state names members that are already active, and an empty replica must not impersonate one. A joining node gets its
+        // replicas through placement instead.
         if (record.Version != ClusterState.FormationVersion)
             return [];
         foreach (HostedReplica hosted in record.ReplicasOn(core.NodeId))
@@ -69,7 +72,7 @@ internal sealed class BringUp(
                 missing.Add(hosted);
         }
 
-        // Together: one flush makes all of them durable.
+        // The logs are created in parallel, so that one fsync makes them all durable.
         await Task.WhenAll(missing.Select(async hosted =>
             await core.Directory.Log.CreateReplicaAsync(hosted.Replica, hosted.EncodeDescriptor(), hosted.EncodeConfiguration(),
                 cancellationToken).ConfigureAwait(false))).ConfigureAwait(false);
@@ -91,7 +94,7 @@ internal sealed class BringUp(
         WarnOfChanged(nameof(given.MaxShardBytes), given.MaxShardBytes, ClusterSetting.MaxShardBytes);
         WarnOfChanged(nameof(given.MoveBytesPerSecond), given.MoveBytesPerSecond, ClusterSetting.MoveBytesPerSecond);
 
-        // False: nobody has changed it.
+        // Returns false if the setting has not been changed at run time.
         bool WarnOfChanged<T>(string setting, T value, ClusterSetting<T> changed)
         {
             if (state.ChangedSettings.Find(changed.Name)?.Value is not { } counts)
@@ -118,7 +121,7 @@ internal sealed class BringUp(
         }
         catch (Exception error)
         {
-            // Told to whoever waits until the node is ready; operations go on waiting within their deadlines.
+            // The error is reported to callers that wait for readiness; operations keep waiting until their deadlines.
             if (!core.Stopping.IsCancellationRequested)
                 core.Logger.LogNotBroughtUp(core.NodeId, error);
             core.BroughtUp.TrySetException(error);

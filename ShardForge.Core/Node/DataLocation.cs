@@ -4,7 +4,10 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Node;
 
-/// <summary>Where a node's data is, looked at before anything is taken or changed. A node without a directory has one in memory.</summary>
+/// <summary>
+/// The file system and path of a node's data, validated before anything is locked or changed. A node without a data directory gets one in
+/// memory.
+/// </summary>
 internal sealed class DataLocation
 {
     private readonly ShardForgeConfig _config;
@@ -23,8 +26,8 @@ internal sealed class DataLocation
     /// <summary>Whether the node is a member of a formed cluster already.</summary>
     public bool IsFormed { get; private init; }
 
-    /// <exception cref="ConfigurationException">It is not this node's. Nothing was changed.</exception>
-    /// <exception cref="CorruptionException">It is damaged. Nothing was changed.</exception>
+    /// <exception cref="ConfigurationException">The directory is unusable or belongs to another node. Nothing was changed.</exception>
+    /// <exception cref="CorruptionException">The directory is corrupt. Nothing was changed.</exception>
     public static DataLocation Inspect(ShardForgeConfig config, NodeEnvironment environment)
     {
         string path = FullPath(config);
@@ -48,13 +51,16 @@ internal sealed class DataLocation
 
         if (isFormed && identity is null)
             throw new CorruptionException(
-                System.IO.Path.Combine(path, "node"), 0, "it is missing, and the directory is one of a formed cluster's node.");
+                System.IO.Path.Combine(path, "node"), 0, "it is missing, but the directory belongs to a node of a formed cluster.");
         identity?.Check(path, config.NodeId, config.ClusterName, config.StorageEngine.Name);
         StoredFormats.Check(files, path, config.StorageEngine);
         return new DataLocation(config, files, path) { IsFormed = isFormed };
     }
 
-    /// <summary>A replica's folder; null: its engine has files of its own and no place for them, so it stays in memory.</summary>
+    /// <summary>
+    /// A replica's directory, or null if there is no data directory and the engine bypasses the file system seam, so that it stays in
+    /// memory.
+    /// </summary>
     public string? GetReplicaPath(ReplicaId replica) =>
         _config.DataDirectory is not null || _config.StorageEngine.UsesFileSystem
             ? System.IO.Path.Combine(Path, "shards", replica.ToString()) : null;

@@ -1,11 +1,11 @@
 namespace ShardForge.Node;
 
-/// <summary>Wakes the loop that hosts replicas: there is a new child of a split, or something has stopped.</summary>
+/// <summary>Wakes the replica hosting loop when a split has created a child, or when a replica or the log has stopped.</summary>
 internal sealed class HostingSignal
 {
     private TaskCompletionSource _next = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Completes at the next wake-up. Taken before the loop looks at anything, so that no news is missed.</summary>
+    /// <summary>Completes at the next wake-up. The loop reads this before it inspects any state, so that no wake-up is lost.</summary>
     public Task Next => Volatile.Read(ref _next).Task;
 
     public void Wake() => Interlocked.Exchange(ref _next, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();

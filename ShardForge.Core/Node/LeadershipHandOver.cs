@@ -3,20 +3,20 @@ using ShardForge.Consensus;
 namespace ShardForge.Node;
 
 /// <summary>
-/// Before a stop: gives the leadership of this node's groups to other members, so that nobody has to wait for an election.
+/// Transfers the leadership of this node's Raft groups to other members before a shutdown, so that no shard waits for an election.
 /// </summary>
 internal sealed class LeadershipHandOver(NodeCore core)
 {
     private static readonly TimeSpan s_handOverLimit = TimeSpan.FromSeconds(2);
 
-    /// <summary>Hands over all that this node leads, as far as others can take it; bounded in time.</summary>
+    /// <summary>Transfers every leadership that another node can take, within a time limit.</summary>
     public async Task RunAsync()
     {
         using CancellationTokenSource limit = new(s_handOverLimit);
         List<Task> handing = [];
         foreach (IRaftGroup group in core.Raft.Groups)
         {
-            // The last one to stop has nobody to hand over to, and need not wait for anybody.
+            // The last node to stop has no peer to transfer to, and need not wait.
             if (group.Status is { IsLeader: true } status
                 && status.Members.Any(member => !string.Equals(member.NodeId, core.NodeId, StringComparison.Ordinal)
                     && core.Network.IsConnected(member.NodeId)))
@@ -35,7 +35,7 @@ internal sealed class LeadershipHandOver(NodeCore core)
         }
         catch (Exception error) when (error is OperationCanceledException or ShardForgeException or ObjectDisposedException)
         {
-            // The others elect a leader by themselves, a little later.
+            // The other members will elect a leader themselves, a little later.
             core.Logger.LogNotHandedOver(core.NodeId, group.Shard, error);
         }
     }

@@ -4,17 +4,18 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
-/// <summary>Settings that can change while the node runs: what the cluster says where somebody has changed one, else what this node was
-/// opened with.</summary>
-/// <remarks>Threads: any.</remarks>
-/// <param name="config">Of the node.</param>
+/// <summary>
+/// The effective values of the run-time settings: the cluster-wide value if one was set, otherwise this node's configuration.
+/// </summary>
+/// <remarks>Thread-safe.</remarks>
+/// <param name="config">The node's configuration.</param>
 internal sealed class LiveSettings(ShardForgeConfig config)
 {
     private readonly Lock _gate = new();
     private volatile Values _values = Values.Of(config, SettingTable.Empty);
     private ulong _revision;
 
-    /// <summary>There are others; outside of locks.</summary>
+    /// <summary>Raised after the values have changed, outside any lock.</summary>
     public event Action? Changed;
 
     public TimeSpan OperationTimeout => _values.OperationTimeout;
@@ -23,7 +24,7 @@ internal sealed class LiveSettings(ShardForgeConfig config)
 
     public long? MoveBytesPerSecond => _values.MoveBytesPerSecond;
 
-    /// <summary>Takes in what a state of the cluster says. States may come out of order.</summary>
+    /// <summary>Applies the settings of a cluster state. States may arrive out of order; older ones are ignored.</summary>
     public void Take(ClusterState state)
     {
         SettingTable table = state.ChangedSettings;
@@ -38,7 +39,7 @@ internal sealed class LiveSettings(ShardForgeConfig config)
         Changed?.Invoke();
     }
 
-    /// <summary>What counts while nobody has changed it.</summary>
+    /// <summary>The value that applies when a setting has not been changed at run time.</summary>
     public string DefaultOf(ClusterSetting setting, ClusterState state)
     {
         ClusterState unchanged = state with { ChangedSettings = SettingTable.Empty };

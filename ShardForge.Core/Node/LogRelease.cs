@@ -4,7 +4,7 @@ using ShardForge.Replication;
 
 namespace ShardForge.Node;
 
-/// <summary>Lets the node log go of old entries: the engines that still need them make their data durable first.</summary>
+/// <summary>Lets the node's write-ahead log be truncated, by flushing the storage engines that still depend on its old entries.</summary>
 internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
 {
     public const string TaskName = "release of the log";
@@ -17,20 +17,20 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
     private readonly Channel<WantedCompaction> _releases =
         Channel.CreateBounded<WantedCompaction>(new BoundedChannelOptions(1_024) { FullMode = BoundedChannelFullMode.DropOldest });
 
-    /// <summary>A replica holds much in memory: its engine is to make that durable soon.</summary>
+    /// <summary>Requests a flush of everything that a replica holds in memory.</summary>
     public void Want(ReplicaId replica) => Want(new WantedCompaction(replica, s_all));
 
-    /// <summary>A replica holds back the log.</summary>
+    /// <summary>Requests a flush of a replica that is holding back log truncation.</summary>
     public void Want(WantedCompaction wanted) => _releases.Writer.TryWrite(wanted);
 
-    /// <summary>The disk is full: the log lets go of all that it can.</summary>
+    /// <summary>Requests a flush of all replicas, to free log space when the disk is full.</summary>
     public void WantAll()
     {
         foreach (IReplicaLog log in core.Directory.Log.Replicas)
             Want(log.Replica);
     }
 
-    /// <summary>Lets engines make durable what holds back the log, one after the other.</summary>
+    /// <summary>The background loop that performs the requested flushes, one at a time.</summary>
     public async Task RunAsync()
     {
         try
@@ -49,7 +49,7 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
                 }
                 catch (Exception error) when (error is not OperationCanceledException || !core.Stopping.IsCancellationRequested)
                 {
-                    // The log asks again; meanwhile it keeps what the replica still needs.
+                    // The log will ask again, and meanwhile keeps the entries that the replica needs.
                     core.Logger.LogNotReleased(core.NodeId, wanted, error);
                     core.Tasks.NoteFailure(TaskName, error);
                 }
@@ -62,9 +62,8 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
     }
 
     /// <summary>
-    /// Before a clean stop: what the next start would read from the log again, the engines make durable now. Where that is little, reading
-    /// it is quicker; and a disk that is slow must not hold
-    /// up the stop for long.
+    /// Flushes the engines before a clean shutdown, so that the next start replays less. A short log is skipped because replaying it is
+    /// quicker, and a time limit keeps a slow disk from delaying the shutdown.
     /// </summary>
     public async ValueTask RunForStopAsync()
     {

@@ -6,8 +6,8 @@ using ShardForge.Network;
 namespace ShardForge.Node;
 
 /// <summary>
-/// The doors of a node for its administrators: this process, programs of the same user on the machine, those with a certificate at the peer
-/// port.
+/// The entry points for a node's administrators: this process, the local pipe for programs of the same user, and the peer port for holders
+/// of an admin certificate.
 /// </summary>
 internal sealed class NodeAdministration : IAsyncDisposable
 {
@@ -15,8 +15,8 @@ internal sealed class NodeAdministration : IAsyncDisposable
     private readonly LocalPipe? _pipe;
     private readonly NodeArchives _archives;
 
-    /// <param name="node">Its client and its links are there; others are not let in yet.</param>
-    /// <param name="hasFolder">Its data directory is one of the machine's, which programs can name.</param>
+    /// <param name="node">The node. Its client and network exist, but it does not accept peers yet.</param>
+    /// <param name="hasFolder">Whether the data directory is on the real file system, so that other programs can find it.</param>
     public NodeAdministration(NodeRuntime node, bool hasFolder)
     {
         ShardForgeConfig config = node.Config;
@@ -28,7 +28,7 @@ internal sealed class NodeAdministration : IAsyncDisposable
         node.Network.Register(PeerService.Admin, new AdminPeers(host));
         node.Network.ServeAdministrator = ServeAsync;
 
-        // A node that cannot be administered so works all the same: this never fails.
+        // This never throws: a node without the local pipe still works.
         if (hasFolder && config is { DataDirectory: { } directory, LocalAdministration: true })
             _pipe = LocalPipe.TryOpen(_server, directory, config.NodeId, logger);
     }

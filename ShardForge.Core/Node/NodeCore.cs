@@ -11,19 +11,17 @@ using ShardForge.Storage;
 namespace ShardForge.Node;
 
 /// <summary>
-/// What the parts of a node stand on: its settings, data directory, links to the other nodes, consensus and metadata. Started in that
-/// order;
-/// what is not started yet is null.
+/// The services that all parts of a node share: settings, data directory, peer network, Raft and metadata. They start in that order, and
+/// each is null until it has started.
 /// </summary>
-/// <remarks>
-/// Whoever opens the node ends these, in reverse order (<see cref="NodeRuntime"/>). The properties do not change once the node is open.
-/// </remarks>
+/// <remarks><see cref="NodeRuntime"/> stops them in reverse order. The properties do not change once the node is open.</remarks>
 [SuppressMessage(
     "Design", "CA1001", Justification = "The source has no timer and no wait handle; late callers may still look at its token.")]
 internal sealed class NodeCore
 {
     /// <summary>
-    /// Of log, for which it is worth it to flush a shard: with hundreds of them, each flush of all is hundreds of small tables.
+    /// The log bytes per replica that justify a flush. With hundreds of shards, flushing all of them too often would write hundreds of tiny
+    /// SSTables.
     /// </summary>
     private const long RetainedLogBytesPerReplica = 1024 * 1024;
 
@@ -47,7 +45,7 @@ internal sealed class NodeCore
 
     public ShardForgeConfig Config { get; }
 
-    /// <summary>What can change while the node runs.</summary>
+    /// <summary>The settings that can change at run time.</summary>
     public LiveSettings Live { get; }
 
     public string NodeId => Config.NodeId;
@@ -58,10 +56,10 @@ internal sealed class NodeCore
 
     public SeededRandom Random { get; }
 
-    /// <summary>Where all parts of the node record what happens.</summary>
+    /// <summary>The metrics that all parts of the node record.</summary>
     public NodeInstruments Instruments { get; }
 
-    /// <summary>The loops of the node, for whoever looks at it.</summary>
+    /// <summary>The registry of the node's background loops, for monitoring.</summary>
     public BackgroundTasks Tasks { get; }
 
     /// <summary>Cancelled when the node stops.</summary>
@@ -74,7 +72,7 @@ internal sealed class NodeCore
 
     public DataLocation Location { get; private set; } = null!;
 
-    /// <summary>Where the other nodes dial this one.</summary>
+    /// <summary>The advertised address at which other nodes reach this one.</summary>
     public OwnEndPoint? Own { get; private set; }
 
     public PeerNetwork Network { get; private set; } = null!;
@@ -89,13 +87,13 @@ internal sealed class NodeCore
 
     public MetadataService Metadata { get; private set; } = null!;
 
-    /// <summary>Starts everything but the links, which dial from <see cref="StartLinks"/> on.</summary>
-    /// <param name="oldestOpenSnapshot">Reported to the timestamp oracle, so that no node drops what a snapshot here still reads
-    /// (R28).</param>
-    /// <param name="cancellationToken">Ends the start.</param>
+    /// <summary>Starts everything except the peer connections, which <see cref="StartLinks"/> starts.</summary>
+    /// <param name="oldestOpenSnapshot">Reported to the timestamp oracle, so that no node garbage-collects versions that a snapshot on this
+    /// node can read (R28).</param>
+    /// <param name="cancellationToken">Cancels the start.</param>
     public async Task StartAsync(Func<Timestamp?> oldestOpenSnapshot, CancellationToken cancellationToken)
     {
-        // Looked at, then the address, then taken: what is refused leaves nothing behind.
+        // Validate the directory, bind the port, and only then lock the directory, so that a refused start leaves nothing behind.
         Location = DataLocation.Inspect(Config, _environment);
         if (!Location.IsFormed)
             Config.ValidateForming();
@@ -164,7 +162,7 @@ internal sealed class NodeCore
             Live.Take(known);
     }
 
-    /// <summary>Lets the other nodes in, and dials them.</summary>
+    /// <summary>Starts accepting and dialling peers.</summary>
     public void StartLinks()
     {
         _metadataLink!.Serve(Metadata);
@@ -187,8 +185,8 @@ internal sealed class NodeCore
             });
     }
 
-    // Links are dialled while the metadata starts, so it cannot be asked yet; what it says later is the same and more. Nothing is appended
-    // to the log before.
+    // Peers are dialled while the metadata service is still starting, so the first handshakes are built from the directory. The service
+    // later reports the same values and more, since nothing is appended to the log before it starts.
     private HandshakeHello Hello() => Metadata?.Hello((ulong)Directory.Log.DurablePosition) ?? new HandshakeHello
     {
         ClusterName = Config.ClusterName,
@@ -203,13 +201,15 @@ internal sealed class NodeCore
         AdvertisedEndPoint = Own?.Value,
     };
 
-    /// <summary>Asks again how slow the links are known to be.</summary>
+    /// <summary>Reloads the extra election timeout that allows for slow links.</summary>
     public void TakeElectionSlack() => Raft.Slack = _environment.ElectionSlack?.Invoke() ?? TimeSpan.Zero;
 
-    /// <summary>An engine found the disk full: the room that is kept for this is given back, so that deletes can go on.</summary>
+    /// <summary>Called when an engine finds the disk full. Releases the disk reserve, so that deletes can continue.</summary>
     public void OnDiskFull() => Directory.Reserve?.ReportFull();
 
-    /// <summary>The deadline of one call: the node's limit, the caller's token, the end of the node.</summary>
+    /// <summary>
+    /// Starts the deadline of one call, which combines the operation timeout, the caller's token and the node's shutdown.
+    /// </summary>
     public Deadline StartDeadline(CancellationToken cancellationToken) =>
         new(Live.OperationTimeout, Config.TimeProvider, cancellationToken, Stopping);
 
@@ -230,7 +230,7 @@ internal sealed class NodeCore
 
     public bool IsReachable(string nodeId) => IsThisNode(nodeId) || Network.IsConnected(nodeId);
 
-    /// <summary>Has the cluster agree on a feature level. False: a node runs a build that does not know it.</summary>
+    /// <summary>Raises the cluster's feature level. Returns false if some node runs a build that does not support the level.</summary>
     public async ValueTask<bool> RaiseFeatureLevelAsync(int level, CancellationToken cancellationToken)
     {
         using Deadline deadline = StartDeadline(cancellationToken);
@@ -246,10 +246,10 @@ internal sealed class NodeCore
         }
     }
 
-    /// <summary>Ends all waits and loops of the node.</summary>
+    /// <summary>Cancels all waits and loops of the node.</summary>
     public Task CancelAsync() => _stopping.CancelAsync();
 
-    /// <summary>A step that fails does not keep the later ones from freeing what they hold.</summary>
+    /// <summary>Runs one shutdown step and logs its failure, so that later steps still release their resources.</summary>
     public async Task EndStepAsync(string what, Func<ValueTask> step)
     {
         try

@@ -4,41 +4,41 @@ using ShardForge.Network;
 
 namespace ShardForge.Node;
 
-/// <summary>The seams of a node that a user does not set: files, links, randomness. A test puts its own in.</summary>
+/// <summary>A node's test seams, which users do not set: file system, transport, randomness and timing.</summary>
 internal sealed record NodeEnvironment
 {
     public static NodeEnvironment Default { get; } = new();
 
-    /// <summary>Null: the real files where there is a data directory, else files in memory.</summary>
+    /// <summary>The file system. Null means real files if there is a data directory, and in-memory files otherwise.</summary>
     public IFileSystem? FileSystem { get; init; }
 
-    /// <summary>Null: TCP.</summary>
+    /// <summary>The transport between nodes, or null for TCP.</summary>
     public ITransport? Transport { get; init; }
 
-    /// <summary>Whose meter the node records on; null: that of the process.</summary>
+    /// <summary>The factory of the node's meter, or null for the process-wide meter.</summary>
     public IMeterFactory? Meters { get; init; }
 
-    /// <summary>For all randomness of the node; null: drawn anew at each open.</summary>
+    /// <summary>The seed of all the node's randomness, or null for a new one at each open.</summary>
     public int? Seed { get; init; }
 
     /// <summary>
-    /// Shortest time without a leader after which a replica stands for election; the longest is twice that. Leases are judged by it (R04),
-    /// so it must be the same on all nodes of a cluster: that is why it is no setting. The default replaces a leader well within a second.
+    /// The minimum Raft election timeout; the maximum is twice as long. Leader leases depend on it (R04), so it must be equal on all nodes,
+    /// which is why it is not a public setting. The default replaces a leader well within a second.
     /// </summary>
     public TimeSpan ElectionTimeout { get; init; } = TimeSpan.FromMilliseconds(300);
 
     /// <summary>
-    /// Added to what replicas wait for their leader or an answer, because the links are known to be slow; see
+    /// Extra time added to election and response timeouts when the links are known to be slow; see
     /// <see cref="NodeRuntime.TakeElectionSlack"/>.
     /// </summary>
     public Func<TimeSpan>? ElectionSlack { get; init; }
 
-    /// <summary>Size of a log segment, in bytes; null: the default.</summary>
+    /// <summary>The size of a log segment in bytes, or null for the default.</summary>
     public int? LogSegmentBytes { get; init; }
 
-    /// <summary>Room that the data directory keeps for a full disk, in bytes; 0: none.</summary>
+    /// <summary>The disk space in bytes that is reserved for recovering from a full disk, or 0 for none.</summary>
     public long DiskReserveBytes { get; init; } = 32 * 1024 * 1024;
 
-    /// <summary>A link on which nothing came for so long is torn down; null: the default.</summary>
+    /// <summary>The idle time after which a peer connection is considered dead and closed, or null for the default.</summary>
     public TimeSpan? SilenceAlarm { get; init; }
 }

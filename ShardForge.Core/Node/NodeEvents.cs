@@ -4,7 +4,7 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Node;
 
-/// <summary>What a node writes into its log: ids 1000 to 1999, each with the node's id.</summary>
+/// <summary>The node's log messages. They have event ids 1000 to 1999, and each includes the node's id.</summary>
 internal static partial class NodeEvents
 {
     [LoggerMessage(EventId = 1001, Level = LogLevel.Information,
@@ -12,16 +12,16 @@ internal static partial class NodeEvents
     public static partial void LogOpened(this ILogger logger, string node, string cluster, long run, EndPoint? endPoint);
 
     [LoggerMessage(EventId = 1002, Level = LogLevel.Error,
-        Message = "Node {Node}: its replicas could not be brought up")]
+        Message = "Node {Node}: its replicas could not be opened")]
     public static partial void LogNotBroughtUp(this ILogger logger, string node, Exception error);
 
     [LoggerMessage(EventId = 1003, Level = LogLevel.Warning,
-        Message = "Node {Node}: the log of replica {Replica} could not be released")]
+        Message = "Node {Node}: replica {Replica} could not be flushed or compacted to release space")]
     public static partial void LogNotReleased(this ILogger logger, string node, ReplicaId replica, Exception error);
 
     [LoggerMessage(EventId = 1004, Level = LogLevel.Warning,
         Message = "Node {Node}: {Setting} is {Given} in the settings and {Stored} "
-            + "in the cluster, which was formed with it; the stored one counts")]
+            + "in the cluster, which was formed with it; the stored value is used")]
     public static partial void LogOtherSetting(this ILogger logger, string node, string setting, string given, string stored);
 
     [LoggerMessage(EventId = 1005, Level = LogLevel.Information,
@@ -29,11 +29,11 @@ internal static partial class NodeEvents
     public static partial void LogStopped(this ILogger logger, string node);
 
     [LoggerMessage(EventId = 1006, Level = LogLevel.Warning,
-        Message = "Node {Node}: could not end {What} in order")]
+        Message = "Node {Node}: could not shut down {What} cleanly")]
     public static partial void LogStepFailed(this ILogger logger, string node, string what, Exception error);
 
     [LoggerMessage(EventId = 1007, Level = LogLevel.Information,
-        Message = "Node {Node}: shard {Shard} was not handed over")]
+        Message = "Node {Node}: the leadership of shard {Shard} was not transferred")]
     public static partial void LogNotHandedOver(this ILogger logger, string node, ShardId shard, Exception? error);
 
     [LoggerMessage(EventId = 1008, Level = LogLevel.Information,
@@ -45,7 +45,7 @@ internal static partial class NodeEvents
     public static partial void LogRemoved(this ILogger logger, string node, ReplicaId replica, ShardId shard);
 
     [LoggerMessage(EventId = 1010, Level = LogLevel.Warning,
-        Message = "Node {Node}: a replica could not be created or removed; it is tried again")]
+        Message = "Node {Node}: a replica could not be created or removed; retrying")]
     public static partial void LogNotHosted(this ILogger logger, string node, Exception error);
 
     [LoggerMessage(EventId = 1011, Level = LogLevel.Warning,
@@ -63,15 +63,15 @@ internal static partial class NodeEvents
         this ILogger logger, string node, ShardId shard, long bytes, long bytesMax, Slot at, MetadataOutcome outcome);
 
     [LoggerMessage(EventId = 1014, Level = LogLevel.Information,
-        Message = "Node {Node}: what a split left in shard {Shard} was dropped")]
+        Message = "Node {Node}: keys left over from a split were dropped from shard {Shard}")]
     public static partial void LogCleaned(this ILogger logger, string node, ShardId shard);
 
     [LoggerMessage(EventId = 1015, Level = LogLevel.Warning,
-        Message = "Node {Node}: the size of shard {Shard} could not be looked after; it is tried again")]
+        Message = "Node {Node}: shard {Shard} could not be split or cleaned up after a split; retrying")]
     public static partial void LogNotTended(this ILogger logger, string node, ShardId shard, Exception error);
 
     [LoggerMessage(EventId = 1016, Level = LogLevel.Information,
-        Message = "Node {Node}: {Setting} is {Given} in its settings, and {Name} was changed to {Stored} for the whole cluster, which counts")]
+        Message = "Node {Node}: {Setting} is {Given} in its settings, and {Name} was changed to {Stored} for the whole cluster, which overrides it")]
     public static partial void LogChangedSetting(
         this ILogger logger, string node, string setting, string given, string name, string stored);
 

@@ -5,12 +5,15 @@ using ShardForge.Metadata;
 namespace ShardForge.Node;
 
 /// <summary>
-/// Takes a node out of the cluster: checks that the others can do without it, has the metadata group record that it leaves, and waits for
-/// the end.
+/// Removes a node from the cluster: checks that every group keeps its quorum, records the removal in the metadata group, and waits for it
+/// to complete.
 /// </summary>
 internal sealed class NodeRemoval(NodeCore core)
 {
-    /// <summary>For how long a removal that cannot be now is looked at again: a link may be opening, or a node coming back.</summary>
+    /// <summary>
+    /// How long a removal that would break a quorum is rechecked before it is refused, since a connection may be opening or a node
+    /// restarting.
+    /// </summary>
     private static readonly TimeSpan s_removalPatience = TimeSpan.FromSeconds(2), s_removalLook = TimeSpan.FromMilliseconds(100);
 
     /// <summary>Takes a node out of the cluster. Completes when its replicas are elsewhere and it is removed.</summary>
@@ -40,9 +43,9 @@ internal sealed class NodeRemoval(NodeCore core)
                     throw new InvariantViolatedException($"The removal of node '{nodeId}' ended with {outcome}.");
             }
 
-            // Or it is another one by now: removed, and back with an empty directory.
+            // The instance id detects a node that was removed and has already rejoined with an empty directory.
             Guid? instance = core.Metadata.State.FindNode(nodeId)?.InstanceId;
-            // Of its own end this node may get no news: the others only refuse to talk to it.
+            // A node that removes itself may never see the new state; it only finds that its peers reject it.
             await core.Metadata.WaitForAsync(
                 state => state.FindNode(nodeId) is { } node
                     && (node.IsRemoved || (instance is not null && node.InstanceId != instance)
@@ -57,9 +60,8 @@ internal sealed class NodeRemoval(NodeCore core)
     }
 
     /// <summary>
-    /// A living node goes only where each of its groups keeps a majority that answers. One that is down is never refused: its removal
-    /// takes nothing away, and gives other shards their missing replica. What the others do meanwhile is for the planner to look at, step
-    /// by step.
+    /// Refuses to remove a live node unless each of its groups keeps a responding majority. A node that is down is never refused: removing
+    /// it loses nothing and lets its shards get a replacement replica. The placement planner rechecks at every later step.
     /// </summary>
     private async Task CheckRemovalAsync(string nodeId, CancellationToken cancellationToken)
     {
@@ -81,7 +83,7 @@ internal sealed class NodeRemoval(NodeCore core)
             return "Whether it has begun is not known: the metadata group did not answer.";
         IReadOnlyList<string> waits = PlacementWaits.Describe(core.Metadata.State, core.IsReachable);
         return waits.Count == 0
-            ? "The removal goes on: its replicas are being moved."
+            ? "The removal continues: its replicas are being moved."
             : $"The removal goes on when it can: {string.Join(' ', waits)}";
     }
 }

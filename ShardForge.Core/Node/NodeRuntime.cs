@@ -13,19 +13,20 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
-/// <summary>A running node: the parts of the library, wired, started and stopped. <see cref="ShardForgeCluster"/> is its face.</summary>
+/// <summary>
+/// A running node: wires, starts and stops the library's components. <see cref="ShardForgeCluster"/> is its public facade.
+/// </summary>
 /// <remarks>
 /// <code>
 /// start  NodeCore: data directory → links (bound) → consensus → metadata
 ///        → router → StoreClient → links open → the node is a member → BringUp: replicas open → loops
-/// stop   new calls refused → leadership handed over → loops → metadata → groups → replicas → links → directory
+/// stop   new calls refused → leadership transferred → loops → metadata → groups → replicas → links → directory
 /// </code>
-/// <para>Parts, each with its own state: <see cref="NodeCore"/>, what the others stand on; <see cref="ShardMaps"/>,
-/// <see cref="OpenReplicas"/>,
-/// <see cref="SplitChildren"/>, <see cref="ReplicaFaults"/>, <see cref="ReplicaFolders"/>, what is here; <see cref="ReplicaHosting"/>,
-/// <see cref="LogRelease"/>, <see cref="QuietShards"/>, <see cref="ShardSizes"/>, the loops that look after it; <see cref="ShardSplits"/>,
-/// <see cref="NodeRemoval"/>, <see cref="LeadershipHandOver"/>, what is done on request; <see cref="Readiness"/>,
-/// <see cref="StatusReport"/>, what is told; <see cref="NodeAdministration"/>, who may ask from outside.</para>
+/// <para>Shared services are in <see cref="NodeCore"/>. Local replicas are tracked by <see cref="ShardMaps"/>, <see cref="OpenReplicas"/>,
+/// <see cref="SplitChildren"/>, <see cref="ReplicaFaults"/>, <see cref="ReplicaFolders"/>. The background loops are
+/// <see cref="ReplicaHosting"/>, <see cref="LogRelease"/>, <see cref="QuietShards"/>, <see cref="ShardSizes"/>. Requested operations are
+/// <see cref="ShardSplits"/>, <see cref="NodeRemoval"/>, <see cref="LeadershipHandOver"/>. Status comes from <see cref="Readiness"/>,
+/// <see cref="StatusReport"/>. Administrators enter through <see cref="NodeAdministration"/>.</para>
 /// <para>Whatever was started is stopped in reverse order, also when a later step of the opening fails.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Closed in order by StopAsync, with all that it wires.")]
@@ -33,7 +34,7 @@ internal sealed class NodeRuntime
 {
     private static readonly TimeSpan s_drainLimit = TimeSpan.FromSeconds(1);
 
-    /// <summary>A call of a patient transaction may take so many times the node's time limit for calls.</summary>
+    /// <summary>The multiple of the operation timeout that the calls of a long-running (SQL) transaction get.</summary>
     private const int LongCallTimes = 6;
 
     private readonly NodeCore _core;
@@ -82,10 +83,10 @@ internal sealed class NodeRuntime
 
     public EndPoint? ListenEndPoint => _core.Network.ListenEndPoint;
 
-    /// <summary>Through which everything reads and writes.</summary>
+    /// <summary>The client through which all reads and writes go.</summary>
     public StoreClient Client { get; private set; } = null!;
 
-    /// <summary>What administrators ask of it and do to it.</summary>
+    /// <summary>The node's administration API.</summary>
     public IClusterAdmin Admin => _administration.Admin;
 
     /// <summary>SQL on this node, for programs in this process and for administrators.</summary>
@@ -98,7 +99,7 @@ internal sealed class NodeRuntime
 
     public Router Router { get; private set; } = null!;
 
-    /// <summary>What the node measures of itself.</summary>
+    /// <summary>The node's metrics and statistics.</summary>
     public NodeTelemetry Telemetry { get; private set; } = null!;
 
     public MetadataService Metadata => _core.Metadata;
@@ -110,18 +111,18 @@ internal sealed class NodeRuntime
     /// <summary>The shard replicas on this node.</summary>
     public ICollection<ShardReplica> Replicas => _replicas.Shards;
 
-    /// <summary>The Raft group of a shard, or the metadata group; null: this node takes no part in it.</summary>
+    /// <summary>The Raft group of a shard or of the metadata, or null if this node is not a member of it.</summary>
     public IRaftGroup? FindGroup(ShardId shard) => _replicas.FindGroup(shard);
 
-    /// <summary>What this node knows of the cluster.</summary>
+    /// <summary>This node's view of the cluster metadata.</summary>
     public ClusterState ClusterState => _core.Metadata.State;
 
-    /// <summary>Why the node log takes no more until the next open; null: it works.</summary>
+    /// <summary>The failure that stopped the node's write-ahead log, or null if the log works.</summary>
     public Exception? LogFailure => _core.Directory.Log.Failure;
 
     public QuietShards QuietShards => _quiet;
 
-    /// <summary>For measurements: flushes of the log so far, and entries applied so far by the replicas here that lead.</summary>
+    /// <summary>Counters for benchmarks: the fsyncs of the log, and the entries applied by the shard leaders on this node.</summary>
     public (long Flushes, long Entries) Work
     {
         get
@@ -140,9 +141,8 @@ internal sealed class NodeRuntime
     {
         config.Validate();
 
-        // Timers, threads and loops live as long as the node. On the caller's ExecutionContext they would keep the request during which the
-        // node
-        // was opened (its AsyncLocals, its activity) for as long.
+        // Timers, threads and loops live as long as the node. If they captured the caller's ExecutionContext, they would keep its
+        // AsyncLocals and activity alive for that long.
         using (ExecutionContext.SuppressFlow())
             return OpenCoreAsync(config with { PeerTls = config.PeerTls?.WithFilesAsFunctions() }, environment, cancellationToken);
     }
@@ -203,7 +203,7 @@ internal sealed class NodeRuntime
             Maps = _maps,
             Replicas = _replicas,
             Link = shardLink,
-            // Its pauses wait for leaders and maps, which do not wait for a test's clock.
+            // The router's backoff waits for leaders and shard maps, which do not follow a test's fake clock.
             TimeProvider = TimeProvider.System,
             NextRandom = _core.Random.NextDouble,
             DescribeProblems = () => _status.DescribeProblems(),
@@ -261,7 +261,8 @@ internal sealed class NodeRuntime
 
     private Task StartLoops(ClusterState record)
     {
-        // The horizon stays as at formation: whoever removes records and whoever relies on them must agree on it (R18).
+        // The horizon for transaction records is fixed at formation, because the nodes that remove records and those that rely on them must
+        // agree on it (R18).
         ClusterSettings settings = record.Settings;
         Func<TimeSpan> historyWindow = () => _core.Metadata.State.HistoryWindow;
         TransactionUpkeep transactions = new(
@@ -283,7 +284,9 @@ internal sealed class NodeRuntime
 
     // ---- while it runs
 
-    /// <summary>The deadline of one call: the node's limit, the caller's token, the end of the node.</summary>
+    /// <summary>
+    /// Starts the deadline of one call, which combines the operation timeout, the caller's token and the node's shutdown.
+    /// </summary>
     public Deadline StartDeadline(CancellationToken cancellationToken) => _core.StartDeadline(cancellationToken);
 
     public void ThrowIfDisposed() => _core.ThrowIfDisposed();
@@ -309,18 +312,20 @@ internal sealed class NodeRuntime
     /// <summary>Completes when this node is a member and its replicas are open.</summary>
     public Task WaitUntilBroughtUpAsync(CancellationToken cancellationToken) => _readiness.WaitUntilBroughtUpAsync(cancellationToken);
 
-    /// <summary>Completes when the leaders of those shards answer this node, and the oracle, where its group is one of them.</summary>
+    /// <summary>
+    /// Completes when the leaders of the selected shards answer, and the timestamp oracle too if the metadata group is selected.
+    /// </summary>
     public Task WaitForLeadersAsync(Func<ShardRoute, bool> isWanted, CancellationToken cancellationToken) =>
         _readiness.WaitForLeadersAsync(isWanted, cancellationToken);
 
-    /// <summary>The term in which this node leads and serves the key's shard; null: it does not.</summary>
+    /// <summary>The term in which this node leads and serves the key's shard, or null if it does not.</summary>
     public Term? FindLeadership(ReadOnlyMemory<byte> key) => _replicas.FindLeadership(key);
 
-    /// <summary>Splits a shard; null: in the middle. Gives the new one.</summary>
+    /// <summary>Splits a shard at a slot, or in the middle if the slot is null. Returns the new shard's id.</summary>
     public Task<int> SplitShardAsync(int shardId, int? firstSlot, CancellationToken cancellationToken) =>
         _splits.SplitAsync(shardId, firstSlot, cancellationToken);
 
-    /// <summary>Splits the shard that holds a key, in the middle. Gives the new one.</summary>
+    /// <summary>Splits the shard that holds a key in the middle. Returns the new shard's id.</summary>
     public Task<int> SplitShardAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken) =>
         _splits.SplitAsync(key, cancellationToken);
 
@@ -328,16 +333,16 @@ internal sealed class NodeRuntime
     public Task RemoveNodeAsync(string nodeId, CancellationToken cancellationToken) =>
         new NodeRemoval(_core).RunAsync(nodeId, cancellationToken);
 
-    /// <summary>Asks again how slow the links are known to be.</summary>
+    /// <summary>Reloads the extra election timeout that allows for slow links.</summary>
     public void TakeElectionSlack() => _core.TakeElectionSlack();
 
-    /// <summary>Hands over all that this node leads, as far as others can take it; bounded in time.</summary>
+    /// <summary>Transfers every leadership that another node can take, within a time limit.</summary>
     public Task HandOverAsync() => new LeadershipHandOver(_core).RunAsync();
 
     // ---- stop
 
     /// <summary>
-    /// Stops the node: leadership is handed over, then everything ends in reverse order. Every caller waits for the one stop.
+    /// Stops the node gracefully: transfers leadership, then stops the components in reverse order. All callers await the same shutdown.
     /// </summary>
     public Task StopAsync()
     {
@@ -346,7 +351,8 @@ internal sealed class NodeRuntime
     }
 
     /// <summary>
-    /// As by kill -9, as far as one process can: no goodbye. The file system is dead already, so nothing more reaches the disk.
+    /// Simulates kill -9 in this process: peers are not notified. The caller has already disabled the file system, so nothing more reaches
+    /// the disk.
     /// </summary>
     public Task KillAsync()
     {
@@ -367,7 +373,7 @@ internal sealed class NodeRuntime
         _core.Instruments.Dispose();
         if (!isKilled)
         {
-            // What was acknowledged is decided; this only spares others the finding out.
+            // Acknowledged transactions are already decided; draining their cleanup only saves other nodes from resolving their locks.
             using CancellationTokenSource limit = new(s_drainLimit);
             await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
             using CancellationTokenSource leaseLimit = new(s_drainLimit);
@@ -402,7 +408,7 @@ internal sealed class NodeRuntime
 
     private Task EndAsync(ShardReplica shard) => _core.EndStepAsync($"shard {shard.Shard}", shard.DisposeAsync);
 
-    /// <summary>After a failed open: ends what was started.</summary>
+    /// <summary>Stops the components that had started before the open failed.</summary>
     private async Task AbortAsync()
     {
         _core.Instruments.Dispose();

@@ -7,21 +7,21 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
-/// <summary>What the node measures of itself, in this process: for its gauges, for administration, for a console.</summary>
-/// <remarks>Computed when somebody asks, from what this node has and knows; no other node is asked. Threads: any.</remarks>
-/// <param name="core">Of the node.</param>
-/// <param name="replicas">What it hosts.</param>
-/// <param name="status">What it knows of the cluster.</param>
-/// <param name="feeds">Who reads changes on it.</param>
+/// <summary>The node's own metrics and statistics, for its gauges, the administration API and a console.</summary>
+/// <remarks>Values are computed on demand from local state; no other node is asked. Thread-safe.</remarks>
+/// <param name="core">The node's shared services.</param>
+/// <param name="replicas">The node's open replicas.</param>
+/// <param name="status">The node's view of the cluster.</param>
+/// <param name="feeds">The change feeds that are open on the node.</param>
 internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, StatusReport status, OpenFeeds feeds)
 {
-    /// <summary>The loops and long work behind the callers.</summary>
+    /// <summary>The status of the node's background loops and long-running tasks.</summary>
     public IReadOnlyList<BackgroundTaskStatus> Tasks => core.Tasks.All;
 
-    /// <summary>What the storage engines of all shards together did and hold.</summary>
+    /// <summary>The sum of the statistics of all storage engines on this node.</summary>
     public StorageStatistics GetStorageStatistics() => StatisticsSum.Of([.. GetStatisticsByShard().Values]);
 
-    /// <summary>The same, each engine for itself.</summary>
+    /// <summary>The statistics of each shard's storage engine.</summary>
     public IReadOnlyDictionary<ShardId, StorageStatistics> GetStatisticsByShard()
     {
         Dictionary<ShardId, StorageStatistics> byShard = [];
@@ -33,14 +33,14 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             }
             catch (ObjectDisposedException)
             {
-                // Closed, or replaced by a snapshot, a moment ago.
+                // The engine has just been closed or replaced by a snapshot.
             }
         }
 
         return byShard;
     }
 
-    /// <summary>What the gauges show; null before the node is a member of a cluster.</summary>
+    /// <summary>Reads the values of the gauges, or returns null before the node is a member of a cluster.</summary>
     public NodeReadings? Read()
     {
         if (core.Metadata.Current is not { } state)
@@ -71,14 +71,14 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
         };
     }
 
-    /// <summary>Null: no replica has one yet, as in the first seconds of a cluster.</summary>
+    /// <summary>The oldest closed timestamp of the local replicas, or null if none has one yet, as in a cluster's first seconds.</summary>
     private Timestamp? OldestClosed() =>
         replicas.Shards.Select(static replica => (Timestamp?)replica.ClosedTimestamp)
             .Where(static closed => closed is { IsZero: false }).Min();
 
     private static long Lag(IRaftGroup group) => Math.Max(0, group.CommitIndex.Value - group.AppliedIndex.Value);
 
-    /// <summary>Of the shards that this node leads: as many replicas as there should be, less those that it reaches.</summary>
+    /// <summary>The number of missing or unreachable replicas in the shards that this node leads.</summary>
     private long CountMissing(ClusterState state)
     {
         int wanted = Math.Min(state.ReplicationFactor, state.Nodes.Count(static node => !node.IsRemoved));
@@ -86,7 +86,10 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             .Sum(shard => (long)Math.Max(0, wanted - shard.Group.Replicas.Count(replica => core.IsReachable(replica.NodeId))));
     }
 
-    /// <summary>Of the cluster's holds, those that keep every version; and of the snapshots, those that are open here.</summary>
+    /// <summary>
+    /// The age in seconds of the oldest thing that blocks garbage collection: a history hold in the cluster, or a snapshot open on this
+    /// node.
+    /// </summary>
     private double? HoldAge(ClusterState state, ClusterStatus now)
     {
         Timestamp present = core.Metadata.Timestamps.LastKnown;
@@ -95,7 +98,7 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
         return held is null || open > held ? open : held;
     }
 
-    /// <summary>By the cluster's clock, as far as it is known here. In seconds.</summary>
+    /// <summary>The age of a timestamp in seconds, by the last known cluster time.</summary>
     private double? AgeOf(Timestamp? moment) => moment is { IsZero: false } known
         ? Math.Max(0, (core.Metadata.Timestamps.LastKnown.Time - known.Time).TotalSeconds)
         : null;
@@ -123,7 +126,7 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
         }
         catch (Exception)
         {
-            // The user's function: what is wrong with the certificate is told by the next connection.
+            // The user's certificate callback failed. The next connection will report the error.
             return null;
         }
     }

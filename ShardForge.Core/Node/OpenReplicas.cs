@@ -8,7 +8,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
-/// <summary>The replicas of this node that are open: those of shards, and that of the metadata group where the node has one.</summary>
+/// <summary>The open replicas of this node: its shard replicas and, if it has one, its replica of the metadata group.</summary>
 /// <remarks>Opened and closed by one caller at a time for each replica (<see cref="ReplicaHosting"/>). Read by any thread.</remarks>
 internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSettings settings, SplitChildren children)
     : ILocalReplicas, ILocalReads
@@ -41,17 +41,17 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
     /// <summary>Whether this node leads and serves the key's shard, as far as it knows.</summary>
     public bool IsLedHere(ReadOnlyMemory<byte> key) => FindServing(key) is not null;
 
-    /// <summary>The term in which this node leads and serves the key's shard; null: it does not.</summary>
+    /// <summary>The term in which this node leads and serves the key's shard, or null if it does not.</summary>
     public Term? FindLeadership(ReadOnlyMemory<byte> key) => FindServing(key)?.Status.Term;
 
     private ShardReplica? FindServing(ReadOnlyMemory<byte> key) =>
         maps.Current is { } map && FindShard(map.Find(key.Span).Shard) is { IsServing: true } replica ? replica : null;
 
     /// <summary>Opens a replica that has a log: its engine, then its group. A failed open leaves nothing open.</summary>
-    /// <param name="log">Its log.</param>
+    /// <param name="log">The replica's Raft log.</param>
     /// <param name="record">The state with which the cluster was formed, or as of which this node has joined.</param>
-    /// <param name="isNew">It has never taken part in its group.</param>
-    /// <param name="cancellationToken">Ends the open.</param>
+    /// <param name="isNew">Whether the replica has never taken part in its group.</param>
+    /// <param name="cancellationToken">Cancels the open.</param>
     public async Task OpenAsync(IReplicaLog log, ClusterState record, bool isNew, CancellationToken cancellationToken)
     {
         ReplicaDescriptor descriptor = ReplicaDescriptor.Decode(core.Directory.Log.GetDescriptor(log.Replica).Span);
@@ -81,7 +81,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         }
         catch
         {
-            // It may be tried again: the engine must be closed by then.
+            // The open may be retried, so the engine must be closed first.
             _shards.Remove(replica);
             await replica.DisposeAsync().ConfigureAwait(false);
             throw;
@@ -117,7 +117,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
     private static RaftGroupOptions GroupOptions(ReplicaId replica, ReplicaId preferred, bool isNew) =>
         new() { IsNew = isNew, IsPreferredFirstLeader = isNew && replica == preferred };
 
-    /// <summary>Ends the parts of a replica, in their order; its log and its files stay.</summary>
+    /// <summary>Closes a replica's Raft group and then its state machine. Its log and files are kept.</summary>
     public async Task CloseAsync(ShardId shard, ReplicaId replica)
     {
         if (_groups.TryGetValue(shard, out IRaftGroup? group) && group.LocalReplica == replica)

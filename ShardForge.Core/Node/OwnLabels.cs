@@ -2,12 +2,12 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Node;
 
-/// <summary>Has the cluster know this node's labels, where it was opened with others than before.</summary>
+/// <summary>Publishes this node's labels to the cluster metadata if they have changed since its last start.</summary>
 internal sealed class OwnLabels(NodeCore core)
 {
     private static readonly TimeSpan s_pause = TimeSpan.FromSeconds(5);
 
-    /// <summary>Waits, where need be, until every node runs a build that knows labels.</summary>
+    /// <summary>Publishes the labels, waiting if necessary until every node runs a build that supports them.</summary>
     public async Task RunAsync()
     {
         string labels = NodeLabels.Write(core.Config.Labels);

@@ -3,8 +3,8 @@ using ShardForge.Replication;
 namespace ShardForge.Node;
 
 /// <summary>
-/// Tidies up shards that were filled and are left alone. They give back the memory of their memtables, the log what it kept for them, and, once
-/// the limit of history has passed what was written, the disk what old versions take: without writes no compaction would come by.
+/// Reclaims memory and disk space from shards that were written to and are now idle. Flushing frees their memtables and log entries. Once
+/// the history window has passed, a compaction drops their old versions, which no write would otherwise trigger.
 /// </summary>
 internal sealed class QuietShards(NodeCore core, OpenReplicas replicas, LogRelease release)
 {
@@ -12,25 +12,27 @@ internal sealed class QuietShards(NodeCore core, OpenReplicas replicas, LogRelea
 
     private const long QuietMemtableBytesMin = 1024 * 1024, QuietGrowthMax = 64 * 1024;
 
-    /// <summary>What came since the last collection must be so large a part of what there is, or merging all of it would not pay.</summary>
+    /// <summary>
+    /// A full compaction pays off only if the data written since the last one is at least one part in this many of the shard's size.
+    /// </summary>
     private const int CollectedShare = 4;
 
-    /// <summary>Looks in a history window, so that a short one is followed by a short wait.</summary>
+    /// <summary>The number of checks per history window, so that a short window frees its space soon.</summary>
     private const int LooksPerWindow = 8;
 
     private static readonly TimeSpan s_quietLook = TimeSpan.FromSeconds(10), s_quietLookMin = TimeSpan.FromSeconds(1);
     private long _collectionCount, _lookCount;
 
-    /// <summary>Shards that were left alone and of which all was merged, for the sake of old versions; counted when it is done.</summary>
+    /// <summary>The number of completed full compactions of idle shards.</summary>
     public long CollectionCount => Interlocked.Read(ref _collectionCount);
 
-    /// <summary>Looks for shards that were left alone; counted when one is over.</summary>
+    /// <summary>The number of completed checks for idle shards.</summary>
     public long LookCount => Interlocked.Read(ref _lookCount);
 
-    /// <summary>What the looks have seen come in.</summary>
+    /// <summary>The bytes written to this node's replicas, as sampled by the checks.</summary>
     public WrittenBytes Written { get; } = new();
 
-    // One replica at a time. False: the next look tries again; where the replica is gone, it is not met again.
+    // Compacts one replica. Returns false if it did not, in which case the next check retries unless the replica is gone.
     private async ValueTask<bool> CollectAsync(ShardReplica shard, Timestamp grewAt)
     {
         try
@@ -49,8 +51,8 @@ internal sealed class QuietShards(NodeCore core, OpenReplicas replicas, LogRelea
     }
 
     /// <summary>
-    /// Looks now and then: a shard that was hardly written to since the last look and holds much is flushed; when all are left alone, kept
-    /// buffers go too.
+    /// The background loop. It flushes a shard that has a large memtable but few writes since the last check, and releases pooled buffers
+    /// when all shards are idle.
     /// </summary>
     public async Task RunAsync(Func<TimeSpan> historyWindow)
     {

@@ -16,17 +16,19 @@ namespace ShardForge.Node;
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults faults, Router router)
 {
-    /// <summary>How long one question to a leader may take, before the reasons are looked at and it is asked again.</summary>
+    /// <summary>The timeout of one probe of a leader, after which fatal causes are checked and the probe is retried.</summary>
     public static readonly TimeSpan ProbeLimit = TimeSpan.FromSeconds(1);
 
-    // Shards that are asked for their leaders at once: with hundreds that have none yet, the questions would keep them from electing one.
+    // Limits concurrent probes: with hundreds of leaderless shards, the probes themselves would delay the elections.
     private readonly SemaphoreSlim _probes = new(16);
     private long _oracleMissedAt;       // 0: never
 
-    /// <summary>A wait for the timestamp oracle got no answer a moment ago. Such a wait asks every second.</summary>
+    /// <summary>Whether a probe of the timestamp oracle has timed out recently. A waiting caller probes every second.</summary>
     public bool IsOracleMissed => _oracleMissedAt is not 0 and var missedAt && Stopwatch.GetElapsedTime(missedAt) < 3 * ProbeLimit;
 
-    /// <summary>Completes when the leaders of those shards answer this node, and the oracle, where its group is one of them.</summary>
+    /// <summary>
+    /// Completes when the leaders of the selected shards answer, and the timestamp oracle too if the metadata group is selected.
+    /// </summary>
     public async Task WaitForLeadersAsync(Func<ShardRoute, bool> isWanted, CancellationToken cancellationToken)
     {
         ClusterState state = core.Metadata.State;
@@ -99,10 +101,10 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
         }
     }
 
-    // What stays closed until the node is started again: where nobody else leads either, waiting has no end.
+    // Throws if the local replica has stopped permanently. With no other leader reachable, the wait would never end.
     private void ThrowIfFaulted(ShardId shard, Exception error)
     {
-        core.ThrowIfRejected();      // then that is why
+        core.ThrowIfRejected();      // a rejection is the better explanation
         if (faults.FinalFaultOf(shard) is { } fault)
             throw new ShardForgeException(
                 $"Shard {shard} has no leader that node {core.NodeId} can reach, and its replica here has stopped: "
@@ -110,8 +112,8 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
                 isTransient: false, fault);
     }
 
-    // Only where it is so with all others: it is the settings of this node then that are in question. Certificates can be changed while it
-    // runs, so it goes on trying.
+    // Throws only if every other node refuses to authenticate, which points to this node's settings. The node keeps dialling, since
+    // certificates can be replaced at run time.
     private void ThrowIfNotTrusted()
     {
         PeerRefusedException? refusal = null;
@@ -130,7 +132,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
             $"Node {core.NodeId} and the other nodes do not trust each other. {refusal.Message}", refusal);
     }
 
-    /// <summary>Where the other nodes are, as the cluster knows it; for a node that is no member yet, as its settings say.</summary>
+    /// <summary>The addresses of the other nodes, from the cluster metadata or, before this node is a member, from its settings.</summary>
     private IEnumerable<EndPoint> OtherNodes()
     {
         if (core.Metadata.Current is { } state)

@@ -3,32 +3,29 @@ using ShardForge.Common;
 
 namespace ShardForge.Node;
 
-/// <summary>Knows which replicas of this node have stopped, and the node log, where that has: why, and when each is opened again.</summary>
-/// <remarks>
-/// <see cref="StoppedReplicas"/> decides when; this gives it the clock and the place where faults are found. Threads: safe for concurrent
-/// use.
-/// </remarks>
+/// <summary>Tracks which replicas of this node, or its write-ahead log, have stopped with a fault, and when each may be reopened.</summary>
+/// <remarks><see cref="StoppedReplicas"/> decides the timing; this class supplies the clock and finds the faults. Thread-safe.</remarks>
 internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
 {
-    /// <summary>The node log stands in the list as a replica of a shard that cannot be.</summary>
+    /// <summary>The node's log is tracked like a replica, under a shard id that cannot exist.</summary>
     private static readonly ShardId s_logOfAll = new(-1);
 
     private readonly StoppedReplicas _stopped = new();
 
     private static TimeSpan Now => Stopwatch.GetElapsedTime(0);
 
-    /// <summary>A replica has stopped, or could not be opened.</summary>
-    /// <param name="shard">Its shard.</param>
-    /// <param name="replica">Its id.</param>
-    /// <param name="fault">Why.</param>
-    /// <param name="mayOpen">False: it stays closed whatever the fault is.</param>
+    /// <summary>Records that a replica has stopped or could not be opened.</summary>
+    /// <param name="shard">The replica's shard.</param>
+    /// <param name="replica">The replica's id.</param>
+    /// <param name="fault">The cause.</param>
+    /// <param name="mayOpen">False to keep the replica closed even after a transient fault.</param>
     public void Note(ShardId shard, ReplicaId replica, Exception fault, bool mayOpen = true)
     {
         StoppedReplicas.Stop stop = _stopped.Note(shard, replica, fault, Now, mayOpen);
         core.Logger.LogFault(core.NodeId, NameOf(shard), stop.Describe(Now), fault);
     }
 
-    /// <summary>The node log has failed, and all replicas with it, or it could not be opened again.</summary>
+    /// <summary>Records that the node's log has failed, which stops all replicas, or could not be reopened.</summary>
     public void NoteLog(Exception fault) => Note(s_logOfAll, replica: default, fault);
 
     public bool IsLogNoted => _stopped.Find(s_logOfAll) is not null;
@@ -44,7 +41,7 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     /// <summary>Whether a closed replica may be opened now.</summary>
     public bool MayOpen(ReplicaId replica) => _stopped.MayOpen(replica, Now);
 
-    /// <summary>The replica is open.</summary>
+    /// <summary>Records that a replica has been opened.</summary>
     public void NoteOpened(ShardId shard, ReplicaId replica)
     {
         if (_stopped.Find(shard) is not null)
@@ -52,16 +49,18 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
         _stopped.NoteOpened(replica, Now);
     }
 
-    /// <summary>The replica is gone from this node.</summary>
+    /// <summary>Forgets a replica that was removed from this node.</summary>
     public void Forget(ReplicaId replica) => _stopped.Forget(replica);
 
-    /// <summary>How long nothing is due to be opened; at most <paramref name="longest"/>.</summary>
+    /// <summary>The time until the next reopen is due, capped at <paramref name="longest"/>.</summary>
     public TimeSpan UntilNext(TimeSpan longest) => _stopped.UntilNext(Now, longest);
 
-    /// <summary>Why the open replica of a shard does nothing any more; null: it works, or is not open.</summary>
+    /// <summary>The fault that stopped a shard's open replica, or null if the replica works or is not open.</summary>
     public Exception? FaultOf(ShardId shard) => replicas.FindShard(shard)?.Fault ?? replicas.FindGroup(shard)?.Status.Fault;
 
-    /// <summary>Why this node's replica of a shard does not serve, and what becomes of it; null: it does.</summary>
+    /// <summary>
+    /// Describes why this node's replica of a shard has stopped and whether it will reopen, or returns null if it has not stopped.
+    /// </summary>
     public string? WhyStopped(ShardId shard)
     {
         if (_stopped.Find(shard) is { } stop)
@@ -73,7 +72,7 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
         return _stopped.Find(s_logOfAll)?.Describe(Now) ?? $"{fault.Message} The node has to be started again, on a disk that works.";
     }
 
-    /// <summary>What keeps this node's replica of a shard closed for good; null: nothing does.</summary>
+    /// <summary>The fault that keeps this node's replica of a shard closed permanently, or null if there is none.</summary>
     public Exception? FinalFaultOf(ShardId shard)
     {
         if (_stopped.Find(shard) is { } stop)

@@ -1,12 +1,11 @@
 namespace ShardForge.Node;
 
-/// <summary>The folders of this node's replicas on disk: what is left of those that are gone is deleted.</summary>
+/// <summary>Deletes the leftover directories of replicas that this node no longer has.</summary>
 internal sealed class ReplicaFolders(NodeCore core)
 {
     /// <summary>
-    /// A split may have left a copy there and have gone no further: its parent's replica was taken away from this node meanwhile. An empty
-    /// log does not fit to it, so it is
-    /// gone, durably, before there is one.
+    /// Durably deletes a replica's directory before its empty log is created. An interrupted split may have left a copy there, if the
+    /// parent replica was moved away meanwhile, and that copy would not match an empty log.
     /// </summary>
     public void Clear(ReplicaId replica)
     {
@@ -17,8 +16,8 @@ internal sealed class ReplicaFolders(NodeCore core)
     }
 
     /// <summary>
-    /// Folders of replicas that the log does not know: removed ones whose folder was still there at a crash, children that were not
-    /// complete.
+    /// Deletes the directories of replicas that the log does not know: removed replicas that survived a crash, and incomplete split
+    /// children.
     /// </summary>
     public void RemoveOrphans()
     {
@@ -31,7 +30,7 @@ internal sealed class ReplicaFolders(NodeCore core)
         }
     }
 
-    /// <summary>Deletes a folder, as far as that is possible now.</summary>
+    /// <summary>Deletes a directory, and only logs a failure.</summary>
     private void Delete(string folder)
     {
         try
@@ -45,6 +44,6 @@ internal sealed class ReplicaFolders(NodeCore core)
         }
     }
 
-    /// <summary>Deletes what a replica that the log does not know any more has left.</summary>
+    /// <summary>Deletes the directory of a replica that was removed from the log.</summary>
     public void Delete(ReplicaId replica) => Delete(Path.Combine(core.Location.Path, "shards", replica.ToString()));
 }

@@ -7,16 +7,13 @@ using ShardForge.Replication;
 namespace ShardForge.Node;
 
 /// <summary>
-/// Makes the replicas on this node what the cluster's state says: creates those that are to be added, deletes those that are gone, opens
-/// the
-/// children of splits, and closes and opens again what has stopped for an error that can pass.
+/// The loop that reconciles this node's replicas with the cluster metadata. It creates and deletes replicas, opens the children of splits,
+/// and reopens replicas that stopped with a transient error.
 /// </summary>
 /// <remarks>
-/// One loop does all of it, so that nobody else opens or removes a replica meanwhile. What has stopped is closed at once, whatever the
-/// error: its
-/// group may still lead, and the other members elect a new leader only when it is silent. Then it is opened again from its files, as after
-/// the
-/// end of the process: first the node log, then the replicas.
+/// A single loop does all of this, so opens and removals never race. A stopped replica is closed immediately, whatever the error, because
+/// its group may still be the leader and the others hold an election only when it falls silent. It is then recovered from its files as
+/// after a crash: first the node's log, then the replicas.
 /// </remarks>
 internal sealed class ReplicaHosting(
     NodeCore core, OpenReplicas replicas, SplitChildren children, ReplicaFaults faults, ReplicaFolders folders, LogRelease release,
@@ -24,10 +21,12 @@ internal sealed class ReplicaHosting(
 {
     public const string TaskName = "opening and closing of replicas";
 
-    /// <summary>How often the state is looked at even without news: after a step that failed, say for a full disk.</summary>
+    /// <summary>
+    /// The polling interval when nothing has changed, and the delay after a failed step, such as one caused by a full disk.
+    /// </summary>
     private static readonly TimeSpan s_hostInterval = TimeSpan.FromSeconds(1);
 
-    /// <summary>Never fails: what goes wrong is said, and tried again.</summary>
+    /// <summary>Runs the loop. It never throws: errors are logged and the step is retried.</summary>
     public async Task RunAsync(ClusterState record)
     {
         while (!core.Stopping.IsCancellationRequested)
@@ -53,7 +52,7 @@ internal sealed class ReplicaHosting(
                     }
                 }
 
-                // The node's own stop ends the loop here, before that of the metadata would.
+                // On shutdown this wait is cancelled before the metadata service stops.
                 await Task.WhenAny(core.Metadata.WaitForNewsAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
                     .WaitAsync(core.Stopping).ConfigureAwait(false);
             }
@@ -70,7 +69,9 @@ internal sealed class ReplicaHosting(
         }
     }
 
-    /// <summary>Closes what has stopped; opens the log again where that is due. Replicas follow in <see cref="OpenClosedAsync"/>.</summary>
+    /// <summary>
+    /// Closes stopped replicas, or reopens a failed log when that is due. Replicas are reopened by <see cref="OpenClosedAsync"/>.
+    /// </summary>
     private async Task CloseStoppedAsync()
     {
         if (core.Directory.Log.Failure is { } failure)
@@ -84,14 +85,17 @@ internal sealed class ReplicaHosting(
             if (faults.FaultOf(shard) is not { } fault)
                 continue;
 
-            // An engine that keeps everything in memory has nothing to be opened from.
+            // An engine that keeps everything in memory has no files to recover from.
             bool hasFiles = shard == ShardId.Metadata || core.Location.GetReplicaPath(group.LocalReplica) is not null;
             faults.Note(shard, group.LocalReplica, fault, hasFiles);
             await replicas.CloseAsync(shard, group.LocalReplica).ConfigureAwait(false);
         }
     }
 
-    /// <summary>All replicas have stopped with the log. They are closed once it can be opened again; until then they say why.</summary>
+    /// <summary>
+    /// Reopens the node's log after a failure, which stops all replicas. They stay open until the retry is due, so that they can report the
+    /// error.
+    /// </summary>
     private async Task ReopenLogAsync(Exception failure)
     {
         if (Faults.IsFinal(failure))
@@ -116,9 +120,7 @@ internal sealed class ReplicaHosting(
         faults.NoteLogOpened();
     }
 
-    /// <summary>
-    /// Follows the node log: a failure of it, and what it wants of the replicas. Again after each time that it was opened.
-    /// </summary>
+    /// <summary>Subscribes to the log's failure and truncation events. Must be called again after each reopen of the log.</summary>
     public void ListenToLog()
     {
         core.Directory.Log.Failed += error =>
@@ -131,8 +133,7 @@ internal sealed class ReplicaHosting(
     }
 
     /// <summary>
-    /// Opens what has a log and is closed: children that were just made, replicas that had stopped. One that fails does not keep the others
-    /// waiting.
+    /// Opens every replica that has a log but is closed: new split children and stopped replicas. One failure does not delay the others.
     /// </summary>
     private async Task OpenClosedAsync(ClusterState record)
     {
@@ -155,19 +156,19 @@ internal sealed class ReplicaHosting(
             faults.NoteOpened(shard, log.Replica);
         }
 
-        // The cluster may have refused this node meanwhile; the groups that were open then know it.
+        // The cluster may have rejected this node meanwhile, and only the groups that were open at that time were told.
         if (core.Metadata.Rejection is { } rejection)
             core.Raft.FailAll(rejection);
     }
 
-    /// <summary>Empty, and no member of its group yet: the group's leader finds it and brings it level.</summary>
+    /// <summary>Creates an empty replica that is not yet a member of its group. The group's leader catches it up.</summary>
     private async Task AddReplicaAsync(HostedReplica added, ClusterState record)
     {
         if (replicas.FindGroup(added.Shard)?.LocalReplica == added.Replica)
             return;
         IReplicaLog? log = core.Directory.Log.Replicas.FirstOrDefault(log => log.Replica == added.Replica);
         if (log is null && core.Directory.Log.WasCreated(added.Replica))
-            return;         // and removed
+            return;         // it was created and has since been removed
         if (log is null)
         {
             folders.Clear(added.Replica);
@@ -180,8 +181,8 @@ internal sealed class ReplicaHosting(
     }
 
     /// <summary>
-    /// Group 0 names it no more (R41). The log's record first: a directory without a log is swept away at the next open, a log without its
-    /// directory would be damage.
+    /// Deletes a replica that the metadata no longer lists (R41). The log goes first: after a crash, a directory without a log is cleaned
+    /// up, while a log without its directory would look like corruption.
     /// </summary>
     private async Task RemoveReplicaAsync(ReplicaId replica)
     {
@@ -194,10 +195,9 @@ internal sealed class ReplicaHosting(
     }
 
     /// <summary>
-    /// A child's replica that nothing here will make: it never was, and no replica here has its slots any more, in its durable and applied
-    /// state. That one was there and has handed
-    /// them over, so it made the child; or it is gone, or came by a snapshot: then the child begins empty, and no member, until its leader
-    /// sends it the state.
+    /// Whether this node must create a split child empty, because the child never existed here and no local replica still owns its slots. A
+    /// local parent that applied the split would have created the child, so the parent is gone or skipped the split through a snapshot. The
+    /// child then starts as a non-member until its leader sends it the state.
     /// </summary>
     private bool IsOrphan(HostedReplica child)
     {
@@ -209,7 +209,7 @@ internal sealed class ReplicaHosting(
             if (descriptor.Shard == ShardId.Metadata)
                 continue;
 
-            // A closed one has at most the slots that it began with, and makes the child once it is open again.
+            // A closed replica has at most its initial slots, and will create the child once it is reopened.
             ShardReplica? open = replicas.FindShard(descriptor.Shard);
             SlotRange slots = open?.Replica == log.Replica ? open.AppliedShape.Slots : descriptor.Slots;
             if (slots.First <= child.Slots.Last && child.Slots.First <= slots.Last)

@@ -3,19 +3,19 @@ using ShardForge.Replication;
 
 namespace ShardForge.Node;
 
-/// <summary>With what a shard replica is opened on this node.</summary>
+/// <summary>Builds the options with which a shard replica is opened on this node.</summary>
 internal sealed class ReplicaSettings(NodeCore core, HostingSignal signal)
 {
     /// <summary>
-    /// Of the memory that the process may use, what the proposals of one shard take at most: each is there several times on its way.
+    /// One shard's pending proposals may use at most one part in this many of the process's memory, because each is copied several times.
     /// </summary>
     private const int ProposalsMemoryShare = 8;
 
     /// <param name="replica">The replica.</param>
-    /// <param name="generation">Which of its engine directories counts.</param>
-    /// <param name="descriptor">Its shard, and the slots with which it began.</param>
-    /// <param name="settings">Those of the cluster.</param>
-    /// <param name="children">Makes the replicas that begin when the shard is split.</param>
+    /// <param name="generation">The number of the replica's current engine directory.</param>
+    /// <param name="descriptor">The replica's shard and initial slots.</param>
+    /// <param name="settings">The cluster's settings.</param>
+    /// <param name="children">Creates the child replicas when the shard is split.</param>
     public ShardReplicaOptions Of(
         ReplicaId replica, long generation, ReplicaDescriptor descriptor, ClusterSettings settings, IChildHost children) => new()
         {

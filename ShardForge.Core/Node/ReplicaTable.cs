@@ -2,13 +2,13 @@ using ShardForge.Replication;
 
 namespace ShardForge.Node;
 
-/// <summary>Replicas by the numbers of their shards, which are small. Every read of a key looks here. Safe for concurrent use.</summary>
+/// <summary>An array of the local replicas, indexed by shard number, for the lookup on every read. Thread-safe.</summary>
 internal sealed class ReplicaTable
 {
     private readonly Lock _gate = new();
     private volatile ShardReplica?[] _byNumber = [];
 
-    /// <summary>As of now.</summary>
+    /// <summary>A snapshot of all replicas.</summary>
     public List<ShardReplica> All => [.. _byNumber.OfType<ShardReplica>()];
 
     public ShardReplica? Find(ShardId shard) => _byNumber is var all && (uint)shard.Value < (uint)all.Length ? all[shard.Value] : null;
@@ -25,7 +25,7 @@ internal sealed class ReplicaTable
         }
     }
 
-    /// <summary>Unless another one has taken its place.</summary>
+    /// <summary>Removes a replica, unless another replica of its shard has replaced it.</summary>
     public void Remove(ShardReplica replica)
     {
         lock (_gate)

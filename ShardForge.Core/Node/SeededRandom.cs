@@ -3,7 +3,7 @@ using System.Security.Cryptography;
 
 namespace ShardForge.Node;
 
-/// <summary>All randomness of a node, from one seed, so that a test can have it again. Safe for concurrent use.</summary>
+/// <summary>The source of all of a node's randomness, seeded so that a test can reproduce it. Thread-safe.</summary>
 /// <remarks>
 /// Ids must be unique over all nodes and runs: without a seed they come from the system's generator; a test gives every run of every node a
 /// seed of its own.
@@ -37,7 +37,7 @@ internal sealed class SeededRandom
             return _random.Next();
     }
 
-    /// <summary>Unique over all nodes and runs: the run's random half, and a counter.</summary>
+    /// <summary>Returns an id that is unique across nodes and restarts: a random number for this run, and a counter.</summary>
     public OperationId NextOperationId() => new(_run, Interlocked.Increment(ref _lastOperation));
 
     public Guid NextGuid()

@@ -6,8 +6,8 @@ using ShardForge.Transactions;
 namespace ShardForge.Node;
 
 /// <summary>Reads and changes the settings of the cluster, for programs in this process and for administrators.</summary>
-/// <param name="core">Of the node.</param>
-/// <param name="context">Knows whether all nodes know such settings.</param>
+/// <param name="core">The node's shared services.</param>
+/// <param name="context">Tells whether all nodes support run-time settings.</param>
 internal sealed class SettingRequests(NodeCore core, TransactionContext context)
 {
     public async Task<IReadOnlyList<SettingValue>> ListAsync(CancellationToken cancellationToken)
@@ -22,13 +22,13 @@ internal sealed class SettingRequests(NodeCore core, TransactionContext context)
     public async Task<IReadOnlyList<SettingChange>> GetHistoryAsync(ClusterSetting? setting, CancellationToken cancellationToken) =>
         SettingValues.History(await GetStateAsync(cancellationToken).ConfigureAwait(false), setting?.Name);
 
-    /// <summary>Changes a setting. When it ends, this node has the new value; the others follow within a moment.</summary>
-    /// <param name="setting">Which.</param>
-    /// <param name="text">The value; null: its default.</param>
-    /// <param name="ifRevision">Only if that was its last change; null: in any case.</param>
-    /// <param name="by">Who asks, in words; null: a program on this node.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
-    /// <returns>What counts now; null: it was changed since that revision.</returns>
+    /// <summary>Changes a setting. On return this node has the new value; the others follow shortly.</summary>
+    /// <param name="setting">The setting to change.</param>
+    /// <param name="text">The new value, or null for the default.</param>
+    /// <param name="ifRevision">The revision that the setting must still have, or null to change it unconditionally.</param>
+    /// <param name="by">The requester's name, or null for a program on this node.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <returns>The new effective value, or null if the revision did not match.</returns>
     public async Task<SettingValue?> SetAsync(
         ClusterSetting setting, string? text, long? ifRevision, string? by, CancellationToken cancellationToken)
     {
@@ -68,7 +68,7 @@ internal sealed class SettingRequests(NodeCore core, TransactionContext context)
         catch (OperationCanceledException error)
         {
             deadline.ThrowUnlessOutOfTime(error);
-            throw new ShardUnavailableException($"Node {core.NodeId} is no member of its cluster yet: {deadline.WhyEnded}.", error);
+            throw new ShardUnavailableException($"Node {core.NodeId} is not a member of its cluster yet: {deadline.WhyEnded}.", error);
         }
     }
 

@@ -4,12 +4,12 @@ using ShardForge.Routing;
 namespace ShardForge.Node;
 
 /// <summary>The newest shard map that this node knows, made from the cluster's state.</summary>
-/// <remarks>Threads: safe for concurrent use. A map that is older than the present one never takes its place.</remarks>
+/// <remarks>Thread-safe. An older map never replaces a newer one.</remarks>
 internal sealed class ShardMaps(NodeCore core) : IShardMapSource
 {
     private ShardMap? _map;
 
-    /// <summary>Null: the cluster is not formed yet, as far as this node knows.</summary>
+    /// <summary>The newest map, or null if the cluster is not formed yet as far as this node knows.</summary>
     public ShardMap? Current => Volatile.Read(ref _map);
 
     public async ValueTask<ShardMap> WaitForNewerAsync(ulong version, CancellationToken cancellationToken)

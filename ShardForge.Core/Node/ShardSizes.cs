@@ -4,18 +4,20 @@ using ShardForge.Replication;
 namespace ShardForge.Node;
 
 /// <summary>
-/// Has shards split that have grown too large, where this node leads them; drops what a split has left behind, one replica at a time.
+/// The loop that splits oversized shards led by this node, and deletes keys left over from splits, one replica at a time.
 /// </summary>
 internal sealed class ShardSizes(NodeCore core, OpenReplicas replicas)
 {
     public const string TaskName = "sizes of shards";
 
-    /// <summary>Splits under way at a time, over the whole cluster: each half is rewritten once by it, beside the callers' work.</summary>
+    /// <summary>
+    /// The most automatic splits in progress in the whole cluster. Each rewrites both halves, which competes with client work.
+    /// </summary>
     private const int AutomaticSplitsMax = 2;
 
     private static readonly TimeSpan s_sizeInterval = TimeSpan.FromSeconds(2);
 
-    /// <summary>Never fails: what goes wrong is said, and tried again.</summary>
+    /// <summary>Runs the loop. It never throws: errors are logged and the step is retried.</summary>
     public async Task RunAsync()
     {
         while (!core.Stopping.IsCancellationRequested)
@@ -49,7 +51,7 @@ internal sealed class ShardSizes(NodeCore core, OpenReplicas replicas)
 
     private async Task TendAsync(ShardReplica replica)
     {
-        // Not while one is under way: the copy is made of what is there.
+        // Skip a shard during a split, because the child is being copied from its data.
         if (core.Metadata.State.FindShard(replica.Shard) is not { Split: null } shard)
             return;
         if (replica.NeedsCleaning)
@@ -64,8 +66,8 @@ internal sealed class ShardSizes(NodeCore core, OpenReplicas replicas)
     }
 
     /// <summary>
-    /// Records the split; it is carried out like any other. Where somebody else was first, or a replica is being moved, the next look
-    /// decides anew.
+    /// Records a split in the metadata, which is then carried out like a manual one. If another change got there first, the next check
+    /// decides again.
     /// </summary>
     private async Task SplitLargeAsync(ShardReplica replica, ShardInfo shard, long bytes, long bytesMax)
     {

@@ -15,9 +15,9 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
     private static readonly TimeSpan s_splitPause = TimeSpan.FromMilliseconds(50);
 
     /// <summary>Splits a shard, and completes when both parts serve.</summary>
-    /// <param name="shardId">Which one.</param>
-    /// <param name="firstSlot">First slot of the new one; null: the middle.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
+    /// <param name="shardId">The shard to split.</param>
+    /// <param name="firstSlot">The first slot of the new shard, or null to split in the middle.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
     /// <returns>The new shard.</returns>
     public async Task<int> SplitAsync(int shardId, int? firstSlot, CancellationToken cancellationToken)
     {
@@ -32,7 +32,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         }
         catch (OperationCanceledException error)
         {
-            either.ThrowUnlessOutOfTime(error, "A split that was recorded is carried out all the same.");
+            either.ThrowUnlessOutOfTime(error, "A split that was already recorded will still be carried out.");
             throw;
         }
     }
@@ -76,7 +76,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
                 ClusterState state = core.Metadata.State;
                 if (state.FindShard(shard) is not { } info)
                 {
-                    // This node may not have heard of it yet; group 0 has.
+                    // This node may not know the shard yet, so ask the metadata group.
                     if (await core.Metadata.ProposeAsync(new SplitShardCommand(shard, default, default), deadline.Token)
                         .ConfigureAwait(false) == MetadataOutcome.UnknownShard)
                         throw NoSuchShard(shardId);
@@ -86,7 +86,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
 
                 maps.Of(state);
                 Slot at = PointOf(info, firstSlot);
-                // Without a leader the step would be recorded, and wait for one for who knows how long.
+                // Check for a leader first; otherwise the split would be recorded and then wait indefinitely.
                 lastWords = $"shard {shard} has no leader that answers";
                 await router.ReadAsync(new PingRequest(), (_, map) => map.Find(shard), deadline).ConfigureAwait(false);
                 lastWords = "the metadata group's leader does not answer";
@@ -95,7 +95,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
                 switch (outcome)
                 {
                     case MetadataOutcome.Ok:
-                        lastWords = "this node hears nothing of it";
+                        lastWords = "this node has not received the new metadata";
                         state = await core.Metadata.WaitForAsync(state => ChildOf(state, shard, info.Epoch, at) is not null, deadline.Token)
                             .ConfigureAwait(false);
                         return ChildOf(state, shard, info.Epoch, at)!.Value;
@@ -143,7 +143,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
                 + $"the new one can begin at {shard.Slots.First + 1} to {shard.Slots.Last}. Nothing was changed.");
     }
 
-    /// <summary>What a split became, or becomes; null: the state does not know it yet.</summary>
+    /// <summary>The child shard that a split has created or will create, or null if the state does not contain the split yet.</summary>
     private static ShardId? ChildOf(ClusterState state, ShardId shard, Epoch epoch, Slot at)
     {
         if (state.FindShard(shard) is not { } parent)
@@ -153,7 +153,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         return state.ShardOf(at).Shard;
     }
 
-    /// <summary>Bounded by the shard's answers: as long as its leader is there, the split goes on.</summary>
+    /// <summary>Waits for a recorded split to complete. There is no timeout as long as the shard's leader keeps answering.</summary>
     private async Task WaitForSplitAsync(ShardId shard, ShardId child, CancellationToken cancellationToken)
     {
         long answeredAt = Stopwatch.GetTimestamp();
@@ -186,7 +186,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         }
     }
 
-    /// <summary>Carries out a recorded split of a shard that this node leads; asked again until it is done.</summary>
+    /// <summary>Carries out a recorded split of a shard that this node leads. The placement loop calls this until it succeeds.</summary>
     public async Task<bool> CarryOutAsync(ShardSplit split, ShardInfo shard, CancellationToken cancellationToken)
     {
         if (replicas.FindShard(shard.Shard) is not { } replica)
@@ -200,7 +200,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         }
         catch (Exception error) when (error is ShardForgeException or IOException)
         {
-            // The engine could not make its state durable now; the next look tries again.
+            // The engine could not make its state durable; the next round retries.
             core.Logger.LogNotHosted(core.NodeId, error);
             return false;
         }

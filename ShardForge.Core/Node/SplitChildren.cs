@@ -5,10 +5,8 @@ using ShardForge.Replication;
 
 namespace ShardForge.Node;
 
-/// <summary>Makes the replicas that begin with a split (R40): from the state of their parent, at its place in the parent's log.</summary>
-/// <remarks>
-/// The loop that hosts replicas opens them (<see cref="ReplicaHosting"/>). Until then this holds an engine that is open already.
-/// </remarks>
+/// <summary>Creates the child replicas of a split (R40) from the parent's state at the split's index in the parent's log.</summary>
+/// <remarks><see cref="ReplicaHosting"/> opens the children. Until then, this class holds the engine of an in-memory child.</remarks>
 internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, HostingSignal signal) : IChildHost
 {
     private readonly ConcurrentDictionary<ReplicaId, NewChild> _newChildren = new();
@@ -17,8 +15,8 @@ internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, Hos
         ShardReplica parent, SplitSpec split, SlotRange slots, RaftMember own, LogIndex index, Term term,
         CancellationToken cancellationToken)
     {
-        // One that an earlier data directory of this node was to have may have voted already (R38); one that was taken out again is not
-        // needed.
+        // Skip a replica that was assigned to an earlier data directory of this node, since it may have voted already (R38), and one that
+        // has been removed.
         ClusterState state = core.Metadata.State;
         if (core.Directory.Log.WasCreated(own.Replica) || state.IsGone(own.Replica)
             || own.Replica.Value < (state.FindNode(core.NodeId)?.FirstReplica.Value ?? 0))
@@ -27,7 +25,7 @@ internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, Hos
         EngineHandle? engine = null;
         if (core.Location.GetReplicaPath(own.Replica) is { } path)
         {
-            // What a try before this one left. Its log is what makes it a replica, and that comes last.
+            // Delete the remains of an earlier attempt. The log is created last, and only the log makes the replica exist.
             if (core.Location.Files.DirectoryExists(path))
                 core.Location.Files.DeleteDirectory(path);
             await parent.WriteSnapshotAsync(Path.Combine(path, "1"), cancellationToken).ConfigureAwait(false);
@@ -62,10 +60,10 @@ internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, Hos
     /// <summary>Whether the replica was made in this run of the node, and is not open yet.</summary>
     public bool IsNew(ReplicaId replica) => _newChildren.ContainsKey(replica);
 
-    /// <summary>Hands over what is known of a new child, with its engine, to whoever opens it. Null: it is not a new one.</summary>
+    /// <summary>Passes a new child and its engine to the caller that opens it. Returns null if the replica is not a new child.</summary>
     public NewChild? Take(ReplicaId replica) => _newChildren.TryRemove(replica, out NewChild? child) ? child : null;
 
-    /// <summary>Closes what nobody has taken.</summary>
+    /// <summary>Closes the engines of children that were never opened.</summary>
     public async ValueTask CloseAsync()
     {
         foreach (ReplicaId replica in _newChildren.Keys)
@@ -76,7 +74,7 @@ internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, Hos
     }
 }
 
-/// <summary>A child's replica between its creation and its opening, in the same run.</summary>
+/// <summary>A child replica that was created in this run of the node and is not open yet.</summary>
 /// <param name="FirstLeader">The replica of its group that stands for election first.</param>
-/// <param name="Engine">Open already, where it has no place for files.</param>
+/// <param name="Engine">The child's open engine if it has no files, otherwise null.</param>
 internal sealed record NewChild(ReplicaId FirstLeader, EngineHandle? Engine);

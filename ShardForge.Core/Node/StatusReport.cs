@@ -8,7 +8,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
-/// <summary>What this node knows of the cluster and of itself, for its users, for errors and for the log.</summary>
+/// <summary>Builds the cluster status and the list of problems, for the status API, error messages and the log.</summary>
 internal sealed class StatusReport(
     NodeCore core, ShardMaps maps, OpenReplicas open, ReplicaFaults faults, Router router, Readiness readiness, SnapshotWatch snapshots,
     WrittenBytes written)
@@ -18,13 +18,15 @@ internal sealed class StatusReport(
     private static readonly TimeSpan s_firstLook = TimeSpan.FromSeconds(2), s_nextLook = TimeSpan.FromSeconds(5),
         s_saidAgain = TimeSpan.FromMinutes(5);
 
-    // A backup of a large cluster takes hours, and an archive's store may be away for a while.
+    // A hold is reported only after this long: a large backup takes hours, and an archive's store may be unreachable for a while.
     private static readonly TimeSpan s_longHold = TimeSpan.FromHours(12);
 
     private Description? _described;
 
-    /// <summary>What the status says is wrong, for errors and log lines. Of a moment ago at most: in an outage many calls ask at
-    /// once.</summary>
+    /// <summary>
+    /// Describes the current problems for error messages and the log. The text is cached briefly, because many calls ask at once in an
+    /// outage.
+    /// </summary>
     public string DescribeProblems()
     {
         if (Volatile.Read(ref _described) is { } described && Stopwatch.GetElapsedTime(described.At) < s_describedFor)
@@ -38,8 +40,7 @@ internal sealed class StatusReport(
     }
 
     /// <summary>
-    /// Says in the log for what the node waits: soon after the start, and again now and then, while it is no member or knows no leader of
-    /// some shard. An election in between is not worth a line.
+    /// Periodically logs what the node is waiting for while it is not a member or some shard has no leader. A brief election is not logged.
     /// </summary>
     public async Task RunAsync()
     {
@@ -109,8 +110,8 @@ internal sealed class StatusReport(
             }
         }
 
-        // Whoever dials is answered on the same link, so it seems to work: but nobody can give this node a replica, or take its answers
-        // for granted.
+        // Outgoing connections carry their own replies, so a node with a wrong advertised address seems to work, although no peer can reach
+        // it to give it a replica.
         if (nodes.Exists(static node => node is { IsLocal: false, IsConnected: true })
             && !nodes.Exists(node => !node.IsLocal && core.Network.IsReachedBy(node.NodeId)))
         {
@@ -181,7 +182,7 @@ internal sealed class StatusReport(
         };
     }
 
-    // What has expired keeps nothing, and stays in the list until its next change.
+    // An expired hold retains nothing, but stays in the list until the list next changes.
     private HoldStatus[] DescribeHolds(ClusterState state, DateTimeOffset now) =>
         [.. state.Holds.Where(hold => hold.Kind != HoldKind.Notice && hold.Expires.Time > now).Select(Describe)];
 
@@ -191,7 +192,7 @@ internal sealed class StatusReport(
             Bytes = hold.Kind == HoldKind.History ? written.Since(hold.At.Time) : 0,
         };
 
-    /// <summary>It may be looked for where it was, and where the settings say that it is.</summary>
+    /// <summary>Describes why a node is not connected, using the failures at its last known address and at its configured one.</summary>
     private string WhyNot(NodeInfo node)
     {
         EndPoint?[] known = [EndPointText.Parse(node.Address), core.Config.Members.GetValueOrDefault(node.NodeId)];

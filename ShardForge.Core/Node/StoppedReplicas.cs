@@ -3,26 +3,25 @@ using ShardForge.Common;
 namespace ShardForge.Node;
 
 /// <summary>
-/// Which replicas of this node have stopped, why, and when each is opened again: pauses double while a replica stops again soon. Decides
-/// only.
+/// The reopen schedule of stopped replicas, with exponential backoff while a replica keeps failing. It only decides, and does no I/O.
 /// </summary>
-/// <remarks>Moments are of a monotonic clock. Threads: safe for concurrent use.</remarks>
+/// <remarks>Times come from a monotonic clock. Thread-safe.</remarks>
 internal sealed class StoppedReplicas
 {
-    /// <summary>Before the first try. An allocation that failed may succeed at once; a disk that went away takes longer.</summary>
+    /// <summary>The delay before a reopen. A failed allocation may succeed immediately, while a lost disk takes longer to return.</summary>
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(50), TimeSpan.FromSeconds(30));
 
-    /// <summary>A replica that has served so long begins with the shortest pause again.</summary>
+    /// <summary>The uptime after which a replica's backoff is reset.</summary>
     private static readonly TimeSpan s_proven = TimeSpan.FromMinutes(1);
 
     private readonly Dictionary<ReplicaId, Stop> _stops = [];
 
-    /// <summary>The replica has stopped, or could not be opened.</summary>
-    /// <param name="shard">Its shard.</param>
-    /// <param name="replica">Its id.</param>
-    /// <param name="fault">Why.</param>
-    /// <param name="now">The moment.</param>
-    /// <param name="mayOpen">False: it stays closed whatever the fault is.</param>
+    /// <summary>Records that a replica has stopped or could not be opened.</summary>
+    /// <param name="shard">The replica's shard.</param>
+    /// <param name="replica">The replica's id.</param>
+    /// <param name="fault">The cause.</param>
+    /// <param name="now">The current time.</param>
+    /// <param name="mayOpen">False to keep the replica closed even after a transient fault.</param>
     public Stop Note(ShardId shard, ReplicaId replica, Exception fault, TimeSpan now, bool mayOpen = true)
     {
         lock (_stops)
@@ -35,7 +34,7 @@ internal sealed class StoppedReplicas
         }
     }
 
-    /// <summary>The replica is open. It is remembered, in case that it stops again soon.</summary>
+    /// <summary>Records that a replica is open. Its failure count is kept in case it stops again soon.</summary>
     public void NoteOpened(ReplicaId replica, TimeSpan now)
     {
         lock (_stops)
@@ -45,7 +44,7 @@ internal sealed class StoppedReplicas
         }
     }
 
-    /// <summary>The replica is gone from this node.</summary>
+    /// <summary>Forgets a replica that was removed from this node.</summary>
     public void Forget(ReplicaId replica)
     {
         lock (_stops)
@@ -59,7 +58,7 @@ internal sealed class StoppedReplicas
             return !_stops.TryGetValue(replica, out Stop? stop) || stop.OpenedAt is not null || (!stop.IsFinal && stop.DueAt <= now);
     }
 
-    /// <summary>How long nothing is due; at most <paramref name="longest"/>.</summary>
+    /// <summary>The time until the next reopen is due, capped at <paramref name="longest"/>.</summary>
     public TimeSpan UntilNext(TimeSpan now, TimeSpan longest)
     {
         lock (_stops)
@@ -74,22 +73,23 @@ internal sealed class StoppedReplicas
         return longest > TimeSpan.Zero ? longest : TimeSpan.Zero;
     }
 
-    /// <summary>Why a shard's replica is closed; null: it is open, or was never closed.</summary>
+    /// <summary>The reason why a shard's replica is closed, or null if it is open or has never stopped.</summary>
     public Stop? Find(ShardId shard)
     {
         lock (_stops)
             return _stops.Values.FirstOrDefault(stop => stop.Shard == shard && stop.OpenedAt is null);
     }
 
-    /// <param name="Shard">The replica's.</param>
-    /// <param name="Fault">Why it stopped last.</param>
-    /// <param name="Count">How often it has, without having served for long in between.</param>
-    /// <param name="DueAt">When it is opened again.</param>
-    /// <param name="IsFinal">It is not.</param>
-    /// <param name="OpenedAt">When it was.</param>
+    /// <summary>The last stop of a replica.</summary>
+    /// <param name="Shard">The replica's shard.</param>
+    /// <param name="Fault">The cause of the stop.</param>
+    /// <param name="Count">The number of stops in a row without a long uptime in between.</param>
+    /// <param name="DueAt">When the replica may be reopened.</param>
+    /// <param name="IsFinal">Whether the replica stays closed until the node restarts.</param>
+    /// <param name="OpenedAt">When the replica was reopened, or null if it is still closed.</param>
     internal sealed record Stop(ShardId Shard, Exception Fault, int Count, TimeSpan DueAt, bool IsFinal, TimeSpan? OpenedAt)
     {
-        /// <summary>The fault, and what follows.</summary>
+        /// <summary>Describes the fault and whether the replica will be reopened.</summary>
         public string Describe(TimeSpan now) => IsFinal
             ? $"{Fault.Message} It stays closed until the node is started again."
             : $"{Fault.Message} It is opened again in {Math.Max(0, (DueAt - now).TotalSeconds):0.#} s (try {Count}).";

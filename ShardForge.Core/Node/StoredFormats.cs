@@ -4,17 +4,15 @@ using ShardForge.Storage;
 
 namespace ShardForge.Node;
 
-/// <summary>
-/// Looks whether a newer build wrote something into a data directory that this one does not know: before the open changes anything there.
-/// </summary>
+/// <summary>The downgrade check: detects data written by a newer build before the open changes anything in the directory.</summary>
 /// <remarks>
-/// The log, which the open reads before its first change, is left out. Damage is not looked for: where something cannot be read, the open
-/// says so.
-/// <para>Kinds of entries in the log, and of records in the engines, go by the cluster's feature level (R42), which the metadata's files
-/// name.</para></remarks>
+/// The log is skipped, because the open reads it before its first change anyway. Corruption is ignored here and reported by the open.
+/// <para>The kinds of log entries and engine records depend on the cluster's feature level (R42), which is read from the metadata
+/// files.</para>
+/// </remarks>
 internal static class StoredFormats
 {
-    /// <exception cref="ConfigurationException">Something is of a newer format. Nothing was changed.</exception>
+    /// <exception cref="ConfigurationException">A file has a newer format. Nothing was changed.</exception>
     public static void Check(IFileSystem files, string path, IStorageEngineFactory engine)
     {
         Look(() => CheckState(files, Path.Combine(path, MetadataFile.FormationName), MetadataFile.FormationMagic));
@@ -24,7 +22,7 @@ internal static class StoredFormats
             foreach (string generation in files.ListDirectories(replica))
             {
                 Look(() => MetadataFile.TryLoad(files, Path.Combine(generation, MetadataFile.ImageName), MetadataFile.ImageMagic));
-                // Without a marker it is a copy that was cut short, and goes at the open.
+                // A directory without an engine marker is an incomplete copy, which the open deletes.
                 if (engine is IStoredFormat format && files.FileExists(Path.Combine(generation, EngineMarker.FileName)))
                     Look(() => format.CheckFormat(files, generation));
             }
@@ -52,7 +50,7 @@ internal static class StoredFormats
         }
         catch (Exception error) when (error is CorruptionException or InvalidDataException or IOException or UnauthorizedAccessException)
         {
-            // The open's matter.
+            // The open will report this error.
             return;
         }
     }

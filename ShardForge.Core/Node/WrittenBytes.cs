@@ -1,17 +1,20 @@
 namespace ShardForge.Node;
 
-/// <summary>How much the replicas of this node were given since a moment, roughly: the most that a hold on history can cost here.</summary>
-/// <remarks>Threads: safe for concurrent use.</remarks>
+/// <summary>
+/// Estimates the bytes written to this node's replicas since a given time, which is an upper bound on the space that a history hold costs
+/// here.
+/// </summary>
+/// <remarks>Thread-safe.</remarks>
 internal sealed class WrittenBytes
 {
-    // When there are so many, every other one goes: the older a moment, the coarser the answer.
+    // At this count every other sample is dropped, so older times get coarser answers.
     private const int SamplesMax = 1_024;
 
     private readonly Lock _gate = new();
     private List<(DateTimeOffset At, long Total)> _samples = [];
     private long _total;
 
-    /// <summary>Notes what came since the call before.</summary>
+    /// <summary>Records the bytes written since the previous call.</summary>
     public void Add(DateTimeOffset now, long bytes)
     {
         lock (_gate)
@@ -22,7 +25,7 @@ internal sealed class WrittenBytes
         }
     }
 
-    /// <summary>From the last sample before the moment, or from the start of the node, to the latest sample.</summary>
+    /// <summary>The bytes written between the last sample before a time (or the node's start) and the latest sample.</summary>
     public long Since(DateTimeOffset moment)
     {
         lock (_gate)

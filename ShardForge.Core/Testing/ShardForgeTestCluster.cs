@@ -9,16 +9,23 @@ using ShardForge.Testing.Network;
 namespace ShardForge.Testing;
 
 /// <summary>
-/// A whole cluster in this process, for unit tests. Owns its ports and folders; disposing removes them. Its methods may be called
-/// concurrently.
+/// An in-process cluster for tests, with fault injection. It owns its ports and directories, and disposing it removes them. Thread-safe.
 /// </summary>
 /// <remarks>
-/// <para>Ready, here: the node is up and reaches a leader of every shard that has a majority of its replicas up. Kill, PowerCut and Stop of
-/// a dead node do nothing.</para>
-/// <para>A kill takes the node's files and links away at once, as the end of its process would: what the operating system had, stays; what
-/// was only in the process is gone. A power cut also takes, by seed, what was not flushed. Flushes do not reach the disk, since no power is
-/// really cut; that makes a test cluster faster than a real one (<see cref="ShardForgeTestClusterOptions.FlushesReachDisk"/>).</para>
+/// <para>A node is ready when it is up and reaches a leader of every shard that has a majority of its replicas up. Kill, PowerCut and Stop
+/// of a dead node do nothing.</para>
+/// <para>A kill simulates a process crash: data passed to the operating system survives, and data in the process is lost. A power cut also
+/// loses data that was not fsynced, as the seed decides. By default an fsync does not reach the disk, which makes a test cluster faster
+/// than a real one (<see cref="ShardForgeTestClusterOptions.FlushesReachDisk"/>).</para>
 /// </remarks>
+/// <example>
+/// <code>
+/// await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+/// await cluster[0].PutAsync("k", "v");
+/// await cluster.KillAsync(0);
+/// string? value = await cluster[1].GetStringAsync("k");
+/// </code>
+/// </example>
 public sealed class ShardForgeTestCluster : IAsyncDisposable
 {
     private const int NodesMax = 16, StartAttemptsMax = 5, DiskReserveBytes = 1024 * 1024, ProblemsShownMax = 8;
@@ -52,7 +59,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <summary>Number of nodes, up or down.</summary>
     public int Count => _nodes.Length;
 
-    /// <summary>What the cluster's own randomness comes from; print it where a test fails.</summary>
+    /// <summary>The seed of the cluster's randomness. Print it when a test fails.</summary>
     public int Seed { get; }
 
     /// <summary>A node that is up.</summary>
@@ -66,13 +73,11 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <summary>The files of a node, up or down.</summary>
     internal FaultyFileSystem FilesOf(int node) => At(node).Files;
 
-    /// <summary>
-    /// Adds a node: it is empty, joins those that are up, and is ready when the task ends. It gets replicas a little later.
-    /// </summary>
-    /// <param name="cancellationToken">Ends the wait; the node stays.</param>
-    /// <returns>Its index: the former <see cref="Count"/>.</returns>
-    /// <exception cref="InvalidOperationException">There are as many nodes as there may be.</exception>
-    /// <exception cref="TimeoutException">It was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
+    /// <summary>Adds an empty node that joins the cluster, and waits until it is ready. It receives replicas a little later.</summary>
+    /// <param name="cancellationToken">Cancels the wait; the node stays.</param>
+    /// <returns>The new node's index, which is the former <see cref="Count"/>.</returns>
+    /// <exception cref="InvalidOperationException">The cluster already has the maximum of 16 nodes.</exception>
+    /// <exception cref="TimeoutException">The node was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
     /// up.</exception>
     public async Task<int> AddNodeAsync(CancellationToken cancellationToken = default)
     {
@@ -94,16 +99,17 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         return added.Index;
     }
 
-    /// <summary>Deletes everything that a node has on its disk. Restarted, it comes back empty, in the place of what it was.</summary>
+    /// <summary>Simulates the loss of a node's disk. After a restart, the node rejoins empty under the same id.</summary>
     /// <exception cref="InvalidOperationException">The node is running.</exception>
     public Task WipeAsync(int node) => At(node).WipeAsync();
 
-    /// <summary>Starts a cluster; it is ready when the task ends.</summary>
-    /// <param name="options">Null: three nodes, four shards, in-memory links, real files.</param>
-    /// <param name="cancellationToken">Ends the start; nothing stays behind.</param>
+    /// <summary>Starts a cluster and waits until it is ready.</summary>
+    /// <param name="options">The options, or null for three nodes, four shards, an in-memory network and real files.</param>
+    /// <param name="cancellationToken">Cancels the start; nothing stays behind.</param>
     /// <exception cref="ArgumentOutOfRangeException">A number is out of its range.</exception>
     /// <exception cref="ConfigurationException">A setting cannot be used.</exception>
-    /// <exception cref="TimeoutException">It was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>.</exception>
+    /// <exception cref="TimeoutException">The cluster was not ready within
+    /// <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>.</exception>
     public static async Task<ShardForgeTestCluster> StartAsync(
         ShardForgeTestClusterOptions? options = null, CancellationToken cancellationToken = default)
     {
@@ -123,7 +129,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             }
             catch (ConfigurationException error) when (error.Setting == nameof(ShardForgeConfig.ListenEndPoint) && attempt < StartAttemptsMax)
             {
-                // Somebody else took the free port in between: others are drawn.
+                // Another process took a free port before the node bound it; retry with new ports.
                 await cluster.DisposeAsync().ConfigureAwait(false);
             }
             catch
@@ -134,22 +140,26 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>As kill -9: no goodbye; what the operating system has, survives. A dead node: nothing happens.</summary>
+    /// <summary>
+    /// Kills a node as kill -9 would: peers are not notified, and data passed to the operating system survives. Does nothing if the node is
+    /// down.
+    /// </summary>
     public Task KillAsync(int node) => At(node).EndAsync(EndOfNode.Kill);
 
     /// <summary>
-    /// As a power cut: what was not flushed may be lost or torn, by seed (SQLite's own files: as a kill). A dead node: nothing happens.
+    /// Simulates a power cut: data that was not fsynced may be lost or torn, as the seed decides. For SQLite's own files it acts like a
+    /// kill. Does nothing if the node is down.
     /// </summary>
     public Task PowerCutAsync(int node) => At(node).EndAsync(EndOfNode.PowerCut);
 
-    /// <summary>Stops a node gracefully: leadership is handed over. A dead node: nothing happens.</summary>
+    /// <summary>Stops a node gracefully, after a leadership transfer. Does nothing if the node is down.</summary>
     public Task StopAsync(int node) => At(node).EndAsync(EndOfNode.Stop);
 
-    /// <summary>Opens a node on the data it left behind; it is ready when the task ends.</summary>
+    /// <summary>Restarts a node on its existing data and waits until it is ready.</summary>
     /// <param name="node">A node that is down.</param>
-    /// <param name="cancellationToken">Ends the wait; the node is down again then.</param>
+    /// <param name="cancellationToken">Cancels the wait; the node is down again then.</param>
     /// <exception cref="InvalidOperationException">The node is running.</exception>
-    /// <exception cref="TimeoutException">It was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
+    /// <exception cref="TimeoutException">The node was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
     /// up.</exception>
     public async Task RestartAsync(int node, CancellationToken cancellationToken = default)
     {
@@ -159,7 +169,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     }
 
     /// <summary>
-    /// Nodes in different groups cannot talk, either way; those not named form one more group; replaces an earlier partition.
+    /// Partitions the network: nodes in different groups cannot communicate. Unlisted nodes form one more group. Replaces an earlier
+    /// partition.
     /// </summary>
     public void Partition(params int[][] groups)
     {
@@ -173,7 +184,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         _faults.Partition(groups);
     }
 
-    /// <summary>Nothing gets from one node to the other; the opposite direction is left as it is.</summary>
+    /// <summary>Blocks traffic from one node to another, but not in the opposite direction (an asymmetric partition).</summary>
     public void BlockLink(int from, int to) => _faults.BlockLink(At(from).Index, At(to).Index);
 
     /// <summary>Undoes partitions, blocks and delays.</summary>
@@ -183,10 +194,10 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         TakeElectionSlack();
     }
 
-    /// <summary>Everything between two nodes takes so much longer, each way.</summary>
-    /// <param name="delay">Zero: as fast as it goes. While it lasts, nodes wait longer for their leaders by a multiple of it: a failover
-    /// takes as much longer.</param>
-    /// <exception cref="ArgumentOutOfRangeException">It is negative, or more than a minute.</exception>
+    /// <summary>Adds latency to every link, in each direction.</summary>
+    /// <param name="delay">The one-way delay, or zero for none. Election timeouts grow by a multiple of it, so a failover takes longer
+    /// too.</param>
+    /// <exception cref="ArgumentOutOfRangeException">The delay is negative, or more than a minute.</exception>
     public void DelayLinks(TimeSpan delay)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(delay, TimeSpan.Zero);
@@ -202,7 +213,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         long term = -1;
         foreach (TestNode node in _nodes)
         {
-            // A leader that was cut off may still believe it: the latest term counts.
+            // A partitioned leader may still believe that it leads, so the highest term wins.
             if (node.Cluster?.Node.FindLeadership(key) is { } leading && leading.Value > term)
             {
                 term = leading.Value;
@@ -223,7 +234,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             Directory.Delete(_folder, recursive: true);
     }
 
-    // A sign of a leader needs a way, an election two ways there and back.
+    // A heartbeat takes one trip, and an election takes two round trips.
     private TimeSpan ElectionSlack() => _faults.Delay * 4;
 
     private void TakeElectionSlack()
@@ -263,7 +274,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
 
     private static int[] FreePorts(int count)
     {
-        // All are held until all are known, so that no two are the same.
+        // All sockets stay bound until every port is known, so that the ports are distinct.
         List<System.Net.Sockets.Socket> held = [];
         try
         {
@@ -313,7 +324,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         PowerCut,
     }
 
-    /// <summary>A node, up or down, with the files that outlive it. Starts and ends come one at a time.</summary>
+    /// <summary>A test node, up or down, with files that outlive its runs. Starts and stops are serialized.</summary>
     [System.Diagnostics.CodeAnalysis.SuppressMessage(
         "Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
     private sealed class TestNode(ShardForgeTestCluster owner, int index, FaultyFileSystem files, ShardForgeConfig config)
@@ -341,7 +352,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 {
                     FileSystem = files,
                     Transport = new FaultyTransport(owner._transport, owner._faults, index),
-                    // Every run of every node draws its own: ids must not come again.
+                    // Each run of each node gets its own seed, so that ids never repeat.
                     Seed = unchecked((((owner.Seed * 31) + index) * 1_000_003) + ++_run),
                     ElectionTimeout = owner._options.ElectionTimeout,
                     LogSegmentBytes = 8 * 1024 * 1024,
@@ -349,7 +360,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     DiskReserveBytes = DiskReserveBytes,
                     SilenceAlarm = owner._options.ElectionTimeout * 5,
                 }, cancellationToken).ConfigureAwait(false);
-                _cluster.Node.TakeElectionSlack();      // it may have changed while the node was not to be seen
+                _cluster.Node.TakeElectionSlack();      // the delay may have changed while the node was opening
             }
             finally
             {
@@ -406,7 +417,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     case EndOfNode.Stop:
                         await cluster.Node.StopAsync().ConfigureAwait(false);
                         break;
-                    // what a disposed cluster leaves is deleted: nothing has to be written any more
+                    // A disposed cluster's files are deleted, so its nodes need no clean shutdown.
                     case EndOfNode.Dispose or EndOfNode.Kill:
                         files.PowerOff();
                         await cluster.Node.KillAsync().ConfigureAwait(false);

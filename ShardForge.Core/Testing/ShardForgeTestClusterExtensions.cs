@@ -1,6 +1,6 @@
 namespace ShardForge.Testing;
 
-/// <summary>Keys as strings, in UTF-8.</summary>
+/// <summary>Test cluster overloads that take keys as UTF-8 strings.</summary>
 public static class ShardForgeTestClusterExtensions
 {
     /// <summary>Index of the node that leads the key's shard, -1 if none does now.</summary>

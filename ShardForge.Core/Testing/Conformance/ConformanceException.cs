@@ -1,6 +1,6 @@
 namespace ShardForge.Testing;
 
-/// <summary>An engine does not do what <see cref="Storage.IStorageEngine"/> promises.</summary>
+/// <summary>A storage engine violates the contract of <see cref="Storage.IStorageEngine"/>.</summary>
 public sealed class ConformanceException : Exception
 {
     internal ConformanceException(string caseName, int seed, string difference, Exception? innerException = null)
@@ -14,7 +14,7 @@ public sealed class ConformanceException : Exception
     /// <summary>Name of the case that failed.</summary>
     public string CaseName { get; }
 
-    /// <summary>The seed it ran with: the same one gives the same operations again.</summary>
+    /// <summary>The seed of the run. The same seed reproduces the same operations.</summary>
     public int Seed { get; }
 
     /// <summary>What was expected, and what the engine did.</summary>

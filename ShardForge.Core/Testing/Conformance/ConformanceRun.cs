@@ -4,7 +4,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Testing;
 
-/// <summary>What a conformance case works with: the factory, a directory, seeded randomness, and checks that say what differed.</summary>
+/// <summary>The context of one conformance case: the engine factory, a directory, seeded randomness, and assertions.</summary>
 internal sealed class ConformanceRun(
     string caseName, IStorageEngineFactory factory, string? directory, int seed, CancellationToken cancellationToken)
 {
@@ -74,7 +74,7 @@ internal sealed class ConformanceRun(
             Same(expected, actual, what);
     }
 
-    /// <summary>Reads a key in both ways there are and checks that they agree with what is expected.</summary>
+    /// <summary>Reads a key with both <c>GetAsync</c> and <c>TryGet</c>, and checks both results.</summary>
     public async Task ReadsAsync(IStorageEngine engine, byte[] key, byte[]? expected, string what)
     {
         SameOrAbsent(expected, await engine.GetAsync(key, cancellationToken).ConfigureAwait(false), $"{what}: GetAsync of {Show(key)}");

@@ -4,10 +4,11 @@ using ShardForge.Storage;
 namespace ShardForge.Testing;
 
 /// <summary>
-/// An engine, and beside it a sorted dictionary that gets the same operations; every answer of the one is held against the other.
+/// A model-based test: applies the same random operations to an engine and to a sorted dictionary, and compares every result.
 /// </summary>
-/// <remarks>Keys come from a small alphabet with both ends of the byte range, so that they collide, are prefixes of each other and sit at
-/// bounds.</remarks>
+/// <remarks>
+/// Keys come from a small alphabet with both ends of the byte range, so that they collide, are prefixes of each other and sit at bounds.
+/// </remarks>
 internal sealed class EngineModel(ConformanceRun run, IStorageEngine engine)
 {
     private static readonly byte[] s_alphabet = [0x00, 0x01, 0x61, 0x7F, 0x80, 0xFF];
@@ -262,7 +263,7 @@ internal sealed class EngineModel(ConformanceRun run, IStorageEngine engine)
         }
     }
 
-    /// <summary>Transactions that stay open over other operations: a step of one, or its end.</summary>
+    /// <summary>Begins, advances or commits one of the transactions that stay open across other operations.</summary>
     private async Task GoOnWithTransactionAsync()
     {
         if (_transactions.Count == 0 || (_transactions.Count < 3 && run.Random.Next(3) == 0))
@@ -355,7 +356,7 @@ internal sealed class EngineModel(ConformanceRun run, IStorageEngine engine)
     }
 }
 
-/// <summary>A transaction, and beside it what it should read, what it wrote, and what others wrote since it began.</summary>
+/// <summary>The model of an open transaction: what it should read, what it wrote, and what others have written since it began.</summary>
 internal sealed class TransactionModel(IStorageTransaction transaction, ImmutableSortedDictionary<byte[], byte[]> state)
 {
     public IStorageTransaction Transaction => transaction;
@@ -375,7 +376,7 @@ internal sealed class KeyOrder : IComparer<byte[]>
     public int Compare(byte[]? x, byte[]? y) => x.AsSpan().SequenceCompareTo(y);
 }
 
-/// <summary>An iterator, and beside it a position in the entries it should show.</summary>
+/// <summary>The model of an iterator: its expected entries and its position in them.</summary>
 internal sealed class IteratorModel(ConformanceRun run, IStorageIterator iterator, KeyRange range, ImmutableSortedDictionary<byte[],
     byte[]> state) : IDisposable
 {

@@ -133,7 +133,7 @@ public static partial class StorageEngineConformance
                 await run.ThrowsAsync<ObjectDisposedException>(
                     () => new ValueTask(caller), $"a call beside the dispose of round {round}").ConfigureAwait(false);
 
-            // Many at once: an engine may have to open something for each.
+            // Many snapshots are held at once, since an engine may open a resource for each.
             void HoldSnapshots()
             {
                 List<IStorageSnapshot> held = [];

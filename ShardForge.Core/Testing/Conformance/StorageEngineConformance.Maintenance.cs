@@ -114,7 +114,7 @@ public static partial class StorageEngineConformance
                 await run.ReadsAsync(
                     engine, K(earlier), [(byte)earlier], $"flushed in round {earlier}, read in round {round}").ConfigureAwait(false);
 
-            // Written and not flushed: there or not, but a prefix. So the later of two is never there alone.
+            // Unflushed writes may be lost, but only from the end: the later write never survives without the earlier one.
             bool early = await engine.GetAsync(B("x1"), run.CancellationToken).ConfigureAwait(false) is not null;
             bool late = await engine.GetAsync(B("x2"), run.CancellationToken).ConfigureAwait(false) is not null;
             run.True(early || !late, "an unflushed write came back without the one before it");

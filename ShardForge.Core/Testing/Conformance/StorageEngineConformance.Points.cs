@@ -166,7 +166,7 @@ public static partial class StorageEngineConformance
             () => engine.TryGetVersion([1], 2, new byte[2], new ArrayBufferWriter<byte>()),
             "a suffix longer than the key").ConfigureAwait(false);
 
-        // Newest first: a version is stored as what it lacks to the highest one.
+        // The version is stored inverted, so that the newest sorts first.
         static byte[] Versioned(string key, byte version) => [.. B(key), 0x00, (byte)(255 - version)];
 
         void Expect(string key, byte wanted, byte? found, IStorageSnapshot? at)

@@ -3,7 +3,9 @@ using ShardForge.Storage;
 
 namespace ShardForge.Testing;
 
-/// <summary>What every <see cref="IStorageEngine"/> must do, as cases that run against any <see cref="IStorageEngineFactory"/>.</summary>
+/// <summary>
+/// The conformance test suite for <see cref="IStorageEngine"/>, as cases that run against any <see cref="IStorageEngineFactory"/>.
+/// </summary>
 /// <remarks>
 /// <para>Needs no test framework: a case that fails throws <see cref="ConformanceException"/>. To run an engine of your own through
 /// it:</para>
@@ -22,14 +24,12 @@ namespace ShardForge.Testing;
 ///     finally { Directory.Delete(directory, recursive: true); }
 /// }
 /// </code>
-/// <para>
-/// Every case works in a directory of its own and leaves its files there. What the suite cannot see from outside, it does not test: power
-/// cuts, damage on the disk, and what a full disk does.
-/// </para>
+/// <para>Every case works in a directory of its own and leaves its files there. The suite does not test power cuts, disk corruption or a
+/// full disk.</para>
 /// </remarks>
 public static partial class StorageEngineConformance
 {
-    /// <summary>All cases. Their names stay; more are added.</summary>
+    /// <summary>All cases. Existing names are stable, and later versions may add cases.</summary>
     public static IReadOnlyList<StorageEngineConformanceCase> Cases { get; } =
     [
         .. PointCases(), .. BatchCases(), .. IteratorCases(), .. SnapshotCases(), .. TransactionCases(), .. MaintenanceCases(),
@@ -38,8 +38,8 @@ public static partial class StorageEngineConformance
 
     /// <summary>Runs all cases one after the other, each in a temporary directory that is removed.</summary>
     /// <param name="factory">Opens the engine under test.</param>
-    /// <param name="seed">Of the randomness in the cases.</param>
-    /// <param name="cancellationToken">Ends the run.</param>
+    /// <param name="seed">The seed of the random operations.</param>
+    /// <param name="cancellationToken">Cancels the run.</param>
     /// <exception cref="ConformanceException">The first case that fails.</exception>
     public static async Task RunAllAsync(IStorageEngineFactory factory, int seed = 1, CancellationToken cancellationToken = default)
     {

@@ -2,7 +2,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Testing;
 
-/// <summary>One promise of <see cref="IStorageEngine"/>, put to the test.</summary>
+/// <summary>One test of the <see cref="IStorageEngine"/> contract.</summary>
 public sealed class StorageEngineConformanceCase
 {
     // Far above what any case needs; it only turns a hang into a failure.
@@ -17,18 +17,18 @@ public sealed class StorageEngineConformanceCase
         _body = body;
     }
 
-    /// <summary>What must hold, as a sentence.</summary>
+    /// <summary>The behaviour that the case tests, as a sentence.</summary>
     public string Name { get; }
 
-    /// <summary>Whether it opens an engine again on the data it left behind, so that it cannot run in memory.</summary>
+    /// <summary>Whether the case reopens an engine on its stored data, and so cannot run in memory.</summary>
     public bool RequiresDirectory { get; }
 
-    /// <summary>Runs it.</summary>
+    /// <summary>Runs the case.</summary>
     /// <param name="factory">Opens the engine under test.</param>
-    /// <param name="directory">A directory of its own, absent or empty, on the real file system; null: in memory.</param>
-    /// <param name="seed">Of the randomness in it; the same one gives the same operations.</param>
-    /// <param name="cancellationToken">Ends the run.</param>
-    /// <exception cref="ConformanceException">The engine does something else.</exception>
+    /// <param name="directory">An empty or nonexistent directory on the real file system, or null to run in memory.</param>
+    /// <param name="seed">The seed of the random operations.</param>
+    /// <param name="cancellationToken">Cancels the run.</param>
+    /// <exception cref="ConformanceException">The engine violates the contract.</exception>
     public async Task RunAsync(
         IStorageEngineFactory factory, string? directory, int seed = 1, CancellationToken cancellationToken = default)
     {

@@ -2,12 +2,12 @@ using ShardForge.Common;
 
 namespace ShardForge.Testing;
 
-/// <summary>What of one file's bytes is not durable, and what a power cut would bring back.</summary>
+/// <summary>Tracks which bytes of one file have not been fsynced, so that a simulated power cut can lose them.</summary>
 /// <remarks>
-/// For each block written since the last flush it keeps the durable bytes (null: zeros, or the file did not reach there). Blocks whose
-/// flush failed are kept apart: they read back, but no later flush makes them durable. A map is compared with a copy taken at the last
-/// flush.
-/// <para>Shared by all handles and names of the file. Threads: one lock, held through a flush.</para>
+/// For each block written since the last fsync, it keeps the durable bytes (null for zeros or beyond the end). Blocks whose fsync failed
+/// are tracked separately: they can be read, but no later fsync makes them durable. A memory map is compared with a copy taken at the last
+/// fsync.
+/// <para>All handles and hard links of the file share this object. One lock guards it, and is held during an fsync.</para>
 /// </remarks>
 internal sealed class FaultyContent(IFile file, bool existed, long order, bool flushInner)
 {
@@ -24,7 +24,9 @@ internal sealed class FaultyContent(IFile file, bool existed, long order, bool f
     /// <summary>Creation order, so that a seed always meets the files in the same order.</summary>
     public long Order => order;
 
-    /// <summary>Full paths, those among the lost files included. Guarded by the file system's lock, as the count is.</summary>
+    /// <summary>
+    /// The file's full paths, including those in the lost directory. The file system's lock guards them and the handle count.
+    /// </summary>
     public HashSet<string> Names { get; } = new(StringComparer.Ordinal);
 
     public int HandleCount { get; set; }
@@ -87,7 +89,7 @@ internal sealed class FaultyContent(IFile file, bool existed, long order, bool f
         lock (_gate)
         {
             ThrowIfClosed();
-            // Maps are copied first: what is stored during the flush may be missed by it.
+            // Memory maps are copied first, because the fsync may miss stores made while it runs.
             foreach (Region region in _regions)
                 region.Bytes.CopyTo(region.Durable);
             if (flushInner)
@@ -97,7 +99,7 @@ internal sealed class FaultyContent(IFile file, bool existed, long order, bool f
         }
     }
 
-    /// <summary>A flush failed as on Linux: the pages count as clean from now on, and never reach the disk.</summary>
+    /// <summary>Simulates a failed fsync on Linux: the pages are marked clean and never reach the disk.</summary>
     public void LoseUnflushed()
     {
         lock (_gate)
@@ -186,7 +188,7 @@ internal sealed class FaultyContent(IFile file, bool existed, long order, bool f
                 continue;
             }
 
-            // Logs are written into files of zeros, which need not be kept.
+            // Logs are written into zero-filled files, so blocks of zeros are not stored.
             Span<byte> durable = _block.AsSpan(0, (int)Math.Clamp(_durableLength - (block * BlockBytes), 0, BlockBytes));
             file.Read(durable, block * BlockBytes);
             _block.AsSpan(durable.Length).Clear();
@@ -233,7 +235,7 @@ internal sealed class FaultyContent(IFile file, bool existed, long order, bool f
         /// <summary>Blocks reached the disk in order, up to one that is torn.</summary>
         Prefix,
 
-        /// <summary>Each sector on its own.</summary>
+        /// <summary>Each sector is kept, lost or torn independently.</summary>
         Mixed,
     }
 

@@ -2,12 +2,12 @@ using ShardForge.Common;
 
 namespace ShardForge.Testing;
 
-/// <summary>A handle of <see cref="FaultyFileSystem"/>; dead after a power cut.</summary>
+/// <summary>A file handle of <see cref="FaultyFileSystem"/>, which becomes invalid after a power cut.</summary>
 /// <param name="owner">Counts and fails operations.</param>
 /// <param name="path">The path it was opened by.</param>
-/// <param name="life">Which stretch between power cuts it belongs to.</param>
-/// <param name="content">What is unflushed; null: the file was opened for reading, and nobody writes it.</param>
-/// <param name="reader">Where a read-only handle reads; null for others.</param>
+/// <param name="life">The number of power cuts and kills before the handle was opened.</param>
+/// <param name="content">The file's unsynced state, or null if the handle is read-only and nobody is writing the file.</param>
+/// <param name="reader">The underlying file of a read-only handle, otherwise null.</param>
 internal sealed class FaultyFile(FaultyFileSystem owner, string path, int life, FaultyContent? content, IFile? reader) : IFile
 {
     private bool _disposed;

@@ -2,14 +2,18 @@ using ShardForge.Common;
 
 namespace ShardForge.Testing;
 
-/// <summary>A file system that remembers what was not flushed, and can lose, tear, reorder, fail, fill up and slow down.</summary>
+/// <summary>
+/// A file system for fault injection and crash testing. It tracks data that was not fsynced, and can lose, tear or reorder writes, fail
+/// operations, fill up and slow down.
+/// </summary>
 /// <remarks>
-/// It lies over another file system (by default one in memory) and keeps, until the next flush, what a power cut would bring back: for file
-/// bytes the durable content of each block written since (<see cref="FaultyContent"/>), for names the list of changes since the directory's
-/// flush (<see cref="NameJournal"/>). Without a power cut it costs one read per block overwritten and nothing for bytes appended.
+/// It wraps another file system (in memory by default) and remembers the state that a power cut would restore: the durable content of each
+/// block written since the file's last fsync (<see cref="FaultyContent"/>), and the name changes since each directory's last fsync
+/// (<see cref="NameJournal"/>). Without a power cut it costs one read per block overwritten and nothing for bytes appended.
 /// <para><see cref="PowerCut"/> rewrites the files to one of the states that a disk may legally be in: every 512-byte sector that was not
-/// flushed is independently kept, lost or torn, lengths likewise; changes of names are kept up to a point or one by one, as file systems
-/// with and without a common journal do. The same seed gives the same choice. Handles, maps and locks from before the cut are dead.</para>
+/// fsynced is independently kept, lost or torn, lengths likewise; changes of names are kept up to a point or one by one, as file systems
+/// with and without a common journal do. The same seed gives the same choice. Handles, maps and locks from before the cut become
+/// invalid.</para>
 /// <para>Lock order: names, then one content. <see cref="BeforeOperation"/> runs outside both and may block, to slow things down, or
 /// throw.</para>
 /// </remarks>
@@ -28,15 +32,15 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
     private volatile bool _powerIsOff;
     private int _life;
 
-    /// <summary>Lies over files in memory.</summary>
+    /// <summary>Creates a file system over in-memory files.</summary>
     public FaultyFileSystem() : this(new InMemoryFileSystem(), System.IO.Path.GetFullPath("/.lost"), flushInner: false) { }
 
-    /// <summary>Lies over other files, real ones for instance.</summary>
-    /// <param name="inner">Where the files are. Nobody else changes them meanwhile.</param>
+    /// <summary>Creates a file system over another one, such as the real one.</summary>
+    /// <param name="inner">The underlying file system, which nothing else may change meanwhile.</param>
     /// <param name="lostDirectory">A directory of its own on the same volume, for files that are deleted and not yet durably so; created
     /// when needed.</param>
-    /// <param name="flushInner">Whether a flush reaches the disk. A power cut that is only played does not need it, and tests are much
-    /// faster without.</param>
+    /// <param name="flushInner">Whether an fsync reaches the disk. A simulated power cut does not need it, and tests are much faster
+    /// without it.</param>
     public FaultyFileSystem(IFileSystem inner, string lostDirectory, bool flushInner)
     {
         _inner = inner;
@@ -44,28 +48,27 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         _journal = new NameJournal(inner, InMemoryFileSystem.FullPath(lostDirectory), OnMoved, OnPurged);
     }
 
-    /// <summary>Whose rules hold for names that are not flushed, and for maps.</summary>
+    /// <summary>The operating system whose durability rules for names and memory maps are simulated.</summary>
     internal SimulatedPlatform Platform { get; init; }
 
     /// <summary>
-    /// Whether each write needs room, also one over bytes that are there, as on btrfs and ZFS. A map ends the process there when the disk
-    /// is full, so it is refused.
+    /// Whether overwrites need free space too, as on btrfs and ZFS. Memory maps are then refused, because on a full disk they would crash
+    /// the process.
     /// </summary>
     internal bool IsCopyOnWrite { get; init; }
 
     /// <summary>
-    /// Called before each operation, outside all locks; what it throws is thrown instead of the operation. Blocking in it slows the
-    /// operation down.
+    /// A hook that runs before each operation, outside all locks. Throw in it to fail the operation, or block to slow it down.
     /// </summary>
     public Action<FileOperation>? BeforeOperation { get; set; }
 
-    /// <summary>Operations so far.</summary>
+    /// <summary>The number of operations so far.</summary>
     public long OperationCount => Interlocked.Read(ref _operationCount);
 
     /// <summary>Whether operations that change something are kept as lines for <see cref="TakeLog"/>.</summary>
     public bool KeepsLog { get; set; }
 
-    /// <summary>Space that the files may take together; only for files in memory.</summary>
+    /// <summary>The simulated disk's capacity in bytes. It can be set only for in-memory files.</summary>
     public long CapacityBytes
     {
         get => _inner is InMemoryFileSystem memory ? memory.CapacityBytes : long.MaxValue;
@@ -73,7 +76,8 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
     }
 
     /// <summary>
-    /// The <paramref name="n"/>-th operation from now (1: the next) fails, once; with <see cref="FileFault.PowerOff"/> all later ones too.
+    /// Fails the <paramref name="n"/>-th operation from now (1 is the next), once. With <see cref="FileFault.PowerOff"/>, all later
+    /// operations fail too.
     /// </summary>
     public void FailAt(long n, FileFault fault = FileFault.Error)
     {
@@ -86,7 +90,9 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         }
     }
 
-    /// <summary>The first operation that fits fails, once; with <see cref="FileFault.PowerOff"/> all later ones too.</summary>
+    /// <summary>
+    /// Fails the first operation that matches the predicate, once. With <see cref="FileFault.PowerOff"/>, all later operations fail too.
+    /// </summary>
     public void FailWhen(Func<FileOperation, bool> fits, FileFault fault = FileFault.Error)
     {
         lock (_gate)
@@ -97,7 +103,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         }
     }
 
-    /// <summary>No failure is planned any more.</summary>
+    /// <summary>Cancels any planned failure.</summary>
     public void FailNothing()
     {
         lock (_gate)
@@ -107,7 +113,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         }
     }
 
-    /// <summary>Lines since the last call, in order.</summary>
+    /// <summary>Returns and clears the log of operations, oldest first.</summary>
     public IReadOnlyList<string> TakeLog()
     {
         lock (_log)
@@ -118,10 +124,12 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         }
     }
 
-    /// <summary>The power goes: from now on every operation throws <see cref="IOException"/>, until <see cref="PowerOn"/>.</summary>
+    /// <summary>Turns the power off: every operation throws <see cref="IOException"/>, until <see cref="PowerOn"/>.</summary>
     public void PowerOff() => _powerIsOff = true;
 
-    /// <summary>The power is back: what was not flushed is kept, lost or torn, by seed. Handles from before are dead.</summary>
+    /// <summary>
+    /// Turns the power back on. The seed decides which unsynced data is kept, lost or torn. Earlier handles become invalid.
+    /// </summary>
     public void PowerOn(int seed)
     {
         _powerIsOff = true;
@@ -135,7 +143,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
             Random random = new(seed);
 #pragma warning restore CA5394
             HashSet<FaultyContent> contents = [.. _contents.Values];
-            // Bytes first: a content that is open stays reachable by its handle whatever happens to its names.
+            // File contents go first; an open file stays reachable through its handle whatever happens to its names.
             foreach (FaultyContent content in contents.OrderBy(static content => content.Order))
                 content.CutPower(random);
             _journal.CutPower(random);
@@ -150,10 +158,10 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         }
     }
 
-    /// <summary><see cref="PowerOff"/> and <see cref="PowerOn"/>.</summary>
+    /// <summary>Simulates a power cut: <see cref="PowerOff"/> followed by <see cref="PowerOn"/>.</summary>
     public void PowerCut(int seed) => PowerOn(seed);
 
-    /// <summary>The process ends, as by kill -9: handles and locks from before are dead, what was written stays, flushed or not.</summary>
+    /// <summary>Simulates kill -9: earlier handles and locks become invalid, but all written data survives, fsynced or not.</summary>
     public void EndProcess()
     {
         _powerIsOff = true;
@@ -330,7 +338,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         return new VolumeTraits(inner.KeepsRoom && !IsCopyOnWrite, inner.MapsAgree && Platform == SimulatedPlatform.Linux);
     }
 
-    /// <summary>A file was flushed.</summary>
+    /// <summary>Called after a file's fsync, which on Windows also makes its name durable.</summary>
     internal void OnFlushed(FaultyContent content)
     {
         if (Platform != SimulatedPlatform.Windows)
@@ -343,8 +351,8 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
     }
 
     /// <summary>
-    /// Counts the operation and fails it if that is planned. A fault to be carried out by the caller (half a write, a lost flush) comes
-    /// back instead.
+    /// Counts an operation and fails it if that is planned. A write or fsync fault is returned instead of thrown, so that the caller can
+    /// apply its partial effect.
     /// </summary>
     internal void Check(FileOperationKind kind, string path, out Exception? partial, string? newPath = null, long offset = 0, int bytes = 0)
     {
@@ -391,7 +399,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
 
     internal bool IsPowerOff => _powerIsOff;
 
-    /// <summary>Files and changes of names that a power cut would touch.</summary>
+    /// <summary>The number of files and name changes that a power cut would affect.</summary>
     internal int RememberedCount
     {
         get
@@ -418,7 +426,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         }
     }
 
-    // Whoever still has a map of the file from before the cut must not reach what is there after it: the names get a copy.
+    // A memory map from before the power cut must not reach the file afterwards, so the file's names get a copy.
     private void Detach(FaultyContent content)
     {
         byte[] bytes = new byte[content.File.Length];
@@ -458,7 +466,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         content.Close();
     }
 
-    // A name of a content came, moved or went, by the journal.
+    // Called by the journal when a file's name is added, moved or removed.
     private void OnMoved(string? from, string? to, string? linkOf)
     {
         FaultyContent? content;
@@ -475,7 +483,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
             content = null;
         }
 
-        // Also where the file that takes the name has nothing unflushed: the one that had it must not be found under it any more.
+        // The replaced file loses the name even if the file that takes it is not tracked.
         if (to is not null && _contents.Remove(to, out FaultyContent? replaced) && !ReferenceEquals(replaced, content))
         {
             replaced.Names.Remove(to);
@@ -493,7 +501,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         }
     }
 
-    // A directory and all below it has moved (to) or gone for good (null).
+    // Called when a directory tree has moved, or has been deleted permanently if the destination is null.
     private void OnPurged(string directory, string? to)
     {
         foreach (string path in _contents.Keys.Where(path => InMemoryFileSystem.IsInside(path, directory)).ToArray())
@@ -515,18 +523,18 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
     }
 }
 
-/// <summary>What makes a name durable, by what the platforms document.</summary>
+/// <summary>The platforms whose documented rules for making a file name durable can be simulated.</summary>
 internal enum SimulatedPlatform
 {
-    /// <summary>A flush of its directory.</summary>
+    /// <summary>A name becomes durable with an fsync of its directory.</summary>
     Linux,
 
-    /// <summary>The same; a map needs a flush of its own.</summary>
+    /// <summary>Like Linux, but a memory map needs its own sync.</summary>
     MacOS,
 
     /// <summary>
-    /// A rename is durable when it returns, a new name with the flush of its file; a flush of a directory does nothing, so a name that was
-    /// removed may come back for ever.
+    /// A rename is durable on return, and a new name with the fsync of its file. Syncing a directory does nothing, so a deleted name can
+    /// always reappear.
     /// </summary>
     Windows,
 }

@@ -1,6 +1,6 @@
 namespace ShardForge.Testing;
 
-/// <summary>What a call of the file system does.</summary>
+/// <summary>The kind of a file system call.</summary>
 public enum FileOperationKind
 {
     /// <summary>Opens a file, perhaps creates it.</summary>
@@ -15,16 +15,16 @@ public enum FileOperationKind
     /// <summary>Sets the length or preallocates.</summary>
     Resize,
 
-    /// <summary>Makes a file's bytes durable.</summary>
+    /// <summary>Makes a file's bytes durable (fsync).</summary>
     Flush,
 
-    /// <summary>Maps a file.</summary>
+    /// <summary>Maps a file into memory.</summary>
     Map,
 
     /// <summary>Renames a file or a directory.</summary>
     Rename,
 
-    /// <summary>Gives a file a second name.</summary>
+    /// <summary>Creates a hard link.</summary>
     Link,
 
     /// <summary>Removes a file or a directory.</summary>
@@ -33,7 +33,7 @@ public enum FileOperationKind
     /// <summary>Creates a directory.</summary>
     CreateDirectory,
 
-    /// <summary>Makes the names in a directory durable.</summary>
+    /// <summary>Makes the names in a directory durable (fsync of the directory).</summary>
     FlushDirectory,
 
     /// <summary>Asks for names, existence, locks or free space.</summary>
@@ -44,8 +44,8 @@ public enum FileOperationKind
 public enum FileFault
 {
     /// <summary>
-    /// <see cref="IOException"/>. A write may have written its first half; a flush that fails has lost the pages, as on Linux: they read
-    /// back, a later flush succeeds, and after a power cut they are gone.
+    /// An <see cref="IOException"/>. A write may have written its first half. A failed fsync loses the pages as on Linux: they can still be
+    /// read and a later fsync succeeds, but they are gone after a power cut.
     /// </summary>
     Error,
 
@@ -56,7 +56,7 @@ public enum FileFault
     DiskFull,
 
     /// <summary>
-    /// The power goes at this operation: it and all later ones throw <see cref="IOException"/> until
+    /// The power fails at this operation: it and all later ones throw <see cref="IOException"/> until
     /// <see cref="FaultyFileSystem.PowerOn"/>.
     /// </summary>
     PowerOff,
@@ -65,14 +65,14 @@ public enum FileFault
 /// <summary>One call of the file system, before it is carried out.</summary>
 /// <param name="Number">Counts from 1 over the file system's whole life; <see cref="FileOperationKind.Look"/> and
 /// <see cref="FileOperationKind.Read"/> count too.</param>
-/// <param name="Kind">What it does.</param>
+/// <param name="Kind">The kind of call.</param>
 /// <param name="Path">The file or directory.</param>
 /// <param name="NewPath">The second path of a rename or link.</param>
 /// <param name="Offset">Where a read or write starts; the new length of a resize.</param>
 /// <param name="Bytes">How many bytes are read or written.</param>
 public readonly record struct FileOperation(long Number, FileOperationKind Kind, string Path, string? NewPath, long Offset, int Bytes)
 {
-    /// <summary>One line of a text test, with the last part of each path.</summary>
+    /// <summary>Formats the operation as one line for a text-based test, with file names instead of full paths.</summary>
     public override string ToString()
     {
         string name = System.IO.Path.GetFileName(Path);

@@ -2,16 +2,16 @@ using ShardForge.Common;
 
 namespace ShardForge.Testing;
 
-/// <summary>Changes of names that are not durable yet, in order, each of which can be undone and done again.</summary>
+/// <summary>The journal of directory changes (create, rename, delete) that are not durable yet. Each can be undone and redone.</summary>
 /// <remarks>
-/// A file that loses a name keeps one in the lost directory until that is durable, so nothing is gone that a power cut would bring back.
-/// A rename is two changes of one group, kept or lost together, until the flush of one of the two directories makes its half durable.
-/// <para>A power cut undoes all changes backwards and does again, forwards, those that it keeps. Guarded by the file system's lock.</para>
+/// A file that loses a name keeps one in the lost directory until that is durable, so that a power cut can restore it. A rename is two
+/// changes of one group, kept or lost together, until an fsync of one of the two directories makes its half durable.
+/// <para>A power cut undoes all changes in reverse order, then redoes those that survive. Guarded by the file system's lock.</para>
 /// </remarks>
-/// <param name="inner">Where the files are.</param>
+/// <param name="inner">The underlying file system.</param>
 /// <param name="lostDirectory">Full path of the lost directory.</param>
-/// <param name="moved">Told of each name that came, moved or went: (from, to, link of).</param>
-/// <param name="movedDirectory">Told of each directory that moved, or went with all that is in it.</param>
+/// <param name="moved">Called with (from, to, link of) for each name that is added, moved or removed.</param>
+/// <param name="movedDirectory">Called for each directory tree that is moved or deleted.</param>
 internal sealed class NameJournal(
     IFileSystem inner, string lostDirectory, Action<string?, string?, string?> moved, Action<string, string?> movedDirectory)
 {
@@ -82,7 +82,7 @@ internal sealed class NameJournal(
         Add(new(NameChangeKind.DeleteDirectory, path) { Old = lost });
     }
 
-    /// <summary>The names in a directory are durable.</summary>
+    /// <summary>Makes the changes in a directory durable.</summary>
     public void Flush(string directory)
     {
         List<NameChange> durable = [];
@@ -96,7 +96,7 @@ internal sealed class NameJournal(
             Settle(change);
     }
 
-    /// <summary>One name is durable, and the directories that it needs.</summary>
+    /// <summary>Makes one name durable, together with its parent directories.</summary>
     public void FlushName(string path)
     {
         List<NameChange> durable = _changes.FindAll(change => string.Equals(change.Path, path, StringComparison.Ordinal) ||
@@ -129,7 +129,7 @@ internal sealed class NameJournal(
         int mode = random.Next(4), prefix = random.Next(changes.Length + 1);
         for (int i = 0; i < changes.Length; i++)
         {
-            // Both halves of a rename stand and fall together.
+            // Both halves of a rename are kept or lost together.
             if (i > 0 && changes[i].Group != 0 && changes[i].Group == changes[i - 1].Group)
             {
                 keeps[i] = keeps[i - 1];
@@ -154,8 +154,8 @@ internal sealed class NameJournal(
         _changes.Add(change);
     }
 
-    // A change is durable: what undoing it would need can go, and what was changed in a directory that is gone with it. That one may have
-    // taken this one along already.
+    // Drops the undo data of a change that has become durable, and the changes inside a directory that it deleted. Settling a directory may
+    // already have settled this change.
     private void Settle(NameChange change)
     {
         int earlierCount = _changes.IndexOf(change);
@@ -169,7 +169,7 @@ internal sealed class NameJournal(
                 moved(change.Old, null, null);
                 break;
             case NameChangeKind.MoveDirectory:
-                // It will not be undone any more, so earlier changes inside it are undone under the new path.
+                // The move can no longer be undone, so earlier changes inside the directory must be undone under its new path.
                 for (int i = 0; i < earlierCount; i++)
                     _changes[i].Move(change.Path, change.NewPath!);
                 break;
@@ -260,7 +260,7 @@ internal sealed class NameJournal(
     }
 }
 
-/// <summary>What a change of names does.</summary>
+/// <summary>The kind of a directory change.</summary>
 internal enum NameChangeKind
 {
     /// <summary>A name in a directory gets, changes or loses its file.</summary>
@@ -270,29 +270,31 @@ internal enum NameChangeKind
     DeleteDirectory,
 }
 
-/// <summary>One change of names that is not durable yet.</summary>
+/// <summary>One directory change that is not durable yet.</summary>
 internal sealed class NameChange(NameChangeKind kind, string path)
 {
     public NameChangeKind Kind => kind;
 
-    /// <summary>The name, as it was when the change was made: undoing goes backwards, so it is right again when its turn comes.</summary>
+    /// <summary>
+    /// The path at the time of the change. Changes are undone in reverse order, so the path is valid again when this one is undone.
+    /// </summary>
     public string Path { get; private set; } = path;
 
     public string? NewPath { get; init; }
 
-    /// <summary>Where in the lost directory the file or directory lies that had the name before; null: none had.</summary>
+    /// <summary>The path in the lost directory of the file or directory that had the name before, or null if none had.</summary>
     public string? Old { get; init; }
 
     /// <summary>Whether a file has the name afterwards.</summary>
     public bool HasNew { get; init; }
 
-    /// <summary>Where that file lies while the change is undone.</summary>
+    /// <summary>The path of the new file while the change is undone.</summary>
     public string? New { get; set; }
 
-    /// <summary>Changes that are one; 0: it stands alone.</summary>
+    /// <summary>The id shared by the two halves of a rename, or 0 for a single change.</summary>
     public int Group { get; init; }
 
-    /// <summary>Directories, under their names of now, whose flush makes it durable.</summary>
+    /// <summary>The current paths of the directories that must still be fsynced to make the change durable.</summary>
     public HashSet<string> Pending { get; } = new(StringComparer.Ordinal);
 
     public bool Touches(NameChange other) =>
@@ -301,7 +303,7 @@ internal sealed class NameChange(NameChangeKind kind, string path)
 
     public bool IsInside(string directory) => Pending.Any(pending => InMemoryFileSystem.IsInside(pending, directory));
 
-    /// <summary>A directory moved: whose flush counts moves with it.</summary>
+    /// <summary>Updates the pending directories after a directory has moved.</summary>
     public void Follow(string from, string to)
     {
         foreach (string pending in Pending.Where(pending => InMemoryFileSystem.IsInside(pending, from)).ToArray())

@@ -1,12 +1,12 @@
 namespace ShardForge.Testing;
 
 /// <summary>
-/// What clients did in transactions on lists, and what they were told, to be checked for isolation. Works with any test framework.
+/// Records list-append transactions and their outcomes, and checks them for isolation anomalies. It works with any test framework.
 /// </summary>
 /// <remarks>
-/// Every write appends an element that is used once. A list that was read then tells its whole past: which elements came in which order, so
-/// who wrote before whom, who read whom, and who overwrote what was read. The check looks for cycles in that, as Elle does (Kingsbury and
-/// Alvaro, 2020); real time counts, so a stale read is a violation too.
+/// Every write appends an element that is used once. A list that is read then reveals its version order, and so the write-write, write-read
+/// and read-write dependencies. The check looks for cycles in that graph, as Elle does (Kingsbury and Alvaro, 2020); real time counts, so a
+/// stale read is a violation too.
 /// <code>
 /// History history = new();
 /// HistoryTransaction recorded = history.Begin();
@@ -15,15 +15,16 @@ namespace ShardForge.Testing;
 /// ...
 /// history.AssertSnapshotIsolated();
 /// </code>
-/// End with a transaction that reads every key: only what is read is checked.
-/// Threads: <see cref="Begin"/> may be called by many; each transaction has one thread at a time.</remarks>
+/// End with a transaction that reads every key: only what is read is checked. <see cref="Begin"/> is thread-safe; use each transaction from
+/// one thread at a time.
+/// </remarks>
 public sealed class History
 {
     private readonly Lock _gate = new();
     private readonly List<HistoryTransaction> _transactions = [];
     private long _clock;
 
-    /// <summary>Transactions begun so far.</summary>
+    /// <summary>The number of transactions begun so far.</summary>
     public int Count
     {
         get
@@ -44,7 +45,9 @@ public sealed class History
         }
     }
 
-    /// <summary>Null: the history is possible under the level, in real-time order; else what is wrong.</summary>
+    /// <summary>
+    /// Describes an anomaly that the isolation level forbids, taking real-time order into account, or returns null if there is none.
+    /// </summary>
     /// <param name="isolation">The level that every transaction was promised.</param>
     public string? FindViolation(IsolationLevel isolation)
     {
@@ -55,11 +58,11 @@ public sealed class History
     }
 
     /// <summary>Throws where the history is not possible under strict snapshot isolation.</summary>
-    /// <exception cref="HistoryException">It names the anomaly and the transactions.</exception>
+    /// <exception cref="HistoryException">The message names the anomaly and the transactions.</exception>
     public void AssertSnapshotIsolated() => Assert(IsolationLevel.Snapshot);
 
     /// <summary>Throws where the history is not strictly serializable.</summary>
-    /// <exception cref="HistoryException">It names the anomaly and the transactions.</exception>
+    /// <exception cref="HistoryException">The message names the anomaly and the transactions.</exception>
     public void AssertSerializable() => Assert(IsolationLevel.Serializable);
 
     internal long Now() => Interlocked.Increment(ref _clock);
@@ -71,7 +74,7 @@ public sealed class History
     }
 }
 
-/// <summary>One transaction of a <see cref="History"/>. One thread at a time.</summary>
+/// <summary>One transaction of a <see cref="History"/>. Not thread-safe.</summary>
 public sealed class HistoryTransaction
 {
     private readonly History _history;
@@ -93,7 +96,7 @@ public sealed class HistoryTransaction
         Unknown,
     }
 
-    /// <summary>Which one it is, in the order of their begins; for messages.</summary>
+    /// <summary>The transaction's number in begin order, as shown in messages.</summary>
     public int Number { get; }
 
     internal long BeginAt { get; }
@@ -104,17 +107,17 @@ public sealed class HistoryTransaction
 
     internal IReadOnlyList<(string Key, string Element)> Appends => _appends;
 
-    /// <summary>Without what the transaction itself had appended before.</summary>
+    /// <summary>The lists that were read, without the transaction's own appends.</summary>
     internal IReadOnlyList<(string Key, IReadOnlyList<string> List)> Reads => _reads;
 
-    /// <summary>It appended an element to a list.</summary>
+    /// <summary>Records that the transaction appended an element to a list.</summary>
     /// <param name="key">The list.</param>
-    /// <param name="element">Used once in the whole history.</param>
+    /// <param name="element">The element, which must be unique in the whole history.</param>
     public void Append(string key, string element) => _appends.Add((key, element));
 
-    /// <summary>It read a list; a key that is absent is an empty one.</summary>
+    /// <summary>Records that the transaction read a list. An absent key is an empty list.</summary>
     /// <param name="key">The list.</param>
-    /// <param name="list">Its elements, those that the transaction itself appended included.</param>
+    /// <param name="list">The elements, including the transaction's own appends.</param>
     public void Read(string key, IReadOnlyList<string> list)
     {
         ArgumentNullException.ThrowIfNull(list);
@@ -128,13 +131,13 @@ public sealed class HistoryTransaction
         _reads.Add((key, others));
     }
 
-    /// <summary>Its commit was acknowledged: call it after that.</summary>
+    /// <summary>Records a commit. Call this after the commit was acknowledged.</summary>
     public void Committed() => Finish(End.Committed);
 
-    /// <summary>It was told that nothing was written.</summary>
+    /// <summary>Records that the transaction was told that nothing was written.</summary>
     public void Aborted() => Finish(End.Aborted);
 
-    /// <summary>Whether it was committed is not known.</summary>
+    /// <summary>Records that the transaction's outcome is unknown.</summary>
     public void Unknown() => Finish(End.Unknown);
 
     /// <inheritdoc/>
@@ -149,16 +152,16 @@ public sealed class HistoryTransaction
     {
         if (Outcome != End.Open)
             throw new InvalidOperationException($"Transaction {Number} of the history has ended already ({Outcome}).");
-        // Of unknown outcome: it may take effect at any time.
+        // A transaction with an unknown outcome may take effect at any later time.
         EndAt = outcome == End.Unknown ? long.MaxValue : _history.Now();
         Outcome = outcome;
     }
 }
 
-/// <summary>A history breaks the promise that it was checked for.</summary>
+/// <summary>A history violates the consistency or isolation guarantee that it was checked for.</summary>
 public sealed class HistoryException : Exception
 {
-    /// <summary>Creates the error.</summary>
+    /// <summary>Creates the exception.</summary>
     /// <param name="message">The anomaly and the operations that show it.</param>
     public HistoryException(string message) : base(message) { }
 }

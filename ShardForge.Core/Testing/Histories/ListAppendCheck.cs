@@ -1,17 +1,17 @@
 namespace ShardForge.Testing;
 
-/// <summary>Looks for what a level of isolation forbids in a history of list appends. Used once.</summary>
+/// <summary>Searches a list-append history for anomalies that an isolation level forbids. An instance is used once.</summary>
 /// <remarks>
 /// Under snapshot isolation a transaction that writes happens at two moments, its snapshot and its commit, each a node; else it is one.
-/// Edges, each saying "not after":
+/// Each edge means "happens no later than":
 /// <code>
 /// snapshot → commit                       of one transaction
-/// commit of the writer → snapshot of who read it (wr), or wrote the next element (ww: the first committer wins)
-/// snapshot of who read → commit of who wrote the next element (rw)
-/// commit → snapshot of who began after it ended (time)
+/// commit of the writer → snapshot of its reader (wr) or of the next writer (ww: the first committer wins)
+/// snapshot of a reader → commit of the writer of the next element (rw)
+/// commit → snapshot of a transaction that began after it ended (time)
 /// </code>
-/// A cycle is a violation (Adya's G0, G1c, G-single; G2 where every transaction is one node). Before that: elements of aborted transactions
-/// that were read (G1a), halves of transactions (G1b), lists that do not continue each other, elements that come twice.
+/// A cycle is a violation (Adya's G0, G1c, G-single; G2 where every transaction is one node). Checked first are aborted reads (G1a),
+/// intermediate reads (G1b), incompatible orders and duplicate elements.
 /// </remarks>
 internal sealed class ListAppendCheck(IReadOnlyList<HistoryTransaction> transactions, IsolationLevel isolation)
 {
@@ -33,14 +33,14 @@ internal sealed class ListAppendCheck(IReadOnlyList<HistoryTransaction> transact
             foreach ((string key, string element) in transaction.Appends)
             {
                 if (!_writers.TryAdd(NameOf(key, element), transaction))
-                    return $"The history is no such one: {element} is appended to {key} twice, by {transaction}.";
+                    return $"The history is invalid: {element} is appended to {key} twice, by {transaction}.";
             }
         }
 
         return null;
     }
 
-    // The longest list that was read is the order; every other one must be its beginning.
+    // The longest list read defines the version order; every other read must be a prefix of it.
     private string? CollectOrders()
     {
         foreach (HistoryTransaction reader in transactions)
@@ -79,7 +79,7 @@ internal sealed class ListAppendCheck(IReadOnlyList<HistoryTransaction> transact
                         return $"Read of nothing: {reader} read {list[i]} in {key}, which nobody appended.";
                     if (writer.Outcome == HistoryTransaction.End.Aborted)
                         return $"Aborted read (G1a): {reader} read {list[i]} in {key}, of {writer}.";
-                    // The last of a writer's elements ends what belongs together.
+                    // A read that ends in another transaction's appends must include the last of them.
                     bool isEnd = i == list.Count - 1 && writer != reader;
                     if (isEnd && writer.Appends.Last(append => append.Key == key).Element != list[i])
                         return $"Intermediate read (G1b): {reader} read {key} up to {list[i]}, in the middle of {writer}.";
@@ -127,7 +127,7 @@ internal sealed class ListAppendCheck(IReadOnlyList<HistoryTransaction> transact
                     Connect(_writers[NameOf(key, list[^1])], reader, "wr");
                 if (list.Count < order.Count)
                     ConnectRead(reader, _writers[NameOf(key, order[list.Count])]);
-                // What nobody saw comes after everything that was seen.
+                // An append that nobody read comes after every element that was read.
                 foreach (HistoryTransaction writer in unseen[key])
                     ConnectRead(reader, writer);
             }
@@ -150,7 +150,7 @@ internal sealed class ListAppendCheck(IReadOnlyList<HistoryTransaction> transact
             Edge(Snapshot(reader), Commit(overwriter), "rw");
     }
 
-    // One node per end, chained in time, instead of an edge between every two.
+    // Real-time order uses one node per transaction end, chained in time, instead of an edge between every pair.
     private void AddRealTime(List<HistoryTransaction> counted)
     {
         List<HistoryTransaction> ended = [.. counted.Where(static transaction => transaction.EndAt != long.MaxValue).OrderBy(
@@ -176,8 +176,8 @@ internal sealed class ListAppendCheck(IReadOnlyList<HistoryTransaction> transact
 
     private string? FindCycle()
     {
-        // Only nodes that are left after taking away, again and again, those without predecessors can be on a cycle: the rest is searched
-        // for the shortest one.
+        // Repeatedly remove nodes without predecessors (Kahn's algorithm). Only the remaining nodes can be on a cycle, and they are
+        // searched for the shortest one.
         int[] predecessors = new int[_edges.Count];
         foreach (List<(int To, string Kind)> edges in _edges)
         {

@@ -4,11 +4,11 @@ using System.Text;
 
 namespace ShardForge.Testing;
 
-/// <summary>What clients did to single keys and what they were told, to be checked for linearizability (Herlihy and Wing 1990).</summary>
+/// <summary>Records single-key operations and their results, and checks them for linearizability (Herlihy and Wing 1990).</summary>
 /// <remarks>
 /// Each key is checked on its own, since linearizability is a local property. The search is that of Wing and Gong (1993), with the visited
-/// configurations remembered as by Lowe (2017): a configuration is the set of operations put in order so far and the value they left.
-/// An operation of unknown outcome may take effect at any time after its start, or never.
+/// configurations remembered as by Lowe (2017): a configuration is the set of operations put in order so far and the value they left. An
+/// operation of unknown outcome may take effect at any time after its start, or never.
 /// </remarks>
 public sealed class RegisterHistory
 {
@@ -22,37 +22,38 @@ public sealed class RegisterHistory
         CompareAndSet,
     }
 
-    /// <summary>Operations recorded so far.</summary>
+    /// <summary>The number of operations recorded so far.</summary>
     public int Count => _operations.Count;
 
-    /// <summary>A moment on the history's clock: take it before an operation begins.</summary>
+    /// <summary>Reads the history's logical clock. Call this before an operation begins.</summary>
     public long Now() => Interlocked.Increment(ref _clock);
 
-    /// <summary>A read that was answered.</summary>
+    /// <summary>Records a successful read.</summary>
     /// <param name="key">The key.</param>
-    /// <param name="seen">What it held; null: it was absent.</param>
+    /// <param name="seen">The value that was read, or null if the key was absent.</param>
     /// <param name="start">From <see cref="Now"/>, before the call.</param>
     public void Get(string key, string? seen, long start) =>
         Add(new(key, Kind.Get, null, seen, start, Now(), IsKnown: true, Succeeded: true));
 
-    /// <summary>A write; a null value deletes.</summary>
+    /// <summary>Records a write, or a delete if the value is null.</summary>
     /// <param name="key">The key.</param>
     /// <param name="value">What was written.</param>
     /// <param name="start">From <see cref="Now"/>, before the call.</param>
-    /// <param name="isKnown">False: its outcome is not known, so it may take effect at any time after its start, or never.</param>
+    /// <param name="isKnown">False if the outcome is unknown, so that the write may take effect at any time after its start, or
+    /// never.</param>
     public void Put(string key, string? value, long start, bool isKnown) =>
         Add(new(key, Kind.Put, null, value, start, isKnown ? Now() : long.MaxValue, isKnown, Succeeded: true));
 
-    /// <summary>A compare-and-set.</summary>
+    /// <summary>Records a compare-and-set.</summary>
     /// <param name="key">The key.</param>
-    /// <param name="expected">What it expected; null: absent.</param>
-    /// <param name="value">What it was to write; null: a delete.</param>
+    /// <param name="expected">The expected value, or null for an absent key.</param>
+    /// <param name="value">The new value, or null for a delete.</param>
     /// <param name="start">From <see cref="Now"/>, before the call.</param>
-    /// <param name="succeeded">Whether it wrote; null: that is not known.</param>
+    /// <param name="succeeded">Whether the value was written, or null if that is unknown.</param>
     public void CompareAndSet(string key, string? expected, string? value, long start, bool? succeeded) =>
         Add(new(key, Kind.CompareAndSet, expected, value, start, succeeded is null ? long.MaxValue : Now(), succeeded is not null, succeeded ?? true));
 
-    /// <summary>Null: every key's history is linearizable; else what is not.</summary>
+    /// <summary>Describes a key whose history is not linearizable, or returns null if there is none.</summary>
     public string? FindViolation()
     {
         foreach (IGrouping<string, Operation> key in _operations.GroupBy(static operation => operation.Key, StringComparer.Ordinal))
@@ -66,7 +67,7 @@ public sealed class RegisterHistory
     }
 
     /// <summary>Throws where a key's history is not linearizable.</summary>
-    /// <exception cref="HistoryException">It names the key and its operations.</exception>
+    /// <exception cref="HistoryException">The message names the key and its operations.</exception>
     public void AssertLinearizable()
     {
         if (FindViolation() is { } violation)
@@ -107,7 +108,7 @@ public sealed class RegisterHistory
 
     private static string NameOf(bool[] done, string? value)
     {
-        // The done ones are a prefix and a few behind it.
+        // The linearized operations are a prefix plus a few later ones, which keeps the name short.
         int prefix = Array.IndexOf(done, false);
         StringBuilder name = new();
         name.Append(CultureInfo.InvariantCulture, $"{prefix}:");
@@ -137,7 +138,7 @@ public sealed class RegisterHistory
                     return true;
                 default:
                     bool matches = string.Equals(present, Expected, StringComparison.Ordinal);
-                    // Of unknown outcome: it may have failed as well, and then changed nothing, which "never happened" covers.
+                    // An operation with an unknown outcome may also have failed, which is the same as never having happened.
                     if (matches != Succeeded)
                         return false;
                     if (matches)

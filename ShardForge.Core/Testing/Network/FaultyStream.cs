@@ -5,20 +5,21 @@ using ShardForge.Network;
 
 namespace ShardForge.Testing.Network;
 
-/// <summary>Carries one direction of a connection, frame by frame, and does to it what the faults say.</summary>
-/// <remarks>It knows of a frame only where it ends (the length in its first four bytes) and whether it is part of the handshake. Frames
-/// wait in order: while some are delayed, later ones line up behind them.
-/// Threads: a reading loop and, while frames are delayed, one that delivers them; only one of the two writes at a time.</remarks>
+/// <summary>Forwards one direction of a connection frame by frame, and injects the configured network faults.</summary>
+/// <remarks>
+/// It parses only a frame's length (its first four bytes) and whether it belongs to the handshake. Frames keep their order: later ones
+/// queue behind delayed ones. A reading loop and a delivery loop for delayed frames take turns as the only writer.
+/// </remarks>
 internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeReader source, PipeWriter target, CancellationToken ended)
 {
-    // Longer is no frame: the bytes are not ours to understand and go on as they are.
+    // Data that claims a greater length is not a frame, and is forwarded unchanged.
     private const int FrameBytesMax = 16 * 1024 * 1024;
 
     private readonly Queue<(byte[] Frame, long Due)> _delayed = new();
     private Task _delivering = Task.CompletedTask;
     private bool _isDelivering;
 
-    /// <summary>Never fails: an error of either side ends both.</summary>
+    /// <summary>Forwards until the connection ends. It never throws: an error on either side closes both.</summary>
     public async Task RunAsync()
     {
         Exception? failure = null;
@@ -30,7 +31,7 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
 
             await _delivering.ConfigureAwait(false);
 
-            // The end of a connection is a packet too: behind a blocked direction nobody learns of it.
+            // Closing a connection also takes a packet, so a blocked direction hides it from the peer.
             await faults.WaitUntilOpenAsync(from, to, ended).ConfigureAwait(false);
         }
         catch (Exception error)
@@ -52,11 +53,11 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
         }
         catch (Exception error) when (error is IOException or OperationCanceledException or ObjectDisposedException or InvalidOperationException)
         {
-            // Ended while it was held.
+            // The connection ended while it was blocked.
         }
     }
 
-    /// <returns>False: that was the end.</returns>
+    /// <returns>False if the stream has ended.</returns>
     private async ValueTask<bool> CarryAsync()
     {
         ReadResult result = await source.ReadAsync(CancellationToken.None).ConfigureAwait(false);
@@ -133,8 +134,8 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
             long due;
             lock (_delayed)
             {
-                // Whoever finds it off writes himself, or starts this again; whoever finds it on lines up. So no frame is passed or left
-                // behind.
+                // The flag changes under the lock: a sender that sees it clear writes directly or restarts this loop, and one that sees it
+                // set enqueues. So no frame is overtaken or stranded.
                 if (!_delayed.TryDequeue(out (byte[] Frame, long Due) next))
                 {
                     Volatile.Write(ref _isDelivering, false);
@@ -169,7 +170,7 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
         return rest.Start;
     }
 
-    /// <summary>Null: its length is not there yet.</summary>
+    /// <summary>The length of the first frame, or null if its length prefix has not arrived yet.</summary>
     private static long? FrameLength(in ReadOnlySequence<byte> buffer)
     {
         if (buffer.Length < FrameFormat.LengthBytes)

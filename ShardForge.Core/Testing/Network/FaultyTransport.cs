@@ -76,7 +76,7 @@ internal sealed class FaultyConnection : ITransportConnection
 
     public async ValueTask DisposeAsync()
     {
-        // What was written still goes, if nothing holds it; what is read by nobody ends the other direction.
+        // Buffered output is still delivered unless a fault is active. Completing the reader ends the other direction.
         await _outgoing.Writer.CompleteAsync().ConfigureAwait(false);
         await _incoming.Reader.CompleteAsync().ConfigureAwait(false);
         if (_faults.IsActive)

@@ -3,11 +3,12 @@ using System.Net;
 
 namespace ShardForge.Testing.Network;
 
-/// <summary>What is wrong with the network between the nodes of one test: shared by the <see cref="FaultyTransport"/> of each.</summary>
-/// <remarks>A blocked direction holds the bytes, as a real partition does to TCP: nothing fails, nothing arrives, not even the end of a
-/// connection, until it is healed or someone's patience ends. Frames that are dropped are lost for good, which the receiver notices by the
-/// gap. Changes take effect on open connections at the next frame. Safe for concurrent use. Randomness by seed; the handshake is neither
-/// dropped nor doubled, so that links come up again.</remarks>
+/// <summary>The network faults injected between the nodes of one test, shared by their <see cref="FaultyTransport"/>s.</summary>
+/// <remarks>
+/// A blocked direction holds bytes back, as a real partition does with TCP: nothing fails and nothing arrives, not even a close, until it
+/// is healed or a timeout expires. Dropped frames are lost permanently, and the receiver detects the gap. Changes apply to open connections
+/// from the next frame. Randomness is seeded. The handshake is never dropped or duplicated, so that nodes can reconnect. Thread-safe.
+/// </remarks>
 internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
 {
     private readonly Lock _gate = new();
@@ -24,7 +25,7 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
 
     public TimeProvider TimeProvider { get; } = timeProvider ?? TimeProvider.System;
 
-    /// <summary>False: frames may pass without a look.</summary>
+    /// <summary>Whether any fault is active. If none is, frames are forwarded without inspection.</summary>
     public bool IsActive => Volatile.Read(ref _isActive);
 
     public TimeSpan Delay
@@ -37,7 +38,8 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
     }
 
     /// <summary>
-    /// Nodes of different groups cannot talk, either way; those not named form one more group. Replaces an earlier partition.
+    /// Partitions the network: nodes in different groups cannot communicate. Unlisted nodes form one more group. Replaces an earlier
+    /// partition.
     /// </summary>
     public void Partition(params int[][] groups) => Change(() =>
     {
@@ -51,20 +53,20 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
         _isPartitioned = true;
     });
 
-    /// <summary>Nothing gets from one node to the other; the opposite direction is left as it is.</summary>
+    /// <summary>Blocks traffic from one node to another, but not in the opposite direction.</summary>
     public void BlockLink(int from, int to) => Change(() => _blocked.Add((from, to)));
 
-    /// <summary>Every frame takes so much longer.</summary>
+    /// <summary>Adds latency to every frame.</summary>
     public void DelayLinks(TimeSpan delay) => Change(() => _delay = delay);
 
-    /// <summary>Each frame is lost, or comes twice, with these probabilities.</summary>
+    /// <summary>Drops or duplicates each frame with the given probabilities.</summary>
     public void DamageFrames(double dropProbability, double duplicateProbability) => Change(() =>
     {
         _dropProbability = dropProbability;
         _duplicateProbability = duplicateProbability;
     });
 
-    /// <summary>Undoes everything.</summary>
+    /// <summary>Removes all faults.</summary>
     public void Heal() => Change(() =>
     {
         _groups.Clear();
@@ -126,7 +128,7 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
         }
     }
 
-    /// <summary>The node that listens there; null: not one of the test.</summary>
+    /// <summary>The node that listens on an address, or null if it is not part of the test.</summary>
     public int? OwnerOf(EndPoint endPoint)
     {
         if (_owners.TryGetValue(endPoint, out int owner))
