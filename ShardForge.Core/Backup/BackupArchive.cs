@@ -2,21 +2,21 @@ using ShardForge.Backup.Archive;
 
 namespace ShardForge.Backup;
 
-/// <summary>How an archive is kept.</summary>
+/// <summary>Options for continuous archiving.</summary>
 public sealed record ArchiveOptions
 {
-    /// <summary>The chain whose backups it belongs to.</summary>
+    /// <summary>The backup chain that the archive belongs to.</summary>
     public required string Chain { get; init; }
 
-    /// <summary>Null: in clear.</summary>
+    /// <summary>The encryption of the archive. With null, the default, it is not encrypted.</summary>
     public BackupEncryption? Encryption { get; init; }
 }
 
 /// <summary>
-/// An archive that this node takes part in: one of the nodes that opened it sends every change, and another one takes over where that one
-/// ends.
+/// This node's part in continuous archiving for point-in-time recovery. One of the participating nodes sends every change, and another
+/// takes over if it stops.
 /// </summary>
-/// <remarks>Disposing sends what is pending first. Safe for concurrent use.</remarks>
+/// <remarks>Disposing sends what is pending first. Thread-safe.</remarks>
 public sealed class BackupArchive : IAsyncDisposable
 {
     private readonly ArchiveSender _sender;
@@ -24,11 +24,12 @@ public sealed class BackupArchive : IAsyncDisposable
     internal BackupArchive(ArchiveSender sender) => _sender = sender;
 
     /// <summary>
-    /// Every moment from the last full backup up to here can be restored, whatever becomes of the cluster. Zero: none yet.
+    /// The recovery point: any time from the last full backup up to this timestamp can be restored, even if the cluster is lost. Zero if
+    /// there is none yet.
     /// </summary>
     public Timestamp RestorableUntil => _sender.RestorableUntil;
 
-    /// <summary>What keeps it from going on, or its changes from being restored; null if nothing does.</summary>
+    /// <summary>Why archiving is stalled or its changes cannot be restored, or null if there is no problem.</summary>
     public string? Problem => _sender.Problem;
 
     /// <inheritdoc/>

@@ -1,10 +1,10 @@
 namespace ShardForge.Backup;
 
-/// <summary>How a backup is made.</summary>
+/// <summary>Options for a backup.</summary>
 public sealed record BackupOptions
 {
     /// <summary>
-    /// Backups that belong together, e.g. <c>nightly</c>. The first one of a chain is full; later ones hold what changed since.
+    /// The name of the backup chain, such as <c>nightly</c>. A chain's first backup is a full backup; later ones are incremental.
     /// </summary>
     public required string Chain { get; init; }
 
@@ -12,38 +12,40 @@ public sealed record BackupOptions
     /// key or narrow its range. An encrypted chain never takes a backup without a key.</summary>
     public bool Full { get; init; }
 
-    /// <summary>Keys to back up; all, by default, and then tables too. The same for a whole chain.</summary>
+    /// <summary>The keys to back up. The default is all keys and all SQL tables. A whole chain has the same range.</summary>
     public KeyRange Range { get; init; }
 
-    /// <summary>So that callers notice little. Default 64 MiB, and less while the processors are busy with others; 0: as fast as it
-    /// goes.</summary>
+    /// <summary>
+    /// The rate limit in bytes per second, or 0 for none. Default 64 MiB; the backup slows down further while the CPUs are busy.
+    /// </summary>
     public long BytesPerSecond { get; init; } = 64 * 1024 * 1024;
 
-    /// <summary>Null: in clear.</summary>
+    /// <summary>The encryption of the backup. With null, the default, it is not encrypted.</summary>
     public BackupEncryption? Encryption { get; init; }
 
-    /// <summary>Told about twice a second how far it is.</summary>
+    /// <summary>Receives progress reports about twice a second.</summary>
     public IProgress<BackupProgress>? Progress { get; init; }
 
-    /// <summary>When a table is full; tests want many small ones.</summary>
+    /// <summary>The size at which an SSTable is closed. Tests lower it to get many small files.</summary>
     internal long TableBytesMax { get; init; } = Runs.RunWriter.TableBytesMax;
 }
 
-/// <summary>How data is restored.</summary>
+/// <summary>Options for a restore.</summary>
 public sealed record RestoreOptions
 {
-    /// <summary>The chain.</summary>
+    /// <summary>The backup chain.</summary>
     public required string Chain { get; init; }
 
-    /// <summary>The moment; null: the newest that there is.</summary>
+    /// <summary>The time to restore (point-in-time recovery), or null for the latest restorable state.</summary>
     public DateTimeOffset? At { get; init; }
 
     /// <summary>
-    /// The moment, exactly, as <see cref="BackupInfo.Timestamp"/> or a commit's timestamp. Not together with <see cref="At"/>.
+    /// The exact timestamp to restore, such as <see cref="BackupInfo.Timestamp"/> or a commit's timestamp. Not together with
+    /// <see cref="At"/>.
     /// </summary>
     public Timestamp? AtTimestamp { get; init; }
 
-    /// <summary>Keys to restore; all, by default, and then tables too.</summary>
+    /// <summary>The keys to restore. The default is all keys and all SQL tables.</summary>
     public KeyRange Range { get; init; }
 
     /// <summary>
@@ -53,10 +55,10 @@ public sealed record RestoreOptions
     /// </summary>
     public IReadOnlyList<string> Tables { get; init => field = value ?? []; } = [];
 
-    /// <summary>For what is encrypted.</summary>
+    /// <summary>The passphrase or key of an encrypted backup.</summary>
     public BackupEncryption? Encryption { get; init; }
 
-    /// <summary>Told about twice a second how far it is.</summary>
+    /// <summary>Receives progress reports about twice a second.</summary>
     public IProgress<BackupProgress>? Progress { get; init; }
 
     internal static void Check(RestoreOptions options)
@@ -68,10 +70,10 @@ public sealed record RestoreOptions
     }
 }
 
-/// <summary>How far a backup or a restore is.</summary>
-/// <param name="Keys">Done so far.</param>
-/// <param name="Bytes">Of keys and values, done so far.</param>
-/// <param name="KeysExpected">All of it; null: not known.</param>
+/// <summary>The progress of a backup or restore.</summary>
+/// <param name="Keys">The number of keys processed so far.</param>
+/// <param name="Bytes">The bytes of keys and values processed so far.</param>
+/// <param name="KeysExpected">The expected total number of keys, or null if it is unknown.</param>
 public readonly record struct BackupProgress(long Keys, long Bytes, long? KeysExpected);
 
 /// <summary>A backup of a store.</summary>
@@ -85,22 +87,24 @@ public sealed record BackupInfo
     internal BackupInfo(string chain, string name, bool isFull, Timestamp timestamp, long keys, long bytes) =>
         (Chain, Name, IsFull, Timestamp, Keys, Bytes) = (chain, name, isFull, timestamp, keys, bytes);
 
-    /// <summary>What it belongs to.</summary>
+    /// <summary>The chain that the backup belongs to.</summary>
     public string Chain { get; }
 
-    /// <summary>Its name in the chain.</summary>
+    /// <summary>The backup's name within its chain.</summary>
     public string Name { get; }
 
-    /// <summary>It needs no other one.</summary>
+    /// <summary>Whether this is a full backup, as opposed to an incremental one.</summary>
     public bool IsFull { get; }
 
-    /// <summary>Everything that was acknowledged before the call that made it is in, and nothing that began after it.</summary>
+    /// <summary>
+    /// The backup's snapshot timestamp. It covers every write acknowledged before the backup call, and none that began after it.
+    /// </summary>
     public Timestamp Timestamp { get; }
 
-    /// <summary>Keys in it; of an increment, those that were written or deleted.</summary>
+    /// <summary>The number of keys in the backup. For an incremental backup, these are the keys written or deleted.</summary>
     public long Keys { get; }
 
-    /// <summary>Of keys and values together, before compression.</summary>
+    /// <summary>The size of the keys and values in bytes, before compression.</summary>
     public long Bytes { get; }
 
     /// <summary>From <see cref="Backups.ListAsync"/>: which file of this backup, or of one that it needs, is missing or has another
@@ -108,12 +112,12 @@ public sealed record BackupInfo
     public string? Problem { get; internal init; }
 }
 
-/// <summary>What was restored.</summary>
+/// <summary>The result of a restore.</summary>
 public sealed record RestoreInfo
 {
     internal RestoreInfo(Timestamp timestamp, long keys, long bytes) => (Timestamp, Keys, Bytes) = (timestamp, keys, bytes);
 
-    /// <summary>The moment of the source that is there now.</summary>
+    /// <summary>The timestamp in the source cluster that was restored.</summary>
     public Timestamp Timestamp { get; }
 
     /// <summary>
@@ -136,38 +140,40 @@ public sealed record RestoreInfo
     public long TotalBytes { get; internal init; }
 }
 
-/// <summary>Which backups stay. Without a setting, all do.</summary>
+/// <summary>The retention policy for pruning. With no limit set, all backups are kept.</summary>
 public sealed record BackupRetention
 {
-    /// <summary>So many full backups that restore, each with what belongs to it.</summary>
+    /// <summary>The number of restorable full backups to keep, each with its incremental backups and archive.</summary>
     public int? KeepCount { get; init; }
 
-    /// <summary>Every moment that is not older can still be restored. Counts from the newest backup.</summary>
+    /// <summary>The recovery window, counted back from the newest backup. Every time within it stays restorable.</summary>
     public TimeSpan? KeepFor { get; init; }
 
-    /// <summary>The last backup that restores may go too, also that of a former cluster, and what goes is deleted at once.</summary>
+    /// <summary>
+    /// Whether to delete immediately, and to allow deleting the last restorable backup, including that of a former cluster.
+    /// </summary>
     public bool Force { get; init; }
 
     /// <summary>The chain's key, if you have it: a backup that it does not open then does not count as one that restores.</summary>
     public BackupEncryption? Encryption { get; init; }
 }
 
-/// <summary>How much is checked.</summary>
+/// <summary>How thoroughly a backup is verified.</summary>
 public enum BackupCheck
 {
-    /// <summary>All objects are there, with their lengths. Seconds.</summary>
+    /// <summary>Checks that all objects exist with the right lengths. This takes seconds.</summary>
     Files,
 
-    /// <summary>All of them are read, and their hashes compared.</summary>
+    /// <summary>Reads all objects and compares their hashes.</summary>
     Content,
 
-    /// <summary>The newest moment is restored in memory, and its content compared.</summary>
+    /// <summary>Restores the latest state in memory and compares its content.</summary>
     Restore,
 }
 
-/// <summary>What a check found.</summary>
-/// <param name="IsSound">Nothing is wrong.</param>
-/// <param name="Problems">What is, in words.</param>
+/// <summary>The result of verifying a backup chain.</summary>
+/// <param name="IsSound">Whether no problem was found.</param>
+/// <param name="Problems">A description of each problem.</param>
 public sealed record BackupVerification(bool IsSound, IReadOnlyList<string> Problems)
 {
     /// <summary>What is not wrong but worth knowing, such as older backups that need another passphrase. One sentence each.</summary>

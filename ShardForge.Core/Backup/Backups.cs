@@ -4,15 +4,15 @@ using ShardForge.Backup.Verify;
 
 namespace ShardForge.Backup;
 
-/// <summary>What can be done with backups without a cluster.</summary>
+/// <summary>Lists, verifies and prunes backups without a cluster.</summary>
 public static class Backups
 {
-    /// <summary>The backups of a store, chain by chain, in the order of their moments. Needs no passphrase.</summary>
-    /// <param name="store">Where they are.</param>
-    /// <param name="chain">Only of this one; null: of all.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="CorruptionException">A backup is listed in the chain, and its manifest is corrupt or lost. It is
-    /// thrown after all the other backups.</exception>
+    /// <summary>Lists the backups in a store by chain, oldest first. No passphrase is needed.</summary>
+    /// <param name="store">The store that holds the backups.</param>
+    /// <param name="chain">The chain to list, or null for all chains.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <exception cref="CorruptionException">A backup is listed in the chain, and its manifest is corrupt or lost. It is thrown after all
+    /// the other backups.</exception>
     public static async IAsyncEnumerable<BackupInfo> ListAsync(
         IObjectStore store, string? chain = null, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
@@ -32,11 +32,11 @@ public static class Backups
     }
 
     /// <summary>Checks the backups of a chain, and its archive.</summary>
-    /// <param name="store">Where they are.</param>
-    /// <param name="chain">The chain.</param>
-    /// <param name="check">How much.</param>
+    /// <param name="store">The store that holds the backups.</param>
+    /// <param name="chain">The backup chain.</param>
+    /// <param name="check">How thoroughly to verify.</param>
     /// <param name="encryption">The chain's key. Every check tries it if it is given; <see cref="BackupCheck.Restore"/> needs it.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="ConfigurationException">The key does not open the newest backup.</exception>
     public static Task<BackupVerification> VerifyAsync(
         IObjectStore store, string chain, BackupCheck check = BackupCheck.Content, BackupEncryption? encryption = null,
@@ -46,17 +46,18 @@ public static class Backups
         return ChainVerification.RunAsync(store, chain, check, encryption, cancellationToken);
     }
 
-    /// <summary>Removes what is older than is to be kept: full backups with all that belongs to them.</summary>
-    /// <param name="store">Where they are.</param>
-    /// <param name="chain">The chain.</param>
-    /// <param name="retention">What stays.</param>
-    /// <param name="cancellationToken">Ends it; call it again to go on.</param>
+    /// <summary>Applies a retention policy: removes old full backups together with everything that depends on them.</summary>
+    /// <param name="store">The store that holds the backups.</param>
+    /// <param name="chain">The backup chain.</param>
+    /// <param name="retention">The retention policy.</param>
+    /// <param name="cancellationToken">Cancels the pruning; repeating the call resumes it.</param>
     /// <returns>How many backups are no longer listed.</returns>
     /// <exception cref="CorruptionException">No backup of the chain restores. Nothing was removed.</exception>
     /// <exception cref="ConfigurationException">A key was given, and opens no backup. Nothing was removed.</exception>
-    /// <remarks>Before anything goes, the newest full backup that stays is read and its checksums are compared.
-    /// What goes is taken off the list at once and deleted by a call that comes a day later, so that a restore that has begun can
-    /// end.</remarks>
+    /// <remarks>
+    /// The newest full backup that is kept is verified first. Removed backups are unlisted immediately, and deleted by a call at least a
+    /// day later, so that a running restore can finish.
+    /// </remarks>
     public static Task<int> PruneAsync(
         IObjectStore store, string chain, BackupRetention retention, CancellationToken cancellationToken = default)
     {

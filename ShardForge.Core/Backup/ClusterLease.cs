@@ -22,7 +22,7 @@ internal sealed class ClusterLease(StoreClient client, string name)
 
     /// <summary>Takes or renews it.</summary>
     /// <param name="telling">For those who do not have it.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
     /// <returns>False: another one has it.</returns>
     public async Task<bool> TryHoldAsync(ulong telling, CancellationToken cancellationToken)
     {

@@ -29,7 +29,7 @@ internal sealed class HeldLease : IAsyncDisposable
     /// <param name="client">Notes it in the cluster.</param>
     /// <param name="name">Of the job.</param>
     /// <param name="patience">How long to wait for another owner; null: until it ends.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
     public static async Task<HeldLease> TryTakeAsync(
         StoreClient client, string name, TimeSpan? patience, CancellationToken cancellationToken)
     {

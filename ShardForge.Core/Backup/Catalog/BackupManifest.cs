@@ -95,7 +95,7 @@ internal sealed record BackupDetails
     /// <param name="details">To be written.</param>
     /// <param name="key">Of the backup; null: in clear.</param>
     /// <param name="folder">Of the backup.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public static ValueTask<byte[]> SealAsync(
         BackupDetails details, BackupKey? key, string folder, CancellationToken cancellationToken) =>
         SealedBytes.SealAsync(

@@ -8,11 +8,11 @@ internal static class ChainOwnership
 {
     private const string TakeOver = "a full backup (--full, BackupOptions.Full)", Unchanged = "Nothing was written.";
 
-    /// <param name="state">The chain.</param>
+    /// <param name="state">The backup chain.</param>
     /// <param name="cluster">The cluster that wants to write.</param>
     /// <param name="encryption">Its key, or null for plain text.</param>
     /// <param name="takesOver">The caller asked for a full backup, which may change cluster and key, but not end encryption.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="ConfigurationException">The chain belongs to another cluster or key.</exception>
     /// <exception cref="CorruptionException">Nothing that says whose the chain is can be read.</exception>
     public static async Task CheckAsync(

@@ -119,7 +119,7 @@ internal sealed class ChainState
     /// <summary>Reads the tables of backups and compares their checksums.</summary>
     /// <param name="backups">In the order in which they are read.</param>
     /// <param name="bytesMax">Tables that would take the total above this are left out.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <returns>The first corruption, or null.</returns>
     public async Task<CorruptionException?> FindCorruptionAsync(
         IEnumerable<BackupManifest> backups, long bytesMax, CancellationToken cancellationToken)

@@ -35,7 +35,7 @@ internal sealed record BackupDraft(
     /// <param name="source">Of the cluster.</param>
     /// <param name="at">The moment.</param>
     /// <param name="isFinished">All keys are in it.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public async Task<BackupManifest> DescribeAsync(
         BackupOptions options, BackupSource source, Timestamp at, bool isFinished, CancellationToken cancellationToken)
     {

@@ -60,7 +60,7 @@ internal sealed class BackupHold : IAsyncDisposable
     /// <remarks>Where that fails, the next backup is full.</remarks>
     /// <param name="made">The backup.</param>
     /// <param name="before">The one before, whose hold ends; null: there is none.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public async Task KeepDeletesAsync(BackupManifest made, BackupManifest? before, CancellationToken cancellationToken)
     {
         await EndRenewalAsync().ConfigureAwait(false);

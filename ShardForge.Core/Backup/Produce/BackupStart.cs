@@ -6,7 +6,7 @@ namespace ShardForge.Backup.Produce;
 
 /// <summary>Finds what a new backup can go on from: the one before, or one that was interrupted.</summary>
 /// <remarks>Only from what restores together with it: of the same cluster and the same range, and opened by the same key.</remarks>
-/// <param name="state">The chain.</param>
+/// <param name="state">The backup chain.</param>
 /// <param name="options">What was asked for.</param>
 /// <param name="cluster">Timestamps of two clusters cannot be compared, e.g. of one and of that which was restored from it.</param>
 /// <param name="isKnown">Whether the cluster knows that it was backed up so. One whose disks were put back to an earlier state does not: it
@@ -58,7 +58,7 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
 
     /// <summary>An interrupted backup whose tables are all there; null: there is none to go on with.</summary>
     /// <param name="follows">What an increment would go on from now.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public async Task<BackupDraft?> FindUnfinishedAsync(BackupManifest? follows, CancellationToken cancellationToken)
     {
         foreach (string name in Unfinished)

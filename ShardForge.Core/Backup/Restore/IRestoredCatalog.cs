@@ -19,7 +19,7 @@ internal interface IRestoredCatalog
     /// <summary>Takes the backup's definitions. Comes before <see cref="PlaceAsync"/> and <see cref="PublishAsync"/>.</summary>
     /// <param name="definitions">As of the moment that is restored.</param>
     /// <param name="tables">As <see cref="RestoreOptions.Tables"/>.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="ConfigurationException">The backup has no such table.</exception>
     Task LoadAsync(SortedDictionary<byte[], byte[]> definitions, IReadOnlyList<string> tables, CancellationToken cancellationToken);
 

@@ -24,7 +24,7 @@ internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnly
 
     /// <summary>Brings tables into memory, one after the other: the next one while the one before is used.</summary>
     /// <param name="tables">Some of <see cref="Tables"/>.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <returns>Each lives until the next one is asked for.</returns>
     public async IAsyncEnumerable<FetchedTable> FetchAsync(
         IEnumerable<PlanTable> tables, [EnumeratorCancellation] CancellationToken cancellationToken)

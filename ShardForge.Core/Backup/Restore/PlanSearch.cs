@@ -5,9 +5,11 @@ using ShardForge.Backup.Sealing;
 namespace ShardForge.Backup.Restore;
 
 /// <summary>Finds a way to a moment on which every file is there and opens with the caller's key, before anything is restored.</summary>
-/// <remarks>A backup or segment that cannot be used is left out and the search is repeated, because there may be another way: the
-/// backup before a broken one and the archive lead to the same moment. One search for an instance.</remarks>
-/// <param name="state">The chain.</param>
+/// <remarks>
+/// A backup or segment that cannot be used is left out and the search is repeated, because there may be another way: the backup before a
+/// broken one and the archive lead to the same moment. One search for an instance.
+/// </remarks>
+/// <param name="state">The backup chain.</param>
 /// <param name="range">The keys that are wanted: tables without any of them need not be there.</param>
 /// <param name="encryption">The caller's key.</param>
 internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncryption? encryption)
@@ -23,7 +25,7 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
     /// <summary>Finds the way to a moment, or to the newest one that can be reached.</summary>
     /// <param name="target">The moment; null for the newest of the cluster that the chain belongs to.</param>
     /// <param name="last">The last backup of the way, or null for any.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="HistoryGoneException">The chain never had that moment, or has a gap before it.</exception>
     /// <exception cref="CorruptionException">A file that is needed is missing or corrupt.</exception>
     /// <exception cref="ConfigurationException">The chain has no backup, or is encrypted with another key.</exception>

@@ -55,7 +55,7 @@ internal sealed class RestoreRecord(StoreClient client, string name)
     /// <param name="known">What the caller last read or wrote: a call that has lost its lease unawares changes nothing.</param>
     /// <param name="next">The new note.</param>
     /// <param name="with">Writes the rest.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public Task<RestoreNote> ReplaceAsync(
         RestoreNote? known, RestoreNote next, Func<ClientTransaction, CancellationToken, Task>? with,
         CancellationToken cancellationToken) =>

@@ -18,7 +18,7 @@ internal static class RunReader
     /// <param name="folder">As of <see cref="RunWriter"/>.</param>
     /// <param name="part">The table.</param>
     /// <param name="key">Of the backup; null: it is in clear.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="CorruptionException">It is missing, or not what was written.</exception>
     public static async Task<FetchedTable> FetchAsync(
         IObjectStore store, string folder, ManifestObject part, BackupKey? key, CancellationToken cancellationToken)

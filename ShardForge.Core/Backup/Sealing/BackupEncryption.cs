@@ -3,7 +3,7 @@ using ShardForge.Backup.Sealing;
 namespace ShardForge.Backup;
 
 /// <summary>How a backup is encrypted: with AES-256-GCM, under a random key that lies beside it, wrapped.</summary>
-/// <remarks>Names, times and sizes of backups stay readable without it; keys and values do not. Safe for concurrent use.</remarks>
+/// <remarks>Names, times and sizes of backups stay readable without it; keys and values do not. Thread-safe.</remarks>
 public sealed class BackupEncryption
 {
     private BackupEncryption(IKeyWrapper wrapper) => Wrapper = wrapper;

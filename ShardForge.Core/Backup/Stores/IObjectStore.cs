@@ -1,29 +1,29 @@
 namespace ShardForge.Backup;
 
 /// <summary>
-/// Where backups are kept: named objects that are written once, as a whole. A folder, S3, Azure Blob Storage; or your own.
+/// A store for backups, made of named objects that are each written whole. Use a folder, S3, Azure Blob Storage or your own implementation.
 /// </summary>
 /// <remarks>
 /// Names are relative paths with <c>/</c> between their parts, of letters, digits, <c>-</c>, <c>_</c> and <c>.</c>, below 512 characters.
-/// All calls may be made concurrently. An error that may pass (a time-out, a throttled request) is thrown as <see cref="IOException"/>
-/// after the store has tried again by itself; the caller begins the object anew.
+/// All calls may be made concurrently. A transient error (a time-out, a throttled request) is thrown as <see cref="IOException"/> after the
+/// store has exhausted its own retries; the caller then restarts the object.
 /// </remarks>
 public interface IObjectStore
 {
-    /// <summary>Writes an object. Whole or not at all: nobody ever reads half of it, and it is durable when the task ends.</summary>
-    /// <param name="name">Replaced where it is there already.</param>
-    /// <param name="content">Read from where it stands to its end; stays open.</param>
-    /// <param name="onlyIfAbsent">Fail instead of replacing it: of several who try at once, one succeeds.</param>
-    /// <param name="cancellationToken">Ends the wait; the object may be there afterwards, whole.</param>
-    /// <exception cref="IOException">It was not written; or it is there already, and <paramref name="onlyIfAbsent"/> was asked
+    /// <summary>Writes an object atomically. No reader sees part of it, and it is durable when the task completes.</summary>
+    /// <param name="name">The object's name. An existing object is replaced.</param>
+    /// <param name="content">The content, which is read from its current position and left open.</param>
+    /// <param name="onlyIfAbsent">True to fail instead of replacing an object. Among concurrent writers, only one succeeds.</param>
+    /// <param name="cancellationToken">Cancels the wait; the object may be there afterwards, whole.</param>
+    /// <exception cref="IOException">The object was not written, or it already exists, and <paramref name="onlyIfAbsent"/> was asked
     /// for.</exception>
     Task PutAsync(string name, Stream content, bool onlyIfAbsent = false, CancellationToken cancellationToken = default);
 
     /// <summary>Opens an object, or a part of it.</summary>
     /// <param name="name">The object.</param>
     /// <param name="offset">Where to begin, in bytes.</param>
-    /// <param name="length">How much at most; null: all that follows.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
+    /// <param name="length">The most bytes to read, or null to read to the end.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="FileNotFoundException">There is no such object.</exception>
     Task<Stream> OpenReadAsync(string name, long offset = 0, long? length = null, CancellationToken cancellationToken = default);
 
@@ -35,6 +35,6 @@ public interface IObjectStore
 }
 
 /// <summary>An object of a store.</summary>
-/// <param name="Name">By which it is read.</param>
-/// <param name="Bytes">Its length.</param>
+/// <param name="Name">The object's name.</param>
+/// <param name="Bytes">The object's length in bytes.</param>
 public readonly record struct StoredObject(string Name, long Bytes);

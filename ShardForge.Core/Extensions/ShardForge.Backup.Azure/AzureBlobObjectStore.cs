@@ -7,16 +7,17 @@ using ShardForge.Backup.ObjectStores;
 
 namespace ShardForge.Backup;
 
-/// <summary>Backups in a container of Azure Blob Storage.</summary>
+/// <summary>Stores backups in an Azure Blob Storage container.</summary>
 /// <remarks>
-/// What fails in a way that may pass is repeated by the client, as its options say (<c>BlobClientOptions.Retry</c>: five times, in about half
-/// a minute). An object has 390 GiB at most. Needed is the role <c>Storage Blob Data Contributor</c>, or a signature that allows to read,
-/// write, list and delete.
+/// The client retries transient errors, as its options say (<c>BlobClientOptions.Retry</c>: five times, in about half a minute). An object
+/// has 390 GiB at most. The store needs the role <c>Storage Blob Data Contributor</c>, or a signature that allows to read, write, list and
+/// delete.
 /// </remarks>
 public sealed class AzureBlobObjectStore : IObjectStore
 {
-    /// <summary>On the metadata of a folder, in accounts with a hierarchical namespace: these list folders as if they were
-    /// objects.</summary>
+    /// <summary>
+    /// The metadata key that marks a folder. Accounts with a hierarchical namespace list folders as if they were objects.
+    /// </summary>
     private const string FolderMark = "hdi_isfolder";
 
     // More than all tries of a client with its defaults take together, each of which has a limit of its own.
@@ -27,8 +28,8 @@ public sealed class AzureBlobObjectStore : IObjectStore
     private readonly StoreRequests _requests;
 
     /// <summary>Keeps backups in a container, through a client of your own.</summary>
-    /// <param name="container">It has to exist.</param>
-    /// <param name="prefix">The folder in it; empty: none.</param>
+    /// <param name="container">The container, which must exist.</param>
+    /// <param name="prefix">The folder within the container, or empty for none.</param>
     public AzureBlobObjectStore(BlobContainerClient container, string prefix = "")
     {
         ArgumentNullException.ThrowIfNull(container);
@@ -61,7 +62,7 @@ public sealed class AzureBlobObjectStore : IObjectStore
         {
             BlobDownloadOptions options = new() { Conditions = version is null ? null : new BlobRequestConditions { IfMatch = version } };
 
-            // No range has no bytes. One is asked for, to learn whether the object is there, and not read.
+            // HTTP has no empty range, so an empty read requests one byte to learn whether the object exists.
             if (offset + read > 0 || length is not null)
                 options.Range = new HttpRange(offset + read, length is { } bytes ? Math.Max(1, bytes - read) : null);
             BlobDownloadStreamingResult answer = await blob.DownloadStreamingAsync(options, token).ConfigureAwait(false);

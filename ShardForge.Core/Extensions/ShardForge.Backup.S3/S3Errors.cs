@@ -17,7 +17,7 @@ internal static class S3Errors
             "NoSuchBucket" => StoreErrorKind.Final,
             "SlowDown" or "RequestTimeout" or "InternalError" => StoreErrorKind.MayPass,
 
-            // Of a conditional write beside another one: whether the object is there is known at the next try.
+            // A concurrent conditional write is in progress; the retry will show whether the object exists.
             "ConditionalRequestConflict" or "OperationAborted" => StoreErrorKind.MayPass,
             _ => StoreError.KindOf(status),
         };

@@ -6,11 +6,11 @@ using ShardForge.Backup.ObjectStores;
 
 namespace ShardForge.Backup;
 
-/// <summary>Backups in a bucket of Amazon S3, or of a store that speaks its protocol: MinIO, Ceph, Cloudflare R2.</summary>
+/// <summary>Stores backups in an Amazon S3 bucket, or in an S3-compatible store such as MinIO, Ceph or Cloudflare R2.</summary>
 /// <remarks>
-/// A request that fails in a way that may pass is sent five times, within a quarter of a minute, besides what the client repeats by itself.
-/// One that has no answer after two minutes has failed. An object has 78 GiB at most. Needed are the rights <c>s3:PutObject</c>,
-/// <c>s3:GetObject</c>, <c>s3:ListBucket</c>, <c>s3:DeleteObject</c> and <c>s3:AbortMultipartUpload</c>.
+/// A request with a transient error is sent five times, within a quarter of a minute, besides what the client repeats by itself. A request
+/// times out after two minutes. An object has 78 GiB at most. The store needs the permissions <c>s3:PutObject</c>, <c>s3:GetObject</c>,
+/// <c>s3:ListBucket</c>, <c>s3:DeleteObject</c> and <c>s3:AbortMultipartUpload</c>.
 /// </remarks>
 public sealed class S3ObjectStore : IObjectStore, IDisposable
 {
@@ -27,8 +27,8 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
     /// <summary>Keeps backups in a bucket, through a client of your own.</summary>
     /// <param name="client">Stays yours. For a store that is not Amazon's, <c>RequestChecksumCalculation</c> and
     /// <c>ResponseChecksumValidation</c> of its configuration are best <c>WHEN_REQUIRED</c>: many refuse newer checksums.</param>
-    /// <param name="bucket">It has to exist.</param>
-    /// <param name="prefix">The folder in it; empty: none.</param>
+    /// <param name="bucket">The bucket, which must exist.</param>
+    /// <param name="prefix">The folder within the bucket, or empty for none.</param>
     public S3ObjectStore(IAmazonS3 client, string bucket, string prefix = "")
         : this(client, bucket, prefix, s_timeLimit, s_firstDelay)
     {
@@ -74,7 +74,7 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
         {
             GetObjectRequest request = new() { BucketName = _bucket, Key = key, EtagToMatch = version };
 
-            // No range has no bytes. The first one is asked for, to learn whether the object is there, and not read.
+            // HTTP has no empty range, so an empty read requests one byte to learn whether the object exists.
             long first = offset + read, last = length is { } bytes ? Math.Max(first, offset + bytes - 1) : long.MaxValue;
             if (first > 0 || length is not null)
                 request.ByteRange = length is null ? new ByteRange($"bytes={first}-") : new ByteRange(first, last);
@@ -128,14 +128,14 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
         }
     }
 
-    /// <summary>Gives back what an address needed. A client that was handed in stays as it is.</summary>
+    /// <summary>Disposes the client if this store created it. A client passed to the constructor is left open.</summary>
     public void Dispose()
     {
         if (_isOwner)
             _client.Dispose();
     }
 
-    // What does not fit is not repeated in the message: people write keys into addresses.
+    // The message does not echo an invalid address, because it may contain credentials.
     private static (string Bucket, string Prefix) ParseAddress(string address)
     {
         ArgumentNullException.ThrowIfNull(address);
@@ -146,8 +146,8 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
         return (bucket, parts.Length == 2 ? parts[1] : "");
     }
 
-    // An endpoint of its own is that of a store that is not Amazon's, which seldom has a host name for each bucket. It is looked up on a
-    // configuration that is thrown away: one whose endpoint was read before its client was made leads that client to Amazon.
+    // A custom endpoint means a non-Amazon store, which usually needs path-style addressing. The endpoint is read from a throwaway
+    // configuration, because reading it before the client is created sends that client to Amazon.
     internal static AmazonS3Client CreateClient() => new(new AmazonS3Config
     {
         RequestChecksumCalculation = RequestChecksumCalculation.WHEN_REQUIRED,

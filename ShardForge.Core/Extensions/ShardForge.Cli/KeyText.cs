@@ -22,7 +22,7 @@ internal static class KeyText
     /// <summary>For JSON and quoted cells, which can hold several lines.</summary>
     public static string ShowLines(ReadOnlySpan<byte> bytes) => Show(bytes, mayHaveLines: true);
 
-    /// <exception cref="UsageException">It is half of a character, which has no bytes.</exception>
+    /// <exception cref="UsageException">The text contains an unpaired surrogate.</exception>
     public static byte[] Parse(string text)
     {
         if (IsHex(text))
@@ -75,7 +75,7 @@ internal static class KeyText
     }
 
     /// <summary>
-    /// Marks that turn the direction of a line: shown, they would make a terminal tell another key than the one there is.
+    /// Whether a character is a bidirectional control or byte order mark, which could make a terminal display a different key.
     /// </summary>
     private static bool TurnsText(Rune rune) => rune.Value is (>= 0x202A and <= 0x202E) or (>= 0x2066 and <= 0x2069) or 0xFEFF;
 }

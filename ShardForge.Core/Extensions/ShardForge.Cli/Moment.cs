@@ -3,7 +3,7 @@ using System.Globalization;
 
 namespace ShardForge.Cli;
 
-/// <summary>An earlier moment, as people type it.</summary>
+/// <summary>Parses the <c>--at</c> option: an absolute time, or an age such as <c>10m</c>.</summary>
 internal static class Moment
 {
     private const double SecondsMax = 1_000 * 365.0 * 86_400;
@@ -21,7 +21,7 @@ internal static class Moment
         CustomParser = Typed.As<DateTimeOffset?>(text => Parse(text, host.Console.Time)),
     };
 
-    /// <exception cref="UsageException">It is no time.</exception>
+    /// <exception cref="UsageException">The text is not a valid time.</exception>
     private static DateTimeOffset Parse(string text, TimeProvider time)
     {
         double unitSeconds = text.Length == 0 ? 0 : text[^1] switch { 's' => 1, 'm' => 60, 'h' => 3600, 'd' => 86_400, _ => 0 };

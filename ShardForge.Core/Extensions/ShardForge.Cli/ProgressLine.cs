@@ -8,7 +8,7 @@ internal sealed class ProgressLine(TextWriter terminal) : IProgress<BackupProgre
 {
     private int _width;
 
-    /// <summary>Null: nobody looks.</summary>
+    /// <summary>Creates the line, or returns null if standard error is not a terminal.</summary>
     public static ProgressLine? Open(ToolConsole console) => console.ShowsProgress ? new(console.Error) : null;
 
     public void Report(BackupProgress value)

@@ -3,7 +3,7 @@ using System.Globalization;
 
 namespace ShardForge.Cli;
 
-/// <summary>One call of a command: what was asked, of which node, and how its errors end.</summary>
+/// <summary>One invocation of a command: its parsed arguments, its output and its error handling.</summary>
 internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOptions options)
 {
     private CancellationToken _interrupted;
@@ -19,16 +19,16 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
     /// <summary>An argument that may be left out.</summary>
     public T? Find<T>(Argument<T?> argument) => parsed.GetValue(argument);
 
-    /// <summary>As <c>--data</c> says; null: it is a remote node.</summary>
+    /// <summary>The value of <c>--data</c>, or null for a remote node.</summary>
     public string? DataDirectory => parsed.GetValue(options.Data);
 
-    /// <summary>The node, or the directory, that the options name. It is the caller's to dispose.</summary>
+    /// <summary>Opens the node or directory that the options name. The caller disposes it.</summary>
     public Task<Target> OpenTargetAsync(CancellationToken cancellationToken) => Target.OpenAsync(this, options, cancellationToken);
 
-    /// <summary>A sentence for people, beside the result.</summary>
+    /// <summary>Writes a message for the user to standard error.</summary>
     public async Task TellAsync(FormattableString message)
     {
-        // Behind what was written before it, where both go to one terminal.
+        // Flush the results first, to keep the order when both streams go to one terminal.
         await console.Output.FlushAsync(CancellationToken.None);
         await console.Error.WriteLineAsync(message.ToString(CultureInfo.InvariantCulture));
     }

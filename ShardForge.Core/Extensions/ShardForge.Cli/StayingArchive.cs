@@ -3,7 +3,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Cli;
 
-/// <summary>Keeps an archive going through this program, over restarts of its node, until it is stopped or interrupted.</summary>
+/// <summary>Runs continuous archiving through this process, reconnecting after node restarts, until it is stopped or interrupted.</summary>
 internal sealed class StayingArchive(Session session, IObjectStore store, string storeName, ArchiveOptions options)
 {
     /// <summary>How long the node may take to send what is pending, after an interruption.</summary>
@@ -32,7 +32,8 @@ internal sealed class StayingArchive(Session session, IObjectStore store, string
 
     private static bool IsLoss(Exception error) => error is OutcomeUnknownException or ShardForgeException { IsTransient: true };
 
-    // It has worked before. The store may be away, or the node has not yet noticed the end of the last connection.
+    // After a first success these errors count as transient: the store may be down, or the node may not have noticed the lost connection
+    // yet.
     private static bool MayPass(Exception error) => error is ShardForgeException or IOException or InvalidOperationException;
 
     private static async Task WaitForNodeAsync(IClusterAdmin node, CancellationToken interrupted)
@@ -47,7 +48,7 @@ internal sealed class StayingArchive(Session session, IObjectStore store, string
             }
             catch (Exception error) when (MayPass(error))
             {
-                // It is not back yet.
+                // The node is not back yet.
             }
         }
     }

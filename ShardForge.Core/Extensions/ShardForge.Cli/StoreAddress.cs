@@ -15,10 +15,10 @@ internal sealed class StoreAddress(string text) : IDisposable
 
     private IDisposable? _opened;
 
-    /// <summary>Its full path; null: it is no folder.</summary>
+    /// <summary>The folder's full path, or null if the address is an object store.</summary>
     public string? Folder => text.Contains("://", StringComparison.Ordinal) ? null : Path.GetFullPath(text);
 
-    /// <exception cref="UsageException">It is none.</exception>
+    /// <exception cref="UsageException">The text is not a valid store address.</exception>
     public static string Check(string text)
     {
         string? scheme = text.StartsWith(S3, StringComparison.Ordinal) ? S3 : text.StartsWith(Azure, StringComparison.Ordinal)

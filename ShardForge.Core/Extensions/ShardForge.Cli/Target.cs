@@ -10,18 +10,18 @@ internal sealed class Target : IAsyncDisposable
 
     private Target(string name) => _name = name;
 
-    /// <summary>Null: no node runs there.</summary>
+    /// <summary>The connection to the node, or null if it is stopped.</summary>
     public AdminConnection? Running { get; private init; }
 
-    /// <summary>Null: a node runs there.</summary>
+    /// <summary>The stopped node's directory, or null if the node is running.</summary>
     public StoppedNode? Stopped { get; private init; }
 
-    /// <summary>For what only a running node can do.</summary>
+    /// <summary>The connection to the node. Throws if the node is stopped.</summary>
     public AdminConnection Node => Running
         ?? throw new InvalidOperationException(
             $"The node of {_name} does not run. Start it; 'shardforge inspect' tells what is in its directory.");
 
-    /// <summary>For what can be done to files that nobody writes.</summary>
+    /// <summary>The stopped node's directory. Throws if the node is running.</summary>
     public StoppedNode Directory => Stopped
         ?? throw new InvalidOperationException($"The node of {_name} is running. Stop it first: its files change while it does.");
 

@@ -4,7 +4,7 @@ using System.Numerics;
 
 namespace ShardForge.Cli;
 
-/// <summary>Reads what was typed before a node is asked anything, so that a slip is named as one.</summary>
+/// <summary>Parsers that validate options and arguments before a node is contacted, so that a typo is reported as a usage error.</summary>
 internal static class Typed
 {
     /// <summary>A parser for an option or an argument; what it throws as wrong usage becomes the message of the command line.</summary>

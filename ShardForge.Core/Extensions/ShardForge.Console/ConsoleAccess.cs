@@ -6,7 +6,7 @@ using Microsoft.Extensions.Hosting;
 
 namespace ShardForge.WebConsole;
 
-/// <summary>Who may see the console: those whom the application's policy lets in; without a policy a developer at this machine.</summary>
+/// <summary>Authorizes access to the console: by the application's policy or, without one, for a local browser in development.</summary>
 internal static class ConsoleAccess
 {
     private static readonly string[] s_proxyHeaders = ["Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
@@ -23,8 +23,7 @@ internal static class ConsoleAccess
         if (metadata?.GetMetadata<IAuthorizeData>() is not null && metadata.GetMetadata<IAllowAnonymous>() is null)
             return true;
 
-        // Behind a proxy every caller seems to be at this machine. And a page from elsewhere can have its name lead here: a browser then
-        // sends that name.
+        // Behind a proxy every caller looks local. The host name is checked against DNS rebinding.
         return context.RequestServices.GetRequiredService<IHostEnvironment>().IsDevelopment()
             && context.Connection.RemoteIpAddress is { } caller && IPAddress.IsLoopback(caller)
             && !s_proxyHeaders.Any(context.Request.Headers.ContainsKey)

@@ -7,15 +7,11 @@ namespace Microsoft.AspNetCore.Builder;
 /// <summary>Shows a cluster in the browser.</summary>
 public static class ShardForgeConsoleExtensions
 {
-    /// <summary>
-    /// Maps the console: pages that show the cluster, and change nothing. The application has a node, by <c>AddShardForge</c>.
-    /// </summary>
+    /// <summary>Maps the read-only web console. The application must have registered a node with <c>AddShardForge</c>.</summary>
     /// <param name="endpoints">The application.</param>
-    /// <param name="pattern">Where the pages are.</param>
-    /// <returns>
-    /// For a policy: <c>RequireAuthorization("operators")</c>. Without one the console is closed, but for a browser on the same machine
-    /// while the application is in development.
-    /// </returns>
+    /// <param name="pattern">The route prefix of the pages.</param>
+    /// <returns>A builder for adding a policy, such as <c>RequireAuthorization("operators")</c>. Without a policy, only a browser on the
+    /// same machine is admitted, and only in development.</returns>
     public static IEndpointConventionBuilder MapShardForgeConsole(this IEndpointRouteBuilder endpoints, string pattern = "/shardforge")
     {
         ArgumentNullException.ThrowIfNull(endpoints);

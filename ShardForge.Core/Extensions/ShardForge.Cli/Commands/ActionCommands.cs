@@ -13,7 +13,7 @@ internal static class ActionCommands
         Argument<int> shard = ShardArgument();
         Argument<string> node = new("node") { Description = "A node that has a replica of it." };
         Option<bool> dryRun = DryRunOption();
-        ToolCommand move = new("move", "Hands the leadership of a shard to a node.",
+        ToolCommand move = new("move", "Transfers the leadership of a shard to a node.",
             "shardforge leader move 3 n2 --data /var/lib/orders --dry-run")
         {
             shard, node, dryRun,
@@ -64,7 +64,7 @@ internal static class ActionCommands
     private static ToolCommand Drain(ToolHost host)
     {
         Argument<string> node = new("node") { Description = "The id of the node." };
-        Option<bool> dryRun = DryRunOption(), end = new("--end") { Description = "It may lead again." };
+        Option<bool> dryRun = DryRunOption(), end = new("--end") { Description = "End the drain, so that the node may lead again." };
         ToolCommand drain = new("drain", "Has other nodes lead the shards of a node, so that it can be stopped without a pause.",
             "shardforge node drain n3 --data /var/lib/orders",
             "shardforge node drain n3 --end --data /var/lib/orders")

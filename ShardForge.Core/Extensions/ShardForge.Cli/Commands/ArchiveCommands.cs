@@ -4,11 +4,11 @@ using ShardForge.Backup;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>Has a node send every change to a store: <c>archive start|status|stop</c>.</summary>
+/// <summary>Continuous archiving for point-in-time recovery: <c>archive start|status|stop</c>.</summary>
 internal static class ArchiveCommands
 {
     public static Command Create(ToolHost host) =>
-        new("archive", "Has a node send every change to a store, so that any moment can be restored.")
+        new("archive", "Archives every change to a store, for point-in-time recovery.")
         {
             Start(host), Status(host), Stop(host),
         };
@@ -47,7 +47,7 @@ internal static class ArchiveCommands
     }
 
     private static ToolCommand Status(ToolHost host) => host.RunOnNode(
-        new("status", "Tells up to when can be restored. A problem gives exit code 1.", "shardforge archive status --data /var/lib/orders"),
+        new("status", "Shows the latest restorable time. A problem gives exit code 1.", "shardforge archive status --data /var/lib/orders"),
         static async (session, admin, token) =>
         {
             IReadOnlyList<ArchiveStatus> archives = await admin.GetArchivesAsync(token);

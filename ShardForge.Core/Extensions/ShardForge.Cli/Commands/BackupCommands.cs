@@ -26,7 +26,7 @@ internal static class BackupCommands
             Description = "Only these SQL tables, which the cluster must not have.",
             AllowMultipleArgumentsPerToken = true,
         };
-        ToolCommand restore = new("restore", "Brings back what a chain has, into a cluster or range that is empty.",
+        ToolCommand restore = new("restore", "Restores a backup chain into an empty cluster or key range.",
             "shardforge restore /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge restore /mnt/backup --chain nightly --tables orders order_lines --data /var/lib/orders",
             "shardforge restore /mnt/backup --chain nightly --at 2026-05-04T10:00:00Z --prefix order/ --data /var/lib/orders")
@@ -109,8 +109,8 @@ internal static class BackupCommands
     {
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
-        Option<bool> full = new("--full") { Description = "A full one. It may change the chain's cluster or passphrase." };
-        Option<uint?> rate = new("--rate") { Description = "MiB a second at most (64); 0: as fast as it goes, whoever else works." };
+        Option<bool> full = new("--full") { Description = "Take a full backup. It may change the cluster or passphrase." };
+        Option<uint?> rate = new("--rate") { Description = "The rate limit in MiB per second (default 64), or 0 for none." };
         ToolCommand create = new("create", $"Makes a backup. With the variable {PassphraseVariable} it is encrypted.",
             "shardforge backup create /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge backup create s3://backups/orders --chain nightly --data /var/lib/orders")
@@ -193,7 +193,7 @@ internal static class BackupCommands
             Description = "files, content or restore.",
             DefaultValueFactory = static _ => BackupCheck.Content,
         };
-        ToolCommand verify = new("verify", "Checks a chain, up to a restore. Damage gives exit code 1. Needs no node.",
+        ToolCommand verify = new("verify", "Verifies a backup chain. Corruption gives exit code 1. Needs no node.",
             "shardforge backup verify /mnt/backup --chain nightly --check restore")
         {
             store, chain, check,
@@ -221,7 +221,7 @@ internal static class BackupCommands
         Option<int?> count = new("--keep-count") { Description = "So many full backups stay, with what belongs to them." };
         Option<double?> days = new("--keep-for") { Description = "Every moment of so many days can still be restored.", HelpName = "days" };
         Option<bool> force = new("--force") { Description = "Delete at once, also the last backup of a cluster and damaged ones." };
-        ToolCommand prune = new("prune", "Takes old backups away, never the last one that restores. Needs no node.",
+        ToolCommand prune = new("prune", "Deletes old backups, but never the last restorable one. Needs no node.",
             "shardforge backup prune /mnt/backup --chain nightly --keep-for 30")
         {
             store, chain, count, days, force,
@@ -277,7 +277,7 @@ internal static class BackupCommands
     public static Option<string> ChainOption() =>
         new("--chain") { Description = "Backups that belong together, e.g. nightly.", Required = true };
 
-    // Not an option: what is typed stands in the history of the shell and in the list of processes.
+    // The passphrase is not an option, because arguments appear in the shell history and the process list.
     public static BackupEncryption? FindEncryption() =>
         Environment.GetEnvironmentVariable(PassphraseVariable) is { Length: > 0 } passphrase ? BackupEncryption.FromPassphrase(passphrase)
             : null;

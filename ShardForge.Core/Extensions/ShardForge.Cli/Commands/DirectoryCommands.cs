@@ -8,7 +8,7 @@ namespace ShardForge.Cli.Commands;
 internal static class DirectoryCommands
 {
     public static Command Verify(ToolHost host) => host.RunOn(
-        new("verify", "Reads all files of a node, running or stopped, and compares their checksums. Damage gives exit code 1.",
+        new("verify", "Verifies the checksums of all files of a running or stopped node. Corruption gives exit code 1.",
             "shardforge verify --data /var/lib/orders"),
         static async (session, target, token) =>
         {
@@ -34,7 +34,7 @@ internal static class DirectoryCommands
     public static Command Repair(ToolHost host)
     {
         Argument<string> target = new("target") { Description = "A new directory, or an empty one." };
-        ToolCommand command = new("repair", "Writes what is whole in the directory of a stopped node into a new one.",
+        ToolCommand command = new("repair", "Copies the intact data of a stopped node into a new directory.",
             "shardforge repair /var/lib/orders-repaired --data /var/lib/orders")
         {
             target,
@@ -55,7 +55,7 @@ internal static class DirectoryCommands
 
     public static Command Inspect(ToolHost host)
     {
-        ToolCommand command = new("inspect", "Tells whose directory a stopped node's is, and what is in it.",
+        ToolCommand command = new("inspect", "Describes the data directory of a stopped node.",
             "shardforge inspect --data /var/lib/orders",
             "shardforge inspect versions user/17 --data /var/lib/orders")
         {

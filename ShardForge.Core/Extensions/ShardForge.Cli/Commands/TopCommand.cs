@@ -12,18 +12,18 @@ internal sealed record NodeRates(string Id, int Leaders)
 
     public double? DiskBytesWritten { get; init; }
 
-    /// <summary>Of the time, over all shards: it can be more than 100.</summary>
+    /// <summary>The write stall time as a percentage of wall time, summed over shards, so it can exceed 100.</summary>
     public double? StalledPercent { get; init; }
 }
 
-/// <summary>The command <c>top</c>: rates, from the difference between two looks.</summary>
+/// <summary>The command <c>top</c>: shows rates, computed from two samples of the counters.</summary>
 internal static class TopCommand
 {
     public static Command Create(ToolHost host)
     {
         Option<double?> interval = new("--interval")
         {
-            Description = "Seconds between two looks; 1 without it.",
+            Description = "The refresh interval in seconds. Default 1.",
             HelpName = "seconds",
             CustomParser = Typed.AsNumber<double>(
                 static seconds => seconds is >= 0.1 and <= 3600, "--interval is from 0.1 to 3600 seconds."),
@@ -65,7 +65,7 @@ internal static class TopCommand
 
     private static NodeRates Compare(NodeRates node, NodeStatistics? first, NodeStatistics? last)
     {
-        // With fewer writes than before it was started anew.
+        // A lower write count means that the node has restarted.
         if (first is null || last is null || last.Writes < first.Writes || last.At <= first.At)
             return node;
         double seconds = (last.At - first.At).TotalSeconds;
@@ -82,7 +82,7 @@ internal static class TopCommand
 
     private static async Task ShowAsync(Session session, ClusterOverview status, NodeRates[] rates)
     {
-        // To the upper left, and what was there goes.
+        // Moves the cursor home and clears the screen.
         if (session.Console.IsTerminal && !session.Output.IsJson)
             await session.Output.WriteLineAsync($"\e[H\e[2J{status.Summary}");
         string[] columns = ["node", "leads", "reads/s", "writes/s", "to disk/s", "stalled, %"];

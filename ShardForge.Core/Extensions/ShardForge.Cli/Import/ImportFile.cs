@@ -11,10 +11,10 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
     public IEnumerable<string> Notes => new[] { text.Note, layout?.Note }.OfType<string>();
 
     /// <param name="text">The file.</param>
-    /// <param name="isCsv">False: its first character tells.</param>
+    /// <param name="isCsv">True to force CSV; false to detect the format from the first character.</param>
     /// <param name="choices">What the user said of it.</param>
     /// <param name="firstLine">What is above is left out, but for the names of the columns.</param>
-    /// <exception cref="InvalidDataException">It is unclear how it is to be read.</exception>
+    /// <exception cref="InvalidDataException">The format is unclear.</exception>
     public static ImportFile Open(InputText text, bool isCsv, CsvChoices choices, int firstLine)
     {
         int first;

@@ -23,7 +23,7 @@ internal sealed class InputText : IDisposable
     /// <param name="path">The file, or <c>-</c> for standard input.</param>
     /// <param name="input">Standard input.</param>
     /// <param name="encoding">The name of its encoding, or null to detect it.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="InvalidDataException">It is no text, or its encoding is unclear.</exception>
     public static async Task<InputText> OpenAsync(string path, Stream input, string? encoding, CancellationToken cancellationToken)
     {

@@ -21,7 +21,7 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
     /// <param name="statement">The statement.</param>
     /// <param name="isDump">Whether pg_dump wrote the script.</param>
     /// <param name="sql">The script's session.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     public async Task<string?> FindReasonAsync(ScriptItem statement, bool isDump, IAdminSqlSession sql, CancellationToken cancellationToken)
     {
         if (statement.Head is ["SET", "CLIENT_ENCODING", ..] && TextEncoding.FindDeclared(statement.Text) is not null and not UTF8Encoding)

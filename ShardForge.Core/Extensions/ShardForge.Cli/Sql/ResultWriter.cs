@@ -29,7 +29,7 @@ internal sealed class ResultWriter(Session session)
     /// <summary>With JSON: there may be several results, which are the items of one list.</summary>
     public bool IsInList { get; init; }
 
-    /// <summary>Of the last statement.</summary>
+    /// <summary>Whether a transaction was open after the last statement.</summary>
     public bool IsInTransaction { get; private set; }
 
     /// <summary>Whether a COMMIT was among the statements.</summary>

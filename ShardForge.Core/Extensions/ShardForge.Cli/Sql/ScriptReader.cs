@@ -26,7 +26,7 @@ internal sealed class ScriptReader(ILineSource lines)
 
     /// <summary>The next statement or command; null at the end. Data that the last COPY has not read is passed over.</summary>
     /// <param name="prompt">For a person: the prompt, given whether a statement is open.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="InvalidDataException">The input ends inside a comment, a quote or the data of COPY.</exception>
     public async Task<ScriptItem?> ReadAsync(Func<bool, string>? prompt, CancellationToken cancellationToken)
     {

@@ -9,7 +9,7 @@ internal sealed class StatementHistory
     private readonly string? _path;
     private readonly List<string> _lines = [];
 
-    /// <param name="path">Null: it ends with the shell.</param>
+    /// <param name="path">The history file, or null to keep the history only in memory.</param>
     public StatementHistory(string? path)
     {
         _path = path;

@@ -197,7 +197,7 @@ internal sealed record ScriptItem(string Text, int Line)
     /// <summary>The first words of a statement, in upper case and without quoted names.</summary>
     public string[] Head { get; init; } = [];
 
-    /// <summary>It is <c>COPY … FROM STDIN</c>: the lines after it are its data.</summary>
+    /// <summary>Whether the statement is <c>COPY … FROM STDIN</c>, whose data is in the following lines.</summary>
     public bool ReadsStdin { get; init; }
 
     public bool IsCommit => Head is ["COMMIT" or "END", ..] and not [_, "PREPARED", ..];

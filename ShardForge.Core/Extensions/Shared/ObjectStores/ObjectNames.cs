@@ -1,6 +1,6 @@
 namespace ShardForge.Backup.ObjectStores;
 
-/// <summary>Where the objects of a store lie in a bucket or container that others may use, too: below a folder.</summary>
+/// <summary>Maps object names to keys below a prefix, so that a bucket or container can be shared.</summary>
 internal sealed class ObjectNames
 {
     private const int NameCharactersMax = 512, PrefixCharactersMax = 500;
@@ -22,8 +22,8 @@ internal sealed class ObjectNames
     /// <summary>Empty, or with a slash at its end.</summary>
     public string Folder { get; }
 
-    /// <summary>Under which key the bucket has an object.</summary>
-    /// <exception cref="ArgumentException">It is no name of an object.</exception>
+    /// <summary>The key of an object in the bucket.</summary>
+    /// <exception cref="ArgumentException">The object name is invalid.</exception>
     public string KeyOf(string name)
     {
         ArgumentException.ThrowIfNullOrEmpty(name);
@@ -33,7 +33,7 @@ internal sealed class ObjectNames
         throw new ArgumentException($"'{name}' is no name of an object: {rule}, {NameCharactersMax} characters at most.", nameof(name));
     }
 
-    /// <summary>The name of an object; null: what lies there is none, such as the marker of a folder.</summary>
+    /// <summary>The object name for a key, or null if the key is not one of this store's objects, such as a folder marker.</summary>
     public string? NameOf(string key) =>
         key.StartsWith(Folder, StringComparison.Ordinal) && IsName(key[Folder.Length..]) ? key[Folder.Length..] : null;
 

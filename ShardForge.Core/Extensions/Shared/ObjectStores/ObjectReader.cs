@@ -5,7 +5,7 @@ namespace ShardForge.Backup.ObjectStores;
 /// <param name="Bytes">How much follows.</param>
 internal readonly record struct ObjectContent(Stream Content, long Bytes);
 
-/// <summary>An object as a stream, which outlives its connection: where that breaks, the rest is asked for again.</summary>
+/// <summary>A stream over an object that resumes from its current offset when the connection breaks.</summary>
 /// <remarks>A restore writes between its reads and lasts for hours: connections do end in the middle of an object.</remarks>
 internal sealed class ObjectReader : Stream
 {
@@ -32,11 +32,10 @@ internal sealed class ObjectReader : Stream
 
     public override long Position { get => throw new NotSupportedException(); set => throw new NotSupportedException(); }
 
-    /// <param name="requests">Of the store.</param>
-    /// <param name="name">Of the object.</param>
-    /// <param name="ask">Asks for what follows so many bytes after the beginning; after the first time, of the same version of the
-    /// object.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
+    /// <param name="requests">Sends the store's requests.</param>
+    /// <param name="name">The object's name.</param>
+    /// <param name="ask">Requests the object from an offset. Later calls must read the same version as the first.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="FileNotFoundException">There is no such object.</exception>
     public static async Task<Stream> OpenAsync(
         StoreRequests requests, string name, Func<long, CancellationToken, Task<ObjectContent>> ask, CancellationToken cancellationToken)

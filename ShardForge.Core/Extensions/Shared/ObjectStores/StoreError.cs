@@ -1,12 +1,12 @@
 namespace ShardForge.Backup.ObjectStores;
 
-/// <summary>What an error of a vendor's client means for a call.</summary>
+/// <summary>The classification of an error from a vendor's client.</summary>
 internal enum StoreErrorKind
 {
-    /// <summary>The next try would end the same way.</summary>
+    /// <summary>A permanent error, which a retry would not fix.</summary>
     Final,
 
-    /// <summary>The network, or a store that has too much to do.</summary>
+    /// <summary>A transient error, such as a network failure or throttling.</summary>
     MayPass,
 
     /// <summary>There is no such object, or no such upload.</summary>

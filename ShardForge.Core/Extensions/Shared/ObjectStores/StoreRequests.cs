@@ -1,6 +1,8 @@
 namespace ShardForge.Backup.ObjectStores;
 
-/// <summary>Sends requests to a store: with a limit of time, again where the error may pass, and in the end with a clear error.</summary>
+/// <summary>
+/// Sends requests to an object store with a timeout, retries transient errors with backoff, and reports a clear final error.
+/// </summary>
 /// <param name="store">How the store is called in messages: its address without a query or a password.</param>
 /// <param name="explain">What an error of the vendor's client means.</param>
 /// <param name="triesMax">How often a request is sent, by this class; the client may repeat requests by itself as well.</param>
@@ -15,10 +17,10 @@ internal sealed class StoreRequests(
     public string Store => store;
 
     /// <param name="action">What is done, for the message: "write".</param>
-    /// <param name="name">Of the object, for the message.</param>
+    /// <param name="name">The object's name, for the message.</param>
     /// <param name="request">May be called several times.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="StoreException">It failed.</exception>
+    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <exception cref="StoreException">The request failed permanently or too often.</exception>
     public async Task<T> SendAsync<T>(
         string action, string name, Func<CancellationToken, Task<T>> request, CancellationToken cancellationToken)
     {
@@ -38,7 +40,7 @@ internal sealed class StoreRequests(
                     throw Failed(action, name, meaning, error, tries);
             }
 
-            // Between half and all of it, by the object's name: callers that were refused together do not come back together.
+            // Jitter between half and all of the delay, so that throttled callers do not retry together.
             double part = (uint)HashCode.Combine(name, tries) / (double)uint.MaxValue;
             TimeSpan delay = firstDelay * (1 << (tries - 1)) * (0.5 + (part / 2));
             await Task.Delay(delay, cancellationToken).ConfigureAwait(false);
@@ -46,12 +48,12 @@ internal sealed class StoreRequests(
     }
 
     /// <summary>Reads a piece of an answer.</summary>
-    /// <param name="name">Of the object, for the message.</param>
+    /// <param name="name">The object's name, for the message.</param>
     /// <param name="answer">Where it is read from.</param>
     /// <param name="buffer">For the piece.</param>
     /// <param name="broken">How many connections have broken at this place.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <returns>Null: the connection failed, and the rest has to be asked for again.</returns>
+    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <returns>The number of bytes read, or null if the connection failed and the rest must be requested again.</returns>
     /// <exception cref="StoreException">It failed, and would fail again.</exception>
     public async ValueTask<int?> ReadAsync(string name, Stream answer, Memory<byte> buffer, int broken, CancellationToken cancellationToken)
     {

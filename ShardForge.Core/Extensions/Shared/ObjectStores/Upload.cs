@@ -2,26 +2,26 @@ using System.Buffers;
 
 namespace ShardForge.Backup.ObjectStores;
 
-/// <summary>Writes one object: in one request where it is small, else in parts that become an object together.</summary>
+/// <summary>Writes one object: in one request if it is small, otherwise as a multipart upload.</summary>
 /// <remarks><code>
 /// content ─► 8 MiB ─► less than that: Put
 ///                  └► Begin ─► PutPart … ─► Commit: now there is an object       an error: Abandon
 /// </code>
-/// Parts are kept in memory until they are stored, since the content can be read only once and a request may have to be repeated.</remarks>
+/// Parts are kept in memory until they are stored, since the content can be read only once and a request may have to be repeated.
+/// </remarks>
 internal abstract class Upload(StoreRequests requests, string name, bool onlyIfAbsent)
 {
-    /// <summary>Above the least that S3 takes (5 MiB). Its 10,000 parts then give 78 GiB.</summary>
+    /// <summary>The part size, above S3's minimum of 5 MiB. With S3's limit of 10,000 parts, an object can have 78 GiB.</summary>
     private const int PartBytes = 8 * 1024 * 1024;
 
     private static readonly TimeSpan s_abandonLimit = TimeSpan.FromSeconds(10);
 
-    /// <summary>Stored with the object, to know it again: an answer can get lost, and the repeated request then finds the object
-    /// there.</summary>
+    /// <summary>A token stored with the object, so that a retry after a lost response recognizes its own write.</summary>
     protected string Id { get; } = Guid.NewGuid().ToString("N");
 
     protected bool OnlyIfAbsent => onlyIfAbsent;
 
-    /// <exception cref="IOException">It was not written; or there is one already.</exception>
+    /// <exception cref="IOException">The object was not written, or already exists.</exception>
     public async Task RunAsync(Stream content, CancellationToken cancellationToken)
     {
         byte[] part = ArrayPool<byte>.Shared.Rent(PartBytes);
@@ -42,7 +42,7 @@ internal abstract class Upload(StoreRequests requests, string name, bool onlyIfA
                 throw;
         }
 
-        // Not after an error: a request that was given up may still read it.
+        // The buffer is not returned after an error, because an abandoned request may still read it.
         ArrayPool<byte>.Shared.Return(part);
     }
 
@@ -52,7 +52,7 @@ internal abstract class Upload(StoreRequests requests, string name, bool onlyIfA
 
     /// <param name="number">From 1.</param>
     /// <param name="content">The part.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
     protected abstract Task PutPartAsync(int number, Stream content, CancellationToken cancellationToken);
 
     protected abstract Task CommitAsync(CancellationToken cancellationToken);
