@@ -79,7 +79,7 @@ internal readonly record struct AdminFrame(AdminFrameKind Kind, ReadOnlyMemory<b
         }
         catch (JsonException error)
         {
-            throw new InvalidDataException($"An admin message is not understood; client and node may differ in version: {error.Message}", error);
+            throw new InvalidDataException($"An admin message is not understood; the builds may differ: {error.Message}", error);
         }
     }
 }

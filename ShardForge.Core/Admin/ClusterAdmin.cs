@@ -274,7 +274,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     {
         byte[]? key = commits ? FindUnusedKey(rule, shard.Slots) : null;
         long begun = Stopwatch.GetTimestamp();
-        string? failure = commits && key is null ? "The partition rule maps hardly any key to this shard: none was found." : null;
+        string? failure = commits && key is null ? "The partition rule maps hardly any key to this shard." : null;
         try
         {
             if (key is not null)

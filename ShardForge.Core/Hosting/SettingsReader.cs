@@ -190,7 +190,7 @@ internal static class SettingsReader
             text.Contains(':') && TimeSpan.TryParse(text, CultureInfo.InvariantCulture, out TimeSpan time)
             && (text.AsSpan().Count(':') == 3 || TimeSpan.TryParseExact(text, "c", CultureInfo.InvariantCulture, out _)) ? time
             : throw new FormatException(
-                $"'{text}' is not a duration. Write hours, minutes and seconds, as 00:00:05 or 00:10:00; days come before, as 1.00:00:00."));
+                $"'{text}' is not a duration. Write hours, minutes and seconds, as 00:00:05 or 00:10:00; days come first, as 1.00:00:00."));
 
         public T Parse<T>(Func<string, T> parse)
         {
@@ -216,7 +216,7 @@ internal static class SettingsReader
         }
 
         public IEnumerable<Setting> Children() => section.Value is null ? section.GetChildren().Select(static child => new Setting(child))
-            : throw Refused($"is '{section.Value}', but must be a section with nested settings.");
+            : throw Refused($"is '{section.Value}', but must be a section.");
 
         /// <summary>Applies each child key to the settings, using its setter in the table.</summary>
         public T Read<T>(Dictionary<string, Setter<T>> table, T settings)
@@ -239,7 +239,8 @@ internal static class SettingsReader
                 : $"is not a setting. The settings are {string.Join(", ", known)}.");
         }
 
-        private string? Value() => section.GetChildren().Any() ? throw Refused("must be a single value, but has nested settings.") : section.Value;
+        private string? Value() =>
+            section.GetChildren().Any() ? throw Refused("must be a single value, but has nested settings.") : section.Value;
 
         private ConfigurationException Refused(string what, Exception? inner = null) =>
             new(section.Key, $"{section.Path} {what} Nothing was opened or changed.", inner);

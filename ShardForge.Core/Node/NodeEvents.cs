@@ -16,7 +16,7 @@ internal static partial class NodeEvents
     public static partial void LogNotBroughtUp(this ILogger logger, string node, Exception error);
 
     [LoggerMessage(EventId = 1003, Level = LogLevel.Warning,
-        Message = "Node {Node}: replica {Replica} could not be flushed or compacted to release space")]
+        Message = "Node {Node}: replica {Replica} could not be flushed or compacted")]
     public static partial void LogNotReleased(this ILogger logger, string node, ReplicaId replica, Exception error);
 
     [LoggerMessage(EventId = 1004, Level = LogLevel.Warning,
@@ -67,11 +67,11 @@ internal static partial class NodeEvents
     public static partial void LogCleaned(this ILogger logger, string node, ShardId shard);
 
     [LoggerMessage(EventId = 1015, Level = LogLevel.Warning,
-        Message = "Node {Node}: shard {Shard} could not be split or cleaned up after a split; retrying")]
+        Message = "Node {Node}: shard {Shard} could not be split or cleaned up; retrying")]
     public static partial void LogNotTended(this ILogger logger, string node, ShardId shard, Exception error);
 
     [LoggerMessage(EventId = 1016, Level = LogLevel.Information,
-        Message = "Node {Node}: {Setting} is {Given} in its settings, and {Name} was changed to {Stored} for the whole cluster, which overrides it")]
+        Message = "Node {Node}: {Setting} is {Given} in its settings, and {Name} was changed to {Stored} cluster-wide, which applies")]
     public static partial void LogChangedSetting(
         this ILogger logger, string node, string setting, string given, string name, string stored);
 

@@ -97,7 +97,7 @@ public sealed class OutcomeUnknownException : ShardForgeException
     /// history window if that is longer. Also thrown if application code created this exception.</exception>
     public Task<bool> ResolveAsync(CancellationToken cancellationToken = default) =>
         Resolver is { } resolver ? resolver(cancellationToken)
-            : Task.FromException<bool>(new OutcomeUnknownException("This exception is not associated with a write, so it cannot be resolved.", this));
+            : Task.FromException<bool>(new OutcomeUnknownException("This exception has no write to resolve.", this));
 }
 
 /// <summary>A read asks for a time older than the retained history (snapshot too old). Nothing was written; not transient.</summary>
