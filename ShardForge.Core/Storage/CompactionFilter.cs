@@ -3,69 +3,74 @@ using System.Buffers;
 namespace ShardForge.Storage;
 
 /// <summary>
-/// Lets the owner of an engine drop entries that nobody needs any more while compactions rewrite them (R28: versions below the limit of
-/// history).
+/// Creates compaction filters, with which an engine's owner drops obsolete entries while a compaction rewrites them (R28: MVCC versions
+/// below the history limit).
 /// </summary>
 /// <remarks>
-/// Given by <see cref="StorageEngineContext.CompactionFilter"/>; used by the LSM engine's compactions, never by its flushes, and not by
-/// tables that only move.
-/// <para><b>What may be decided on.</b> Only what the engine's last durable state already contains:
-/// <see cref="CompactionScope.TryGetDurable"/> reads that. A limit that is only in memory could be gone after a crash while what was
-/// dropped because of it stays gone.</para>
-/// <para><b>Snapshots.</b> A merge asks about entries that every open snapshot of the engine sees, and not at all while a snapshot is open
-/// that is older than what the filter read: such a reader was promised by an older limit. All others are kept unasked.</para>
-/// Threads: <see cref="Begin"/> is called on a worker, perhaps on several at once.
+/// Set through <see cref="StorageEngineContext.CompactionFilter"/>. Only the LSM engine's compactions use filters; memtable flushes and
+/// trivial moves do not.
+/// <para><b>Durability.</b> A filter may base its decisions only on the engine's last durable state, which
+/// <see cref="CompactionScope.TryGetDurable"/> reads. A history limit that is only in memory could be lost in a crash, while the versions
+/// dropped because of it would stay lost.</para>
+/// <para><b>Snapshots.</b> The filter sees only entries that are visible to every open snapshot; other entries are kept. No filter runs
+/// while a snapshot is open that is older than the state the filter read, because that reader relies on an older limit.</para>
+/// Threads: <see cref="Begin"/> is called on background workers, possibly concurrently.
 /// </remarks>
 internal interface ICompactionFilterSource
 {
-    /// <summary>A merge, or an independent part of one, begins.</summary>
-    /// <param name="scope">What it covers, and how to read the durable state; usable until the call returns.</param>
-    /// <returns>Used by one thread, in key order, and then forgotten; null: nothing is to be dropped.</returns>
+    /// <summary>Creates the filter for one compaction or subcompaction.</summary>
+    /// <param name="scope">The compaction's key range and access to the durable state. Valid only during the call.</param>
+    /// <returns>A filter that one thread calls in key order, or null if nothing is to be dropped.</returns>
     ICompactionFilter? Begin(CompactionScope scope);
 }
 
-/// <summary>Decides about the entries of one merge.</summary>
+/// <summary>Decides which entries of one compaction are dropped.</summary>
 internal interface ICompactionFilter
 {
     /// <summary>
-    /// Asked for each value that the merge would keep, in key order; deletes and range tombstones are the engine's own affair. Entries of a
-    /// key group (the bytes before the version suffix) come newest version first, and everyone who sees one that is asked about also sees
-    /// those asked about before. Not all of the group: newer versions may be in younger places, older ones in deeper ones.
+    /// Called in key order for each value that the compaction would keep. The engine handles tombstones and range tombstones itself.
     /// </summary>
-    /// <param name="key">The whole key, version suffix included. Lives until the call returns, as does the value.</param>
-    /// <param name="value">Starts with whatever header the owner writes.</param>
-    /// <param name="isBottom">Nothing of the key's group lies deeper: a delete marker that is the owner's own hides nothing and may
-    /// go.</param>
+    /// <remarks>
+    /// The versions of a key (entries with the same bytes before the version suffix) arrive newest first, and a reader that sees one of
+    /// them also sees those passed before it. The filter may not see all versions: newer ones may be in higher levels, older ones in deeper
+    /// levels.
+    /// </remarks>
+    /// <param name="key">The full key, including the version suffix. Key and value are valid only during the call.</param>
+    /// <param name="value">The stored value, including any header that the owner writes.</param>
+    /// <param name="isBottom">True if no deeper level holds a version of the key. The owner's own tombstone then hides nothing and can be
+    /// dropped.</param>
     CompactionVerdict Decide(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, bool isBottom);
 }
 
-/// <summary>What becomes of an entry.</summary>
+/// <summary>A compaction filter's decision about one entry.</summary>
 internal enum CompactionVerdict
 {
     Keep,
 
     /// <summary>
-    /// It goes; where something of its group may lie deeper, a delete of this very key is left, so that an older value of it cannot come to
-    /// light.
+    /// Drops the entry. If a deeper level may hold a version of the key, a tombstone for this exact key is written so that an older value
+    /// cannot reappear.
     /// </summary>
     Drop,
 
-    /// <summary>It goes without a trace. The owner promises that this very key, suffix included, was written once only.</summary>
+    /// <summary>
+    /// Drops the entry without a tombstone. The owner guarantees that this exact key, including its suffix, was written only once.
+    /// </summary>
     DropUnique,
 }
 
-/// <summary>What a merge covers.</summary>
+/// <summary>Describes a compaction to its filter: the key range, and read access to the durable state.</summary>
 internal sealed class CompactionScope(KeyRange range, int versionSuffixBytes, CompactionScope.DurableRead tryGetDurable)
 {
-    /// <summary>Reads a key in what the manifest names.</summary>
+    /// <summary>Reads a key from the SSTables that the manifest lists.</summary>
     public delegate bool DurableRead(ReadOnlySpan<byte> key, IBufferWriter<byte> value);
 
-    /// <summary>Every key of the merge is in it.</summary>
+    /// <summary>A range that contains every key of the compaction.</summary>
     public KeyRange Range => range;
 
-    /// <summary>See <see cref="StorageEngineContext.VersionSuffixBytes"/>; as the directory was made with.</summary>
+    /// <summary>The <see cref="StorageEngineContext.VersionSuffixBytes"/> that the directory was created with.</summary>
     public int VersionSuffixBytes => versionSuffixBytes;
 
-    /// <summary>Reads a value in the engine's last durable state: what a power cut now would leave at least.</summary>
+    /// <summary>Reads a value from the engine's last durable state, which would survive a power failure now.</summary>
     public bool TryGetDurable(ReadOnlySpan<byte> key, IBufferWriter<byte> value) => tryGetDurable(key, value);
 }

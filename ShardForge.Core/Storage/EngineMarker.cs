@@ -4,17 +4,21 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage;
 
-/// <summary>The file that says which engine a directory belongs to, so that another engine, or an older library, refuses it.</summary>
-/// <remarks><code>
+/// <summary>
+/// The <c>ENGINE</c> file, which records the engine kind and format version of a directory, so that another engine or an older library
+/// refuses to open it.
+/// </summary>
+/// <remarks>
+/// <code>
 /// ENGINE | magic "SFENGINE" 8 | version 4 | name length 4 | name | crc 4 |        little-endian
 ///   version  of the engine's files, counted by each engine for itself; a higher one than the engine knows is refused
 ///   name     UTF-8, e.g. lsm; at most 255 bytes
 ///   crc      CRC-32C of all before it
 /// </code>
-/// Written under another name, flushed, renamed, directory flushed: it is there whole or not at all. An engine that writes it behind its
-/// first files can tell a directory whose creation was cut short (no marker: begin again) from one that has lost a file (damage). A
-/// directory with other files and no marker is not an engine's.
-/// Versions of this format: 1.</remarks>
+/// The marker is written atomically: temporary file, fsync, rename, directory fsync. An engine that writes the marker after its initial
+/// files can tell an interrupted creation (no marker: start again) from a lost file (corruption). A directory with other files and no
+/// marker belongs to no engine. Versions of this format: 1.
+/// </remarks>
 internal static class EngineMarker
 {
     public const string FileName = "ENGINE", LockFileName = "LOCK";
@@ -23,32 +27,33 @@ internal static class EngineMarker
 
     private static ReadOnlySpan<byte> Magic => "SFENGINE"u8;
 
-    /// <summary>
-    /// Takes a directory for one owner and makes sure that it is this engine's: creates it with its marker, or checks the marker.
-    /// </summary>
-    /// <param name="files">Where the directory is.</param>
-    /// <param name="directory">Created where it is missing.</param>
+    /// <summary>Locks a directory and checks its marker, or creates the directory and the marker if they are missing.</summary>
+    /// <param name="files">The file system.</param>
+    /// <param name="directory">The engine's directory.</param>
     /// <param name="engineName">The engine's kind.</param>
-    /// <param name="formatVersion">The newest version of its files that the engine can read and write.</param>
-    /// <returns>The lock on the directory: dispose it when the engine has closed its files.</returns>
-    /// <exception cref="ConfigurationException">In use, another engine's, nobody's but with files in it, or of a newer format. Nothing was
-    /// changed.</exception>
-    /// <exception cref="CorruptionException">The marker is damaged.</exception>
+    /// <param name="formatVersion">The newest format version that the engine can read and write.</param>
+    /// <returns>The directory lock. Dispose it after the engine has closed its files.</returns>
+    /// <exception cref="ConfigurationException">The directory is in use, belongs to another engine, has files but no marker, or has a newer
+    /// format. Nothing was changed.</exception>
+    /// <exception cref="CorruptionException">The marker is corrupt.</exception>
     public static IDisposable Acquire(IFileSystem files, string directory, string engineName, uint formatVersion) =>
         Acquire(files, directory, engineName, formatVersion, [], static () => { });
 
-    /// <summary>The same, with first files that the engine creates before the marker.</summary>
-    /// <param name="files">Where the directory is.</param>
-    /// <param name="directory">Created where it is missing.</param>
+    /// <summary>
+    /// Locks a directory and checks its marker. In a new directory, creates the engine's initial files and then the marker.
+    /// </summary>
+    /// <param name="files">The file system.</param>
+    /// <param name="directory">The engine's directory. Created if missing.</param>
     /// <param name="engineName">The engine's kind.</param>
-    /// <param name="formatVersion">The newest version of its files that the engine can read and write.</param>
-    /// <param name="firstFiles">Names that a creation that was cut short may have left; they are removed.</param>
-    /// <param name="create">Writes the first files, durably. Called only where there is no marker.</param>
-    /// <returns>The lock on the directory: dispose it when the engine has closed its files.</returns>
+    /// <param name="formatVersion">The newest format version that the engine can read and write.</param>
+    /// <param name="firstFiles">The names of files that an interrupted creation may have left behind. They are deleted before the new
+    /// attempt.</param>
+    /// <param name="create">Writes the initial files durably. Called only if there is no marker.</param>
+    /// <returns>The directory lock. Dispose it after the engine has closed its files.</returns>
     public static IDisposable Acquire(
         IFileSystem files, string directory, string engineName, uint formatVersion, IReadOnlyList<string> firstFiles, Action create)
     {
-        // Looked at before the lock as well, since taking that creates a file: what is refused stays as it was.
+        // Also checked before locking, because locking creates a file and a refused directory must stay unchanged.
         _ = IsMarked(files, directory, engineName, formatVersion, firstFiles);
         DurableDirectory.Create(files, directory);
         string lockPath = Path.Combine(directory, LockFileName);
@@ -74,13 +79,13 @@ internal static class EngineMarker
         }
     }
 
-    /// <summary>Writes the marker into a directory that has none, e.g. a checkpoint's. Durable when it returns.</summary>
+    /// <summary>Durably writes the marker into a directory that has none, such as a checkpoint.</summary>
     public static void Write(IFileSystem files, string directory, string engineName, uint formatVersion)
     {
         StorageFiles.WriteWhole(files, Path.Combine(directory, FileName), file => file.Write(Encode(engineName, formatVersion), 0));
     }
 
-    /// <returns>False: the directory is missing, or nothing is in it.</returns>
+    /// <returns>True if the directory has a valid marker; false if it is missing or its creation never finished.</returns>
     private static bool IsMarked(
         IFileSystem files, string directory, string engineName, uint formatVersion, IReadOnlyList<string> firstFiles)
     {
@@ -103,7 +108,7 @@ internal static class EngineMarker
         return false;
     }
 
-    /// <summary>Checks the marker that is there.</summary>
+    /// <summary>Validates an existing marker: checksum, engine name and format version.</summary>
     public static void Check(IFileSystem files, string directory, string engineName, uint formatVersion)
     {
         string path = Path.Combine(directory, FileName);
@@ -111,10 +116,10 @@ internal static class EngineMarker
         Span<byte> bytes = stackalloc byte[HeaderBytes + NameBytesMax + CrcBytes + 1];
         bytes = bytes[..file.Read(bytes, 0)];
         if (bytes.Length < HeaderBytes + CrcBytes || !bytes.StartsWith(Magic))
-            throw new CorruptionException(path, 0, $"{bytes.Length:N0} bytes that are not an engine marker.");
+            throw new CorruptionException(path, 0, $"{bytes.Length:N0} bytes are not an engine marker.");
         int nameBytes = BinaryPrimitives.ReadInt32LittleEndian(bytes[12..]);
         if (nameBytes < 0 || nameBytes != bytes.Length - HeaderBytes - CrcBytes)
-            throw new CorruptionException(path, 12, $"Name of {nameBytes:N0} bytes in a file of {bytes.Length:N0}.");
+            throw new CorruptionException(path, 12, $"Invalid name length {nameBytes:N0} in a marker of {bytes.Length:N0} bytes.");
         uint stored = BinaryPrimitives.ReadUInt32LittleEndian(bytes[^CrcBytes..]), computed = Crc32C.Compute(bytes[..^CrcBytes]);
         if (stored != computed)
             throw new CorruptionException(path, 0, $"CRC-32C stored {stored:x8}, computed {computed:x8}.");

@@ -4,13 +4,15 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage;
 
-/// <summary>Entries that follow each other, see <see cref="IReadsAhead"/>: copies of their keys, and their values in place.</summary>
-/// <remarks>One thread.</remarks>
+/// <summary>
+/// A batch of consecutive entries returned by <see cref="IReadsAhead"/>. The keys are copies; the values point into the engine's memory.
+/// </summary>
+/// <remarks>Not thread-safe.</remarks>
 internal sealed unsafe class EntriesAhead
 {
     public const int CountMax = 256, KeyBytesMax = 8 * 1024;
 
-    /// <summary>So much may be written behind a key, which lets it be copied by whole vectors.</summary>
+    /// <summary>Padding after the key buffer, so that a key can be copied in whole SIMD vectors.</summary>
     private const int SpareBytes = 16;
 
     private readonly byte[] _keys = GC.AllocateArray<byte>(KeyBytesMax + SpareBytes, pinned: true);
@@ -18,15 +20,15 @@ internal sealed unsafe class EntriesAhead
 
     public int Count { get; set; }
 
-    /// <summary>Where the keys go.</summary>
+    /// <summary>The start of the pinned buffer that receives the keys.</summary>
     public byte* KeyRoom => (byte*)Unsafe.AsPointer(ref MemoryMarshal.GetArrayDataReference(_keys));
 
-    /// <summary>From these entries to the memory that is likely to be read after them; 0: not known.</summary>
+    /// <summary>The byte offset from these entries to the memory that will probably be read next, or 0 if unknown.</summary>
     public nint DistanceOfNext { get; set; }
 
     public ref Entry this[int index] => ref _entries[index];
 
-    /// <summary>Called for one entry after the other, it has the next ones fetched while these are worked on.</summary>
+    /// <summary>Prefetches part of the next batch into the CPU cache. Call it for each entry while processing this batch.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void PrefetchBeside(in Entry entry)
     {

@@ -1,27 +1,28 @@
 namespace ShardForge.Storage;
 
 /// <summary>
-/// What the <c>lsm</c> engine can do beyond <see cref="IStorageEngine"/>; the engines that <see cref="StorageEngines.Lsm(LsmOptions?)"/>
-/// opens are of this type.
+/// Operations that only the <c>lsm</c> engine has. Cast an engine opened through <see cref="StorageEngines.Lsm(LsmOptions?)"/> to this
+/// interface.
 /// </summary>
 public interface ILsmEngine : IStorageEngine
 {
-    /// <summary>Rewrites what the range holds, without what is deleted or overwritten, and tells how far it is.</summary>
-    /// <param name="range">The keys.</param>
-    /// <param name="progress">Called on a worker after each piece; null: nobody wants to know. What it throws ends the task, not the
-    /// compaction.</param>
-    /// <param name="cancellationToken">Stops it between two entries; what was merged until then stays merged.</param>
+    /// <summary>Compacts a key range, which removes deleted and overwritten entries, and reports progress.</summary>
+    /// <param name="range">The keys to compact. The default value means all keys.</param>
+    /// <param name="progress">Called on a background worker after each step; may be null. An exception from it fails the returned task, not
+    /// the compaction.</param>
+    /// <param name="cancellationToken">Stops the compaction. Steps that have finished stay in effect.</param>
     ValueTask CompactAsync(KeyRange range, IProgress<StorageCompactionProgress>? progress, CancellationToken cancellationToken = default);
 
-    /// <summary>Takes in sorted tables as one write: all of their entries become visible together, as if put and deleted now.</summary>
+    /// <summary>Ingests external SSTables (bulk load) as one atomic write: all their puts and deletes become visible together.</summary>
     /// <remarks>
-    /// Every checksum of the tables is checked first. They get a second name in the engine's directory and are not copied, if they are on
-    /// its volume; the files are left as they are, and must not be changed. The memtable is flushed before them; while they take their
-    /// place, writes wait. Durable once the task has ended.
+    /// All checksums are verified first. Files on the engine's volume are hard-linked into its directory instead of copied, so the
+    /// originals must not be modified afterwards. The memtable is flushed first, and writes wait while the SSTables are installed. The data
+    /// is durable when the task completes.
     /// </remarks>
-    /// <param name="paths">Files of <see cref="LsmTableWriter"/> on the engine's file system, in any order, which share no key.</param>
-    /// <param name="cancellationToken">Stops it until the tables take their place; then nothing was written.</param>
-    /// <exception cref="ArgumentException">Two of them share a range of keys, or one is no table.</exception>
-    /// <exception cref="CorruptionException">One of them is damaged.</exception>
+    /// <param name="paths">Files written by <see cref="LsmTableWriter"/> on the engine's file system, in any order. Their key ranges must
+    /// not overlap.</param>
+    /// <param name="cancellationToken">Cancels the ingestion, without writing anything, until the SSTables are installed.</param>
+    /// <exception cref="ArgumentException">Two files have overlapping key ranges, or a file is not an SSTable.</exception>
+    /// <exception cref="CorruptionException">A file is corrupt.</exception>
     ValueTask IngestAsync(IReadOnlyList<string> paths, CancellationToken cancellationToken = default);
 }

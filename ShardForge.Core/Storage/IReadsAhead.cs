@@ -1,11 +1,14 @@
 namespace ShardForge.Storage;
 
-/// <summary>An iterator that gives entries which lie together faster at once than step by step.</summary>
+/// <summary>An iterator that can return adjacent entries as a batch, which is faster than moving one entry at a time.</summary>
 internal interface IReadsAhead
 {
-    /// <summary>From the entry that it stands on, moves forward over as many as are at hand.</summary>
-    /// <remarks>Behind the value of a key may come values that it has replaced. The iterator ends on the last one, whichever that is, so
-    /// the caller moves it before looking at it again.</remarks>
-    /// <returns>One at least, which live until the iterator's next move; null: it has not moved.</returns>
+    /// <summary>Returns the current entry and as many following entries as are readily available, and advances over them.</summary>
+    /// <remarks>
+    /// A key's current value may be followed by values that it has overwritten. The iterator stops on the last entry of the batch, which
+    /// may be such a stale value, so the caller must move the iterator before reading from it again.
+    /// </remarks>
+    /// <returns>At least one entry, valid until the iterator next moves, or null if no batch is available and the iterator has not
+    /// moved.</returns>
     EntriesAhead? ReadAhead();
 }

@@ -2,29 +2,36 @@ using System.Buffers;
 
 namespace ShardForge.Storage;
 
-/// <summary>One ordered key space in one directory. All engines pass the same conformance suite. Safe for concurrent use.</summary>
+/// <summary>An ordered key-value store in one directory or in memory. Thread-safe. All engines pass the same conformance tests.</summary>
 /// <remarks>
-/// Keys are plain bytes ordered as unsigned bytes, up to 64 KiB; values up to 64 MiB; both may be empty. After a failed flush an
-/// engine takes no more writes and says why. After dispose every call throws <see cref="ObjectDisposedException"/>.
+/// Keys are compared as unsigned bytes. A key has at most 64 KiB and a value at most 64 MiB; both may be empty. After a failed fsync the
+/// engine rejects further writes and reports the cause. After disposal every call throws <see cref="ObjectDisposedException"/>.
 /// </remarks>
+/// <example>
+/// <code>
+/// await using IStorageEngine engine = await StorageEngines.Lsm().OpenAsync("data");
+/// await engine.PutAsync("user/1"u8.ToArray(), "Ada"u8.ToArray());
+/// byte[]? name = await engine.GetAsync("user/1"u8.ToArray());
+/// </code>
+/// </example>
 public interface IStorageEngine : IAsyncDisposable
 {
-    /// <summary>Reads the value of a key as of now, or as of a snapshot.</summary>
+    /// <summary>Reads the value of a key from the current state or from a snapshot.</summary>
     /// <param name="key">The key.</param>
-    /// <param name="value">Gets the value's bytes; untouched where the key is absent.</param>
-    /// <param name="snapshot">A snapshot of this engine; null: as of now.</param>
+    /// <param name="value">Receives the value. Unchanged if the key is absent.</param>
+    /// <param name="snapshot">A snapshot of this engine, or null to read the current state.</param>
     /// <returns>Whether the key is present.</returns>
     bool TryGet(ReadOnlySpan<byte> key, IBufferWriter<byte> value, IStorageSnapshot? snapshot = null);
 
     /// <summary>
-    /// The point read of a version: the first entry at or after <paramref name="key"/> that has the same bytes before the version
-    /// suffix (the last <see cref="StorageEngineContext.VersionSuffixBytes"/> bytes of a key).
+    /// Reads one version of a key (an MVCC point lookup): the first entry at or after <paramref name="key"/> that differs from it only in
+    /// the version suffix, the last <see cref="StorageEngineContext.VersionSuffixBytes"/> bytes.
     /// </summary>
-    /// <param name="key">The wanted key with its version suffix: versions are ordered newest first.</param>
+    /// <param name="key">The key followed by a version suffix. Versions sort newest first.</param>
     /// <param name="suffixBytes">Length of the version suffix, in bytes.</param>
-    /// <param name="suffix">Gets the suffix of the entry found; at least <paramref name="suffixBytes"/> long.</param>
-    /// <param name="value">Gets the value's bytes; untouched where there is none.</param>
-    /// <param name="snapshot">A snapshot of this engine; null: as of now.</param>
+    /// <param name="suffix">Receives the suffix of the entry found. Must have at least <paramref name="suffixBytes"/> bytes.</param>
+    /// <param name="value">Receives the value. Unchanged if no entry is found.</param>
+    /// <param name="snapshot">A snapshot of this engine, or null to read the current state.</param>
     /// <returns>Whether there is such an entry.</returns>
     bool TryGetVersion(
         ReadOnlySpan<byte> key, int suffixBytes, Span<byte> suffix, IBufferWriter<byte> value, IStorageSnapshot? snapshot = null)
@@ -40,14 +47,14 @@ public interface IStorageEngine : IAsyncDisposable
         return true;
     }
 
-    /// <summary>Reads the value of a key; null where it is absent.</summary>
+    /// <summary>Returns the current value of a key, or null if the key is absent.</summary>
     ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default);
 
-    /// <summary>Reads many keys as of one moment.</summary>
-    /// <param name="keys">In any order; the same key may be there twice.</param>
-    /// <param name="snapshot">A snapshot of this engine; null: as of now.</param>
-    /// <param name="cancellationToken">Looked at between the keys.</param>
-    /// <returns>The values in the order of the keys; null where a key is absent.</returns>
+    /// <summary>Reads several keys from one consistent snapshot (a multi-get).</summary>
+    /// <param name="keys">The keys, in any order. Duplicates are allowed.</param>
+    /// <param name="snapshot">A snapshot of this engine, or null to read the current state.</param>
+    /// <param name="cancellationToken">Checked between keys.</param>
+    /// <returns>The values in the order of the keys, with null for each absent key.</returns>
     ValueTask<byte[]?[]> GetManyAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, IStorageSnapshot? snapshot = null, CancellationToken cancellationToken = default)
     {
@@ -67,144 +74,179 @@ public interface IStorageEngine : IAsyncDisposable
         return new(values);
     }
 
-    /// <summary>Writes one key, <see cref="StorageDurability.Flushed"/>. Cancelling stops the wait, not the write.</summary>
+    /// <summary>
+    /// Writes one key with <see cref="StorageDurability.Flushed"/> durability. Cancellation stops the wait, not the write.
+    /// </summary>
     ValueTask PutAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, CancellationToken cancellationToken = default);
 
-    /// <summary>Removes one key, <see cref="StorageDurability.Flushed"/>. Cancelling stops the wait, not the write.</summary>
+    /// <summary>
+    /// Deletes one key with <see cref="StorageDurability.Flushed"/> durability. Cancellation stops the wait, not the write.
+    /// </summary>
     ValueTask DeleteAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default);
 
-    /// <summary>Applies a batch in its order, all or nothing, also across a crash.</summary>
-    /// <param name="batch">Left unchanged until the task ends.</param>
-    /// <param name="durability">What it survives once the task has ended.</param>
-    /// <param name="cancellationToken">Cancelling stops the wait, not the write.</param>
+    /// <summary>Applies the operations of a batch in order and atomically, even across a crash.</summary>
+    /// <param name="batch">The operations. Do not modify the batch until the task completes.</param>
+    /// <param name="durability">Which failures the write survives once the task completes.</param>
+    /// <param name="cancellationToken">Stops the wait, not the write.</param>
     ValueTask WriteAsync(
         StorageBatch batch, StorageDurability durability = StorageDurability.Flushed, CancellationToken cancellationToken = default);
 
-    /// <summary>An iterator over a range, as of its creation or of a snapshot. It keeps what it reads alive until it is disposed.</summary>
+    /// <summary>
+    /// Creates an iterator over a key range. The iterator reads the state at its creation, or the snapshot in the options, and pins that
+    /// data until it is disposed.
+    /// </summary>
     IStorageIterator Scan(KeyRange range, StorageScanOptions? options = null);
 
-    /// <summary>Holds the present state for reads until it is disposed.</summary>
+    /// <summary>
+    /// Takes a snapshot of the current state. The engine keeps the data that the snapshot sees until the snapshot is disposed.
+    /// </summary>
     IStorageSnapshot CreateSnapshot();
 
     /// <summary>Starts a transaction with snapshot isolation inside this engine.</summary>
     ValueTask<IStorageTransaction> BeginTransactionAsync(CancellationToken cancellationToken = default);
 
-    /// <summary>Everything written so far survives a power cut once the task has ended.</summary>
+    /// <summary>Makes all earlier writes durable: once the task completes, they survive a power failure.</summary>
     ValueTask FlushAsync(CancellationToken cancellationToken = default);
 
-    /// <summary>Rewrites what the range holds, without what is deleted or overwritten.</summary>
+    /// <summary>Compacts a key range (by default all keys), which reclaims the space of deleted and overwritten entries.</summary>
     ValueTask CompactAsync(KeyRange range = default, CancellationToken cancellationToken = default);
 
-    /// <summary>Writes a consistent copy that opens on its own; durable once the task has ended.</summary>
-    /// <param name="directory">Absent or empty; on the engine's file system, best on the same volume.</param>
-    /// <param name="cancellationToken">Stops it; what was written of the copy is removed.</param>
+    /// <summary>
+    /// Writes a checkpoint: a consistent copy that can be opened as a separate engine. The copy is durable when the task completes.
+    /// </summary>
+    /// <param name="directory">A missing or empty directory on the engine's file system, preferably on the same volume.</param>
+    /// <param name="cancellationToken">Cancels the checkpoint and removes the partial copy.</param>
     ValueTask CheckpointAsync(string directory, CancellationToken cancellationToken = default);
 
-    /// <summary>What the engine did and holds, as of now.</summary>
+    /// <summary>Returns the engine's current counters and sizes.</summary>
     StorageStatistics GetStatistics();
 }
 
-/// <summary>What a write survives once its task has ended.</summary>
+/// <summary>Specifies which failures a write survives once its task has completed.</summary>
 public enum StorageDurability
 {
     /// <summary>
-    /// The end of the process, not a power cut. With the engine's log off: what was flushed last, and a consistent prefix of the rest.
+    /// The write survives a process crash but not a power failure (no fsync). If the engine's write-ahead log is off, a crash keeps
+    /// everything up to the last flush and a consistent prefix of later writes.
     /// </summary>
     Buffered,
 
-    /// <summary>A power cut.</summary>
+    /// <summary>The write is fsynced and survives a power failure.</summary>
     Flushed,
 }
 
-/// <summary>How a scan reads.</summary>
+/// <summary>Options for a range scan of a storage engine.</summary>
 public sealed record StorageScanOptions
 {
-    /// <summary>A snapshot of the same engine; null: as of the iterator's creation.</summary>
+    /// <summary>
+    /// The snapshot to read, which must belong to the same engine. The default, null, reads the state at the iterator's creation.
+    /// </summary>
     public IStorageSnapshot? Snapshot { get; init; }
 
-    /// <summary>What it reads from tables is not kept in memory: for who reads everything once, and would push out what others read all
-    /// the time.</summary>
+    /// <summary>
+    /// Keeps the blocks read by this scan out of the block cache, so that a one-time full scan does not evict hot blocks.
+    /// </summary>
     internal bool PassesCacheBy { get; init; }
 }
 
-/// <summary>A cursor over a range. Starts before the first entry; reads the moment of its creation. One thread at a time.</summary>
-/// <remarks>Moved past an end it is invalid until the next <c>Seek…</c>; moving it further stays false.</remarks>
+/// <summary>A cursor over a key range. The cursor starts before the first entry and does not see later writes. Not thread-safe.</summary>
+/// <remarks>Once a move has returned false, further moves also return false until a <c>Seek…</c> method repositions the iterator.</remarks>
+/// <example>
+/// <code>
+/// using IStorageIterator iterator = engine.Scan(KeyRange.From("user/"u8.ToArray()));
+/// while (iterator.MoveNext())
+///     Console.WriteLine(Convert.ToHexString(iterator.Key));
+/// </code>
+/// </example>
 public interface IStorageIterator : IDisposable
 {
-    /// <summary>To the next entry (at first: to the first one).</summary>
+    /// <summary>Moves to the next entry, or on a new iterator to the first. Returns false if there is none.</summary>
     bool MoveNext();
 
-    /// <summary>To the entry before.</summary>
+    /// <summary>Moves to the previous entry. Returns false if there is none.</summary>
     bool MovePrevious();
 
-    /// <summary>To the first entry of the range.</summary>
+    /// <summary>Moves to the first entry of the range. Returns false if the range has no entries.</summary>
     bool SeekFirst();
 
-    /// <summary>To the last entry of the range.</summary>
+    /// <summary>Moves to the last entry of the range. Returns false if the range has no entries.</summary>
     bool SeekLast();
 
-    /// <summary>To the first entry at or after a key (a key before the range: to its first entry).</summary>
+    /// <summary>Moves to the first entry of the range at or after a key. Returns false if there is none.</summary>
     bool Seek(ReadOnlySpan<byte> key);
 
-    /// <summary>To the last entry at or before a key (a key behind the range: to its last entry).</summary>
+    /// <summary>Moves to the last entry of the range at or before a key. Returns false if there is none.</summary>
     bool SeekForPrevious(ReadOnlySpan<byte> key);
 
-    /// <summary>The entry's key; lives until the next move. <see cref="InvalidOperationException"/> where there is no entry.</summary>
+    /// <summary>The current entry's key, valid until the next move.</summary>
+    /// <exception cref="InvalidOperationException">The iterator is not positioned on an entry.</exception>
     ReadOnlySpan<byte> Key { get; }
 
-    /// <summary>The entry's value; lives until the next move. <see cref="InvalidOperationException"/> where there is no entry.</summary>
+    /// <summary>The current entry's value, valid until the next move.</summary>
+    /// <exception cref="InvalidOperationException">The iterator is not positioned on an entry.</exception>
     ReadOnlySpan<byte> Value { get; }
 }
 
-/// <summary>The state of an engine at one moment. Disposing it lets go of what only it needs.</summary>
+/// <summary>
+/// A read-only view of an engine at one point in time. Dispose the snapshot so that the engine can reclaim the old data it pins.
+/// </summary>
 public interface IStorageSnapshot : IDisposable;
 
-/// <summary>Snapshot isolation inside one engine. Not thread-safe. Disposing an open one rolls it back.</summary>
-/// <remarks>The first committer wins: a key written by another since the begin fails the commit with
-/// <see cref="TransactionConflictException"/>.</remarks>
+/// <summary>
+/// A transaction with snapshot isolation inside one engine. Not thread-safe. Disposing an open transaction rolls it back.
+/// </summary>
+/// <remarks>
+/// The first committer wins: the commit throws <see cref="TransactionConflictException"/> if a key that this transaction writes was written
+/// by someone else after the transaction began.
+/// </remarks>
 public interface IStorageTransaction : IAsyncDisposable
 {
-    /// <summary>Reads the snapshot plus the transaction's own writes.</summary>
+    /// <summary>Reads a key from the transaction's own writes or its snapshot. Returns null if the key is absent.</summary>
     ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default);
 
     /// <summary>Buffers a write until the commit.</summary>
     ValueTask PutAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, CancellationToken cancellationToken = default);
 
-    /// <summary>Buffers a delete until the commit; counts as a write of the key, also of an absent one.</summary>
+    /// <summary>Buffers a delete until the commit. For conflict detection a delete counts as a write, even if the key is absent.</summary>
     ValueTask DeleteAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default);
 
-    /// <summary>Scans the snapshot plus the own writes made before the call.</summary>
+    /// <summary>Scans a range of the snapshot, merged with the writes that the transaction made before this call.</summary>
     IStorageIterator Scan(KeyRange range);
 
     /// <summary>
-    /// Writes everything, <see cref="StorageDurability.Flushed"/>, or throws <see cref="TransactionConflictException"/> and writes nothing.
+    /// Commits all buffered writes atomically with <see cref="StorageDurability.Flushed"/> durability, and ends the transaction.
     /// </summary>
+    /// <exception cref="TransactionConflictException">A key was written concurrently. Nothing was written; retry in a new
+    /// transaction.</exception>
     ValueTask CommitAsync(CancellationToken cancellationToken = default);
 
-    /// <summary>Ends it without writing.</summary>
+    /// <summary>Ends the transaction and discards its writes.</summary>
     ValueTask RollbackAsync(CancellationToken cancellationToken = default);
 }
 
 /// <summary>Opens engines of one kind with one set of options. Immutable; safe for concurrent use.</summary>
 public interface IStorageEngineFactory
 {
-    /// <summary>Short name of the kind, e.g. <c>lsm</c>; written into the data directory and checked at the next open.</summary>
+    /// <summary>
+    /// The short name of the engine kind, such as <c>lsm</c>. The name is stored in the data directory and checked at every open.
+    /// </summary>
     string Name => GetType().FullName ?? GetType().Name;
 
     /// <summary>
-    /// Whether the engine keeps its files by <see cref="StorageEngineContext.FileSystem"/>; false: it has files of its own, which need a
-    /// real directory.
+    /// True if the engine does all file I/O through <see cref="StorageEngineContext.FileSystem"/>. False (the default) if it opens files
+    /// itself and needs a real directory.
     /// </summary>
     bool UsesFileSystem => false;
 
-    /// <summary>Opens an engine on its own: own log, own budgets.</summary>
-    /// <param name="directory">Created where it is missing; null: in memory.</param>
-    /// <param name="cancellationToken">Stops the open; nothing stays open or locked.</param>
+    /// <summary>Opens a standalone engine, with its own write-ahead log and memory budgets. The caller disposes the engine.</summary>
+    /// <param name="directory">The data directory, which is created if missing, or null for an engine in memory.</param>
+    /// <param name="cancellationToken">Cancels the open. No file stays open or locked.</param>
     ValueTask<IStorageEngine> OpenAsync(string? directory, CancellationToken cancellationToken = default);
 
     /// <summary>Opens an engine inside a node.</summary>
-    /// <param name="context">What the node shares with it. By default only the directory is used.</param>
-    /// <param name="cancellationToken">Stops the open; nothing stays open or locked.</param>
+    /// <param name="context">The directory, resources and services that the node provides. The default implementation uses only the
+    /// directory.</param>
+    /// <param name="cancellationToken">Cancels the open. No file stays open or locked.</param>
     ValueTask<IStorageEngine> OpenAsync(StorageEngineContext context, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(context);

@@ -7,8 +7,19 @@ using ShardForge.Storage.Lsm.TimeToLive;
 
 namespace ShardForge.Storage;
 
-/// <summary>Writes a sorted table outside of an engine, to be taken in as a whole with <see cref="ILsmEngine.IngestAsync"/>.</summary>
-/// <remarks>Keys in ascending order, each once. One thread. A table that is not finished is removed by dispose.</remarks>
+/// <summary>Writes an SSTable (sorted table file) outside an engine, for bulk loading with <see cref="ILsmEngine.IngestAsync"/>.</summary>
+/// <remarks>Add keys in strictly ascending order. Not thread-safe. Disposing an unfinished writer deletes the file.</remarks>
+/// <example>
+/// <code>
+/// using (LsmTableWriter writer = new("load.sst"))
+/// {
+///     writer.Put("a"u8, "1"u8);
+///     writer.Put("b"u8, "2"u8);
+///     writer.Finish();
+/// }
+/// await ((ILsmEngine)engine).IngestAsync(["load.sst"]);
+/// </code>
+/// </example>
 public sealed class LsmTableWriter : IDisposable
 {
     private readonly IFileSystem _fileSystem;
@@ -18,13 +29,15 @@ public sealed class LsmTableWriter : IDisposable
     private byte[] _stored = [];
     private bool _finished, _disposed;
 
-    /// <summary>Creates the file.</summary>
-    /// <param name="path">A new file; best on the volume of the engine, which then takes it in by a hard link.</param>
-    /// <param name="options">As of the engine: block size, compression, filter bits and time to live count; null: the defaults.</param>
-    /// <param name="fileSystem">Null: the real one.</param>
-    /// <param name="versionSuffixBytes">As <see cref="StorageEngineContext.VersionSuffixBytes"/> of the engine; 0 for one that is opened by
-    /// its directory.</param>
-    /// <param name="timeProvider">From when values live, where the options say how long; null: the system's.</param>
+    /// <summary>Creates the SSTable file.</summary>
+    /// <param name="path">The path of a new file. On the engine's volume, ingestion can hard-link the file instead of copying it.</param>
+    /// <param name="options">The target engine's options, or null for the defaults. Block size, compression, Bloom filter bits and time to
+    /// live (TTL) are used.</param>
+    /// <param name="fileSystem">The file system, or null for the operating system's.</param>
+    /// <param name="versionSuffixBytes">The target engine's <see cref="StorageEngineContext.VersionSuffixBytes"/>; 0 for a standalone
+    /// engine.</param>
+    /// <param name="timeProvider">The clock from which expiry times are computed if the options set a TTL, or null for the system
+    /// clock.</param>
     /// <exception cref="IOException">The file exists already, or cannot be created.</exception>
     public LsmTableWriter(
         string path, LsmOptions? options = null, IFileSystem? fileSystem = null, int versionSuffixBytes = 0,
@@ -37,20 +50,20 @@ public sealed class LsmTableWriter : IDisposable
         _fileSystem = fileSystem ?? PhysicalFileSystem.Instance;
         _file = _fileSystem.Open(path, FileOpenMode.CreateNew);
 
-        // The id seeds the checksums of the blocks, and says that it is no number of an engine's file.
+        // The id seeds the block checksums, and cannot be mistaken for an engine's file number.
         ulong tableId = LsmFiles.ExternalTableId(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(path)), chosen.TimeToLive is not null);
         _expiry = chosen.TimeToLive is { } timeToLive ? new ExpiryClock(timeProvider ?? TimeProvider.System, timeToLive) : null;
         _writer = new TableWriter(_file, tableId, chosen, versionSuffixBytes, static _ => { });
     }
 
-    /// <summary>How many entries it has.</summary>
+    /// <summary>The number of entries added so far.</summary>
     public long Count => _writer.Entries;
 
-    /// <summary>About how long the file would be if it were finished now.</summary>
+    /// <summary>The approximate size of the file, in bytes, if it were finished now.</summary>
     public long EstimatedBytes => _writer.EstimatedBytes;
 
-    /// <summary>Adds a value.</summary>
-    /// <exception cref="ArgumentException">The key is not above the one before; nothing was added.</exception>
+    /// <summary>Adds a key and its value.</summary>
+    /// <exception cref="ArgumentException">The key is not greater than the previous key. Nothing was added.</exception>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         StorageArguments.CheckValue(value.Length);
@@ -67,11 +80,11 @@ public sealed class LsmTableWriter : IDisposable
         Add(key, EntryKind.Put, value);
     }
 
-    /// <summary>Adds the removal of a key that the engine may have.</summary>
-    /// <exception cref="ArgumentException">The key is not above the one before; nothing was added.</exception>
+    /// <summary>Adds a tombstone, which deletes the key from the engine when the file is ingested.</summary>
+    /// <exception cref="ArgumentException">The key is not greater than the previous key. Nothing was added.</exception>
     public void Delete(ReadOnlySpan<byte> key) => Add(key, EntryKind.Delete, []);
 
-    /// <summary>Writes what is left and makes the file durable; then only <see cref="Dispose"/> is allowed.</summary>
+    /// <summary>Completes the file and fsyncs it. Afterwards only <see cref="Dispose"/> may be called.</summary>
     /// <exception cref="InvalidOperationException">Nothing was added.</exception>
     public void Finish()
     {

@@ -1,16 +1,20 @@
 namespace ShardForge.Storage;
 
-/// <summary>What is stored, with a transaction's own writes laid over it: own values win, own deletes hide.</summary>
-/// <remarks><code>
-/// stored   a   c d   f         both cursors stand at or behind the current entry, in the direction of travel;
+/// <summary>
+/// Merges a transaction's uncommitted writes over the stored data: its puts replace stored values, and its deletes hide them.
+/// </summary>
+/// <remarks>
+/// <code>
+/// stored   a   c d   f         both cursors stand at or beyond the current entry, in the direction of travel;
 /// own        b c ✗   g         the current entry is the nearer of the two, the own one where both have the key
 /// result   a b c   f g         ✗ = own delete
 /// </code>
-/// Turning round seeks both cursors to the current key.</remarks>
+/// A change of direction seeks both cursors back to the current key.
+/// </remarks>
 internal sealed class OverlayIterator(IStorageIterator stored, SortedMapCursor own, KeyRange range, Action throwIfUnusable)
     : RangeIterator(range)
 {
-    private readonly IStorageIterator _stored = stored;     // taken over
+    private readonly IStorageIterator _stored = stored;     // owned: disposed with this iterator
     private bool _onStored, _onOwn, _currentIsOwn, _forward;
 
     protected override ReadOnlySpan<byte> CurrentKey => _currentIsOwn ? own.Key : _stored.Key;
@@ -77,7 +81,7 @@ internal sealed class OverlayIterator(IStorageIterator stored, SortedMapCursor o
         _currentIsOwn = _onOwn && own.Key.AsSpan().SequenceEqual(key);
     }
 
-    /// <summary>Goes on from the nearer key, with both cursors where both stand on it.</summary>
+    /// <summary>Advances the cursor that is on the nearer key, or both cursors if they are on the same key.</summary>
     private void Pass()
     {
         int order = Compare();
@@ -87,7 +91,7 @@ internal sealed class OverlayIterator(IStorageIterator stored, SortedMapCursor o
             _onStored = _forward ? _stored.MoveNext() : _stored.MovePrevious();
     }
 
-    /// <summary>Finds the nearer entry that is not an own delete.</summary>
+    /// <summary>Positions the iterator on the nearest entry that the transaction has not deleted.</summary>
     private bool Settle()
     {
         while (_onStored || _onOwn)
@@ -101,7 +105,8 @@ internal sealed class OverlayIterator(IStorageIterator stored, SortedMapCursor o
         return false;
     }
 
-    /// <returns>Negative: the own cursor is nearer; 0: both are on one key; positive: the stored one is nearer.</returns>
+    /// <returns>Negative if the transaction's cursor is nearer in the scan direction, positive if the stored cursor is, 0 for equal
+    /// keys.</returns>
     private int Compare()
     {
         if (!_onStored || !_onOwn)

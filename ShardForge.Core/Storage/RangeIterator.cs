@@ -1,14 +1,15 @@
 namespace ShardForge.Storage;
 
 /// <summary>
-/// The rules of <see cref="IStorageIterator"/> that do not depend on the engine: bounds, the start, the ends, and who may not read any
-/// more.
+/// Base class with the engine-independent rules of <see cref="IStorageIterator"/>: range bounds, position states and disposal checks.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// before the first ──MoveNext, Seek…──▶ on an entry ──a move or seek that finds nothing──▶ past an end
 ///                                            ▲──────────────────── Seek… ─────────────────────┘
 /// </code>
-/// Past an end every move is false. An heir moves over all keys of the engine and knows nothing of the range.</remarks>
+/// Past an end, every move returns false. A subclass moves over all keys of the engine and need not know the range.
+/// </remarks>
 internal abstract class RangeIterator : IStorageIterator
 {
     private readonly KeyRange _range;
@@ -45,15 +46,15 @@ internal abstract class RangeIterator : IStorageIterator
         }
     }
 
-    /// <summary>Key of the entry that the heir stands on.</summary>
+    /// <summary>The key at the subclass's current position.</summary>
     protected abstract ReadOnlySpan<byte> CurrentKey { get; }
 
-    /// <summary>Value of the entry that the heir stands on.</summary>
+    /// <summary>The value at the subclass's current position.</summary>
     protected abstract ReadOnlySpan<byte> CurrentValue { get; }
 
     protected bool IsDisposed { get; private set; }
 
-    /// <summary>Whether there is an entry to look at or to move from; false when it is disposed.</summary>
+    /// <summary>Whether the iterator is positioned on an entry. False after disposal.</summary>
     protected bool IsOnEntry => _place == Place.OnEntry;
 
     public virtual bool MoveNext()
@@ -123,17 +124,17 @@ internal abstract class RangeIterator : IStorageIterator
 
     protected abstract bool ToLast();
 
-    /// <summary>From the entry it stands on to the next one.</summary>
+    /// <summary>Moves from the current entry to the next.</summary>
     protected abstract bool ToNext();
 
-    /// <summary>From the entry it stands on to the one before.</summary>
+    /// <summary>Moves from the current entry to the previous one.</summary>
     protected abstract bool ToPrevious();
 
-    /// <summary>Lets go of what is read. Called once.</summary>
+    /// <summary>Releases the underlying data. Called once.</summary>
     protected abstract void Release();
 
-    /// <summary>Past an end until the move has worked: one that throws must not leave a half-moved cursor behind.</summary>
-    /// <returns>Where it stood.</returns>
+    /// <summary>Invalidates the position until the move succeeds, so that a move that throws leaves no half-moved cursor.</summary>
+    /// <returns>The state before the move.</returns>
     private Place BeginMove()
     {
         ThrowIfUnusable();
@@ -142,7 +143,7 @@ internal abstract class RangeIterator : IStorageIterator
         return from;
     }
 
-    /// <summary>For an heir that moves by itself: past an end until <see cref="Settle"/>.</summary>
+    /// <summary>Invalidates the position until <see cref="Settle"/>, for a subclass that implements a move itself.</summary>
     protected void LeaveEntry() => _place = Place.PastEnd;
 
     private bool First() => !_range.IsEmpty && SettleForward(ToFirstAtOrAfter(_range.Start.Span));
@@ -153,7 +154,7 @@ internal abstract class RangeIterator : IStorageIterator
 
     private bool SettleBackward(bool found) => Settle(found && CurrentKey.SequenceCompareTo(_range.Start.Span) >= 0);
 
-    /// <summary>Ends a move.</summary>
+    /// <summary>Completes a move by recording whether it found an entry.</summary>
     protected bool Settle(bool onEntry)
     {
         _place = onEntry ? Place.OnEntry : Place.PastEnd;

@@ -1,16 +1,15 @@
 namespace ShardForge.Storage;
 
-/// <summary>
-/// One immutable version of an ordered map of byte strings: a B+ tree whose versions share the nodes that did not change.
-/// </summary>
-/// <remarks><code>
+/// <summary>An immutable version of an ordered map of byte strings: a copy-on-write B+ tree whose versions share unchanged nodes.</summary>
+/// <remarks>
+/// <code>
 /// root (inner) ─┬─ leaf  k1 v1 | k2 v2 | ...      entries in key order
 ///               └─ leaf  k7 v7 | ...              separator i: not above any key of child i, above all of child i-1
 /// </code>
-/// Taking a version costs nothing, so snapshots and iterators are references and readers take no lock. A writer copies the nodes from
-/// the root down to the leaf it changes, once per <see cref="SortedMapEditor"/> (path copying; Driscoll et al. 1989, as in the persistent
-/// B-trees of LMDB). A node is removed when it is empty and is not merged before: deletes leave thin nodes, never wrong ones.
-/// Threads: a version and its nodes never change once the editor that made them has handed the version out.</remarks>
+/// A snapshot or iterator is just a reference to a version, so readers take no lock. A writer copies the nodes from the root to the leaf it
+/// changes, once per <see cref="SortedMapEditor"/> (path copying; Driscoll et al. 1989, as in LMDB). A node is removed when it is empty but
+/// never merged, so deletes can leave underfull nodes. Threads: a version and its nodes never change once the editor has published them.
+/// </remarks>
 internal sealed class SortedMap
 {
     internal SortedMap(SortedMapNode? root, int count, long bytes)
@@ -24,12 +23,12 @@ internal sealed class SortedMap
 
     public int Count { get; }
 
-    /// <summary>Bytes of all keys and values.</summary>
+    /// <summary>The total size of all keys and values.</summary>
     public long Bytes { get; }
 
     internal SortedMapNode? Root { get; }
 
-    /// <summary>False: the key is absent. A present key may have the value null, which means what the owner of the map says.</summary>
+    /// <summary>Returns false if the key is absent. A present key may have a null value, whose meaning is up to the map's owner.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value) => TryGet(Root, key, out value);
 
     internal static bool TryGet(SortedMapNode? node, ReadOnlySpan<byte> key, out byte[]? value)
@@ -74,7 +73,7 @@ internal sealed class SortedMap
         return entries;
     }
 
-    // Returns what is left of the target.
+    // Returns the unused rest of the target.
     private static Span<SortedMapEntry> CopyTo(SortedMapNode node, Span<SortedMapEntry> target)
     {
         if (node is SortedMapLeaf leaf)
@@ -95,10 +94,12 @@ internal abstract class SortedMapNode(object owner)
 {
     public const int WidthMax = 32;
 
-    /// <summary>Entries of a leaf, children of an inner node. Never 0 in a tree.</summary>
+    /// <summary>The number of entries in a leaf, or of children in an inner node. Never 0 for a node in a tree.</summary>
     public int Count { get; set; }
 
-    /// <summary>The editor that made the node; only it may change the node, and only until it hands the map out.</summary>
+    /// <summary>
+    /// The token of the editor that created the node. Only that editor may change the node, and only until it publishes the map.
+    /// </summary>
     public object Owner { get; } = owner;
 }
 
@@ -106,24 +107,24 @@ internal readonly record struct SortedMapEntry(byte[] Key, byte[]? Value);
 
 internal sealed class SortedMapLeaf(object owner, int room = SortedMapNode.WidthMax) : SortedMapNode(owner)
 {
-    /// <summary>Of the first leaf of a map: most transactions write no more keys.</summary>
+    /// <summary>The initial capacity of a map's first leaf. Most transactions write no more keys than this.</summary>
     public const int FirstRoom = 6;
 
     private SortedMapEntry[] _entries = new SortedMapEntry[room];
 
     public SortedMapEntry[] Entries => _entries;
 
-    /// <summary>By its owner, before one more entry comes.</summary>
+    /// <summary>Grows the leaf, if needed, to hold one more entry. Only the owning editor may call this.</summary>
     public void MakeRoom()
     {
         if (Count == _entries.Length)
             Array.Resize(ref _entries, WidthMax);
     }
 
-    /// <summary>Index of the key, or of the first one above it.</summary>
+    /// <summary>Finds the index of the key or, if the key is absent, of the first greater key.</summary>
     public bool TryFind(ReadOnlySpan<byte> key, out int index)
     {
-        // The last one first: the keys of a load mostly ascend.
+        // Probe the last entry first, because bulk loads mostly insert ascending keys.
         int low = 0, high = Count;
         for (int middle = high - 1; low < high; middle = (low + high) >>> 1)
         {
@@ -149,10 +150,10 @@ internal sealed class SortedMapInner(object owner) : SortedMapNode(owner)
 {
     public SortedMapNode[] Children { get; } = new SortedMapNode[WidthMax];
 
-    /// <summary>Lowest key that child i may have; that of child 0 is not looked at.</summary>
+    /// <summary>The lower bound of each child's keys. The separator of child 0 is unused.</summary>
     public byte[][] Separators { get; } = new byte[WidthMax][];
 
-    /// <summary>Index of the child that has the key if any has.</summary>
+    /// <summary>Returns the index of the child whose range contains the key.</summary>
     public int ChildOf(ReadOnlySpan<byte> key)
     {
         int low = 1, high = Count;
@@ -239,7 +240,7 @@ internal sealed class SortedMapCursor(SortedMap map)
         return --_index >= 0 || ToPreviousLeaf();
     }
 
-    /// <summary>Lets go of the map.</summary>
+    /// <summary>Drops the references to the map, so that it can be garbage-collected.</summary>
     public void Clear()
     {
         _map = SortedMap.Empty;

@@ -1,9 +1,9 @@
 namespace ShardForge.Storage;
 
-/// <summary>Makes the next version of a <see cref="SortedMap"/>. Not thread-safe.</summary>
+/// <summary>Builds the next version of a <see cref="SortedMap"/>. Not thread-safe.</summary>
 /// <remarks>
-/// A node is copied the first time it is changed and then changed in place, until <see cref="ToMap"/> hands the version out and the
-/// editor goes on with a new mark. Key and value arrays are taken over: nobody changes them afterwards.
+/// A node is copied on its first change and then modified in place, until <see cref="ToMap"/> publishes the version and the editor takes a
+/// new owner token. The map takes ownership of key and value arrays; callers must not modify them afterwards.
 /// </remarks>
 internal sealed class SortedMapEditor
 {
@@ -18,7 +18,7 @@ internal sealed class SortedMapEditor
 
     public long Bytes => _bytes;
 
-    /// <summary>Goes on from another version; what was not handed out is forgotten.</summary>
+    /// <summary>Continues from another version, discarding unpublished changes.</summary>
     public void Reset(SortedMap map)
     {
         _owner = new object();
@@ -27,7 +27,7 @@ internal sealed class SortedMapEditor
         _bytes = map.Bytes;
     }
 
-    /// <summary>The version with all changes so far. It stays as it is, whatever the editor does next.</summary>
+    /// <summary>Publishes an immutable version with all changes so far. Later edits do not affect it.</summary>
     public SortedMap ToMap()
     {
         _owner = new object();
@@ -68,7 +68,7 @@ internal sealed class SortedMapEditor
         return true;
     }
 
-    /// <summary>Removes every key from a start (inclusive) to an end (exclusive; null: to the last key).</summary>
+    /// <summary>Removes all keys from the start (inclusive) to the end (exclusive). A null end means no upper bound.</summary>
     public void RemoveRange(ReadOnlySpan<byte> start, byte[]? end)
     {
         if (_root is null)
@@ -119,7 +119,7 @@ internal sealed class SortedMapEditor
         SortedMapLeaf target = leaf;
         if (leaf.Count == SortedMapNode.WidthMax)
         {
-            // Keys that arrive in order fill every leaf to its end: only the newcomer goes into the new leaf.
+            // An append moves only the new key to the new leaf, so that ascending inserts fill every leaf completely.
             int keep = index == leaf.Count ? leaf.Count : leaf.Count / 2;
             half = new SortedMapLeaf(_owner) { Count = leaf.Count - keep };
             Array.Copy(leaf.Entries, keep, half.Entries, 0, half.Count);
@@ -163,7 +163,7 @@ internal sealed class SortedMapEditor
         inner.Count++;
     }
 
-    /// <returns>Null: nothing is left of the node.</returns>
+    /// <returns>The updated node, or null if it became empty.</returns>
     private SortedMapNode? Remove(SortedMapNode node, ReadOnlySpan<byte> key)
     {
         if (node is SortedMapLeaf found)
@@ -187,7 +187,7 @@ internal sealed class SortedMapEditor
         return inner.Count == 0 ? null : inner;
     }
 
-    /// <returns>Null: nothing is left of the node.</returns>
+    /// <returns>The updated node, or null if it became empty.</returns>
     private SortedMapNode? RemoveRange(SortedMapNode node, ReadOnlySpan<byte> start, byte[]? end)
     {
         if (node is SortedMapLeaf found)

@@ -4,24 +4,26 @@ namespace ShardForge.Storage;
 public sealed record SqliteOptions
 {
     /// <summary>
-    /// Page cache of each connection, in bytes. Default 4 MiB. There is one connection that writes, and one for each read at once.
+    /// The page cache size of each connection, in bytes. Default 4 MiB. The engine has one write connection, plus one connection for each
+    /// concurrent read.
     /// </summary>
     public int PageCacheBytes { get; init; } = 4 * 1024 * 1024;
 
     /// <summary>
-    /// Reads, snapshots and iterators at once: each holds a connection. One more gets <see cref="OverloadedException"/>. Default 512.
+    /// The maximum number of concurrent reads, snapshots and iterators, each of which holds a connection. Exceeding it throws
+    /// <see cref="OverloadedException"/>. Default 512.
     /// </summary>
     public int ReadersMax { get; init; } = 512;
 
     /// <summary>
-    /// Databases up to this size, in bytes, are checked as a whole when they are opened: the structure, and the checksum of every row.
-    /// Rows are checked when they are read in any case. Default 64 MiB; 0: never.
+    /// Databases up to this size, in bytes, are fully verified when opened: the structure and every row's checksum. Rows are always
+    /// verified when read. Default 64 MiB; 0 turns the check at open off.
     /// </summary>
     public long VerifyOnOpenBytesMax { get; init; } = 64L * 1024 * 1024;
 
     /// <summary>
-    /// How large the database file may become, in bytes. Over it writes fail as on a full disk, transiently. Default: 17,592,186,040,320,
-    /// SQLite's own limit.
+    /// The maximum size of the database file, in bytes. Writes beyond it fail with a transient error, as on a full disk. The default is
+    /// SQLite's own limit, 17,592,186,040,320.
     /// </summary>
     public long DatabaseBytesMax { get; init; } = 4096L * 4_294_967_294;
 }

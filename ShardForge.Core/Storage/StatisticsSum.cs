@@ -1,9 +1,9 @@
 namespace ShardForge.Storage;
 
-/// <summary>Adds up what the engines of a node did and hold.</summary>
+/// <summary>Aggregates the statistics of a node's engines.</summary>
 internal static class StatisticsSum
 {
-    /// <summary>One for all of them; their name where they are of one kind.</summary>
+    /// <summary>Sums the statistics. The result has the engines' name if they are all of one kind, otherwise an empty name.</summary>
     public static StorageStatistics Of(IReadOnlyCollection<StorageStatistics> engines) => new()
     {
         Engine = engines.Select(static engine => engine.Engine).Distinct(StringComparer.Ordinal).Count() == 1 ? engines.First().Engine : "",
@@ -20,7 +20,7 @@ internal static class StatisticsSum
         BlockCacheHits = engines.Sum(static engine => engine.BlockCacheHits),
         BlockCacheMisses = engines.Sum(static engine => engine.BlockCacheMisses),
 
-        // Each engine says it of the cache that all share.
+        // Every engine reports the size of the same shared cache, so the sizes must not be summed.
         BlockCacheBytes = engines.Count == 0 ? 0 : engines.Max(static engine => engine.BlockCacheBytes),
         Flushes = engines.Sum(static engine => engine.Flushes),
         Compactions = engines.Sum(static engine => engine.Compactions),

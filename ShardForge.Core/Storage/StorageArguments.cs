@@ -2,7 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Storage;
 
-/// <summary>The checks of arguments that all engines share, so that all of them refuse the same with the same words.</summary>
+/// <summary>Argument validation shared by all engines, so that they reject the same input with the same messages.</summary>
 internal static class StorageArguments
 {
     internal const string KeyLimit = "StorageEngine.KeyBytes", ValueLimit = "StorageEngine.ValueBytes";
@@ -13,7 +13,10 @@ internal static class StorageArguments
             ThrowKeyTooLong(key, StorageBatch.KeyBytesMax);
     }
 
-    /// <summary>A bound of a range, or the target of a seek: may be one byte longer, for the key itself with a zero behind it.</summary>
+    /// <summary>
+    /// Validates a range bound or seek target. A bound may be one byte longer than a key, to allow a key's successor (the key plus a zero
+    /// byte).
+    /// </summary>
     public static void CheckBound(ReadOnlySpan<byte> bound)
     {
         if (bound.Length > StorageBatch.KeyBytesMax + 1)
@@ -35,7 +38,7 @@ internal static class StorageArguments
         }
     }
 
-    /// <summary>The arguments of a version read.</summary>
+    /// <summary>Validates the arguments of a versioned point lookup.</summary>
     public static void CheckVersion(ReadOnlySpan<byte> key, int suffixBytes, Span<byte> suffix)
     {
         CheckKey(key);

@@ -5,16 +5,26 @@ using ShardForge.Common;
 namespace ShardForge.Storage;
 
 /// <summary>
-/// Puts, deletes and range deletes that are applied in their order, atomically. Reusable: grows and keeps its buffer. Not thread-safe.
+/// A write batch: puts, deletes and range deletes that an engine applies in order and atomically. Reusable; not thread-safe.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// A key has at most 64 KiB and a value at most 64 MiB; a larger one throws <see cref="LimitExceededException"/>. The encoding is:
+/// <code>
 /// batch  | operation | operation | ...
 /// put    | 1 | key length varint | value length varint | key | value |
 /// delete | 2 | key length varint | key |
 /// range  | 3 | start length varint | end length varint | start | end |     start inclusive, end exclusive, never empty
 /// </code>
-/// The same bytes travel in a Raft entry and in an engine's log.
-/// Versions of the format: 1 (this one); the entry or log record around it carries the number.</remarks>
+/// Raft entries and write-ahead log records contain these bytes unchanged, and carry the format version (currently 1).
+/// </remarks>
+/// <example>
+/// <code>
+/// StorageBatch batch = new();
+/// batch.Put("a"u8, "1"u8);
+/// batch.Delete("b"u8);
+/// await engine.WriteAsync(batch);
+/// </code>
+/// </example>
 public sealed class StorageBatch
 {
     internal const int KeyBytesMax = 64 * 1024, ValueBytesMax = 64 * 1024 * 1024;
@@ -22,18 +32,18 @@ public sealed class StorageBatch
     private byte[] _buffer = [];
     private int _length;
 
-    /// <summary>How many operations it has.</summary>
+    /// <summary>The number of operations in the batch.</summary>
     public int Count { get; private set; }
 
-    /// <summary>The operations as bytes; live until the next change of the batch.</summary>
+    /// <summary>The encoded operations, valid until the batch next changes.</summary>
     internal ReadOnlySpan<byte> Encoded => _buffer.AsSpan(0, _length);
 
     internal ReadOnlyMemory<byte> EncodedMemory => _buffer.AsMemory(0, _length);
 
-    /// <summary>Adds a write of a key.</summary>
+    /// <summary>Adds a put, which inserts or overwrites a key. The key and value are copied.</summary>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => value.CopyTo(PutBlank(key, value.Length));
 
-    /// <summary>Adds a write of a key whose value the caller fills in, before the next change of the batch.</summary>
+    /// <summary>Adds a put and returns the space for its value, which the caller must fill before the batch next changes.</summary>
     internal Span<byte> PutBlank(scoped ReadOnlySpan<byte> key, int valueBytes)
     {
         StorageArguments.CheckKey(key);
@@ -48,7 +58,7 @@ public sealed class StorageBatch
         return target.Slice(at + key.Length, valueBytes);
     }
 
-    /// <summary>Adds the removal of a key, present or not.</summary>
+    /// <summary>Adds a delete of a key. The key need not exist.</summary>
     public void Delete(ReadOnlySpan<byte> key)
     {
         StorageArguments.CheckKey(key);
@@ -60,7 +70,9 @@ public sealed class StorageBatch
         Advance(at + key.Length);
     }
 
-    /// <summary>Adds the removal of every key from a start up to an end; an end at or below the start adds nothing.</summary>
+    /// <summary>
+    /// Adds a range delete of all keys from the start (inclusive) to the end (exclusive). An empty or inverted range adds nothing.
+    /// </summary>
     public void DeleteRange(ReadOnlySpan<byte> startInclusive, ReadOnlySpan<byte> endExclusive)
     {
         StorageArguments.CheckBound(startInclusive);
@@ -77,14 +89,14 @@ public sealed class StorageBatch
         Advance(at + startInclusive.Length + endExclusive.Length);
     }
 
-    /// <summary>Takes everything out; the buffer stays.</summary>
+    /// <summary>Removes all operations and keeps the buffer for reuse.</summary>
     public void Clear()
     {
         _length = 0;
         Count = 0;
     }
 
-    /// <summary>Takes everything out, and gives up a buffer that grew over a size.</summary>
+    /// <summary>Removes all operations, and releases the buffer if it has grown beyond the given size.</summary>
     internal void Clear(int bytesMax)
     {
         Clear();
@@ -92,13 +104,13 @@ public sealed class StorageBatch
             _buffer = [];
     }
 
-    /// <summary>An empty batch that uses a buffer of the caller for as long as that is large enough.</summary>
+    /// <summary>Creates an empty batch that uses the caller's buffer until it outgrows it.</summary>
     internal static StorageBatch Over(byte[] buffer) => new() { _buffer = buffer };
 
     /// <summary>Reads the operations in their order.</summary>
     internal StorageBatchReader GetReader() => new(Encoded);
 
-    /// <summary>Adds all operations of an encoded batch, which is checked on the way.</summary>
+    /// <summary>Validates an encoded batch and appends its operations.</summary>
     internal void Append(ReadOnlySpan<byte> encoded)
     {
         int count = 0;
@@ -134,8 +146,8 @@ internal enum StorageOperationKind : byte
 }
 
 /// <summary>
-/// Walks the operations of an encoded batch. Bytes that are none throw <see cref="InvalidDataException"/>: a checksum around them passed,
-/// so they were written wrong.
+/// Iterates over the operations of an encoded batch. Malformed bytes throw <see cref="InvalidDataException"/>: the enclosing checksum has
+/// passed, so they were written incorrectly.
 /// </summary>
 internal ref struct StorageBatchReader(ReadOnlySpan<byte> encoded)
 {
@@ -143,10 +155,10 @@ internal ref struct StorageBatchReader(ReadOnlySpan<byte> encoded)
 
     public StorageOperationKind Kind { get; private set; }
 
-    /// <summary>The key; of a range delete its start.</summary>
+    /// <summary>The key, or the start of a range delete.</summary>
     public ReadOnlySpan<byte> Key { get; private set; }
 
-    /// <summary>The value; of a range delete its end (exclusive).</summary>
+    /// <summary>The value, or the exclusive end of a range delete.</summary>
     public ReadOnlySpan<byte> Value { get; private set; }
 
     public bool MoveNext()
@@ -167,7 +179,7 @@ internal ref struct StorageBatchReader(ReadOnlySpan<byte> encoded)
         return true;
     }
 
-    private static InvalidDataException UnknownKind(byte kind) => new($"Operation kind {kind} in a storage batch.");
+    private static InvalidDataException UnknownKind(byte kind) => new($"Unknown operation kind {kind} in a storage batch.");
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private readonly uint Read(ref int at)

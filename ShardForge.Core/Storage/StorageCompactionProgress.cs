@@ -1,6 +1,6 @@
 namespace ShardForge.Storage;
 
-/// <summary>How far a compaction that was asked for has come.</summary>
-/// <param name="BytesDone">Bytes of tables that were merged so far.</param>
-/// <param name="BytesTotal">About what there is to merge in all; equal to <paramref name="BytesDone"/> in the last report.</param>
+/// <summary>The progress of a manual compaction.</summary>
+/// <param name="BytesDone">The SSTable bytes compacted so far.</param>
+/// <param name="BytesTotal">The estimated total bytes to compact. Equals <paramref name="BytesDone"/> in the last report.</param>
 public readonly record struct StorageCompactionProgress(long BytesDone, long BytesTotal);

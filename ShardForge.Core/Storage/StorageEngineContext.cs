@@ -4,42 +4,45 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage;
 
-/// <summary>What a node gives to an engine that it opens.</summary>
+/// <summary>The directory, shared resources and services with which a node opens a storage engine.</summary>
 public sealed record StorageEngineContext
 {
-    /// <summary>The engine's own directory; null: in memory.</summary>
+    /// <summary>The engine's data directory, or null (the default) for an engine in memory.</summary>
     public string? Directory { get; init; }
 
-    /// <summary>Files, as the node sees them.</summary>
+    /// <summary>The file system for the engine's I/O. Default: the operating system's.</summary>
     public IFileSystem FileSystem { get; init; } = PhysicalFileSystem.Instance;
 
-    /// <summary>Budgets and workers that all engines of a node share; null: the engine makes its own and disposes them.</summary>
+    /// <summary>
+    /// The memory budgets and background workers shared by all engines of a node. If null, the engine creates and disposes its own.
+    /// </summary>
     public StorageResources? Resources { get; init; }
 
-    /// <summary>Time.</summary>
+    /// <summary>The clock for timers and expiry (TTL). Default: the system clock.</summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
-    /// <summary>Where log lines go.</summary>
+    /// <summary>The factory for the engine's loggers. By default nothing is logged.</summary>
     public ILoggerFactory LoggerFactory { get; init; } = NullLoggerFactory.Instance;
 
-    /// <summary>Name for threads, log lines and metrics, e.g. <c>n1/shard-0003</c>.</summary>
+    /// <summary>The engine's name in thread names, log messages and metrics, such as <c>n1/shard-0003</c>.</summary>
     public string Name { get; init; } = "engine";
 
     /// <summary>
-    /// How many bytes at the end of a key are its version, newest first; 0: keys have none. Filters leave the suffix out.
+    /// The number of bytes at the end of each key that hold its MVCC version, sorted newest first. Default 0: keys have no versions. Bloom
+    /// filters ignore the suffix.
     /// </summary>
     public int VersionSuffixBytes { get; init; }
 
     /// <summary>
-    /// Whether the engine keeps a log of its own. Off inside a node: the node log carries durability, and the engine only has to
-    /// come back as a prefix of what was written (R32); then a write is <see cref="StorageDurability.Buffered"/> in memory until
-    /// <see cref="IStorageEngine.FlushAsync"/>.
+    /// Whether the engine keeps its own write-ahead log (WAL). Default true. A node turns it off, because the node log provides durability
+    /// and the engine only has to recover a prefix of its writes (R32). Without the log, every write is
+    /// <see cref="StorageDurability.Buffered"/> in memory until <see cref="IStorageEngine.FlushAsync"/>.
     /// </summary>
     public bool WriteAheadLog { get; init; } = true;
 
-    /// <summary>Where the engine records what happens.</summary>
+    /// <summary>The metric instruments that the engine reports to.</summary>
     internal NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
-    /// <summary>Decides what compactions drop; null: only what is overwritten or deleted.</summary>
+    /// <summary>The source of compaction filters. If null, compactions drop only overwritten and deleted entries.</summary>
     internal ICompactionFilterSource? CompactionFilter { get; init; }
 }

@@ -4,14 +4,15 @@ namespace ShardForge.Storage;
 
 public static partial class StorageEngines
 {
-    /// <summary>The engine that keeps everything in memory, with its default settings.</summary>
+    /// <summary>Returns a factory for the in-memory engine with default settings.</summary>
     public static IStorageEngineFactory InMemory() => InMemory(null);
 
-    /// <summary>
-    /// The engine that keeps everything in memory. With a directory it is durable all the same: opened alone through a redo log and an
-    /// image, inside a node through the node's log and an image at each flush.
-    /// </summary>
-    /// <param name="options">Null: the defaults.</param>
+    /// <summary>Returns a factory for the in-memory engine.</summary>
+    /// <remarks>
+    /// With a directory the engine is still durable. Standalone, it writes a redo log and periodic full images. Inside a node, it relies on
+    /// the node log and writes an image at each flush.
+    /// </remarks>
+    /// <param name="options">The settings, or null for the defaults.</param>
     /// <exception cref="ConfigurationException">A setting is out of its range.</exception>
     public static IStorageEngineFactory InMemory(MemoryOptions? options) => new MemoryEngineFactory(options ?? new MemoryOptions());
 }

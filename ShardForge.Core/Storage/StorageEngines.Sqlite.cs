@@ -4,15 +4,17 @@ namespace ShardForge.Storage;
 
 public static partial class StorageEngines
 {
-    /// <summary>The engine on SQLite, with its default settings.</summary>
+    /// <summary>Returns a factory for the SQLite engine with default settings.</summary>
     public static IStorageEngineFactory Sqlite() => Sqlite(null);
 
-    /// <summary>The engine on SQLite: one database file in write-ahead mode. Without a directory it works in a temporary one.</summary>
+    /// <summary>
+    /// Returns a factory for the SQLite engine, which keeps one database file in WAL mode. Without a directory it uses a temporary one.
+    /// </summary>
     /// <remarks>
-    /// A snapshot or iterator holds a connection and keeps SQLite's write-ahead file from being emptied: while one stays open, that file
-    /// grows with every write.
+    /// A snapshot or iterator holds a connection and prevents SQLite from resetting its WAL file, which then grows with every write.
+    /// Dispose them promptly.
     /// </remarks>
-    /// <param name="options">Null: the defaults.</param>
+    /// <param name="options">The settings, or null for the defaults.</param>
     /// <exception cref="ConfigurationException">A setting is out of its range.</exception>
     public static IStorageEngineFactory Sqlite(SqliteOptions? options) => new SqliteEngineFactory(options ?? new SqliteOptions());
 }

@@ -5,12 +5,12 @@ namespace ShardForge.Storage;
 public static partial class StorageEngines
 {
     /// <summary>
-    /// Reads every file of a directory of the <c>lsm</c> engine and checks every checksum in it, and that the files agree with each other.
-    /// Changes nothing.
+    /// Checks an <c>lsm</c> directory for corruption: verifies every checksum and that the files are consistent with each other. Changes
+    /// nothing.
     /// </summary>
-    /// <param name="directory">Of an engine that is not open.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <returns>All that is wrong, with file and offset; damage is not an exception here.</returns>
+    /// <param name="directory">The directory of an engine that is not open.</param>
+    /// <param name="cancellationToken">Cancels the check.</param>
+    /// <returns>Every problem found, with file and offset. Corruption is reported in the result, not thrown.</returns>
     /// <exception cref="ConfigurationException">The directory is missing, in use, of another engine, or of a newer format.</exception>
     public static Task<StorageVerification> VerifyAsync(string directory, CancellationToken cancellationToken = default)
     {
@@ -18,9 +18,9 @@ public static partial class StorageEngines
         return VerifyAsync(new StorageEngineContext { Directory = directory }, cancellationToken);
     }
 
-    /// <summary>The same, on another file system.</summary>
-    /// <param name="context">Directory and file system count.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <summary>Checks an <c>lsm</c> directory on a given file system for corruption. Changes nothing.</summary>
+    /// <param name="context">Supplies the directory and the file system. The engine must not be open.</param>
+    /// <param name="cancellationToken">Cancels the check.</param>
     public static Task<StorageVerification> VerifyAsync(StorageEngineContext context, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(context);
@@ -30,16 +30,15 @@ public static partial class StorageEngines
     }
 
     /// <summary>
-    /// Writes what is whole in a damaged directory of the <c>lsm</c> engine into a new one, which then opens. The damaged one is left as it
-    /// is.
+    /// Salvages the intact data of a corrupt <c>lsm</c> directory into a new directory that can be opened. The original is not changed.
     /// </summary>
     /// <remarks>
-    /// Tables are saved block by block. Of the write-ahead logs everything up to the first damage is saved: what came later could rest on
-    /// what is missing. A delete in a lost block is lost as well: what it hid comes back.
+    /// SSTables are salvaged block by block. Write-ahead logs are salvaged up to the first corruption, because later writes may depend on
+    /// the missing ones. A tombstone in a lost block is lost too, so the value that it deleted can reappear.
     /// </remarks>
-    /// <param name="directory">Of an engine that is not open.</param>
-    /// <param name="targetDirectory">Absent or empty; gets the copy.</param>
-    /// <param name="cancellationToken">Ends it; what was written is removed.</param>
+    /// <param name="directory">The directory of an engine that is not open.</param>
+    /// <param name="targetDirectory">A missing or empty directory that receives the repaired copy.</param>
+    /// <param name="cancellationToken">Cancels the repair and removes the partial copy.</param>
     /// <exception cref="ConfigurationException">The directory is missing, in use, of another engine, or of a newer format.</exception>
     /// <exception cref="ArgumentException">The target is neither absent nor empty.</exception>
     public static Task<StorageRepair> RepairAsync(string directory, string targetDirectory, CancellationToken cancellationToken = default)
@@ -48,10 +47,12 @@ public static partial class StorageEngines
         return RepairAsync(new StorageEngineContext { Directory = directory }, targetDirectory, cancellationToken);
     }
 
-    /// <summary>The same, on another file system.</summary>
-    /// <param name="context">Directory and file system count.</param>
-    /// <param name="targetDirectory">Absent or empty, on that file system.</param>
-    /// <param name="cancellationToken">Ends it; what was written is removed.</param>
+    /// <summary>
+    /// Salvages the intact data of a corrupt <c>lsm</c> directory on a given file system into a new directory. The original is not changed.
+    /// </summary>
+    /// <param name="context">Supplies the directory and the file system. The engine must not be open.</param>
+    /// <param name="targetDirectory">A missing or empty directory on the same file system.</param>
+    /// <param name="cancellationToken">Cancels the repair and removes the partial copy.</param>
     public static Task<StorageRepair> RepairAsync(
         StorageEngineContext context, string targetDirectory, CancellationToken cancellationToken = default)
     {
@@ -61,7 +62,7 @@ public static partial class StorageEngines
         return RunAsync($"repair {context.Name}", () => new DirectoryRepair(context, targetDirectory, cancellationToken).Run());
     }
 
-    /// <summary>Long blocking work on a thread of its own.</summary>
+    /// <summary>Runs long blocking work on a dedicated thread.</summary>
     private static async Task<T> RunAsync<T>(string name, Func<T> work)
     {
         StorageThreads threads = new();

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage;
 
-/// <summary>The engines that come with the library.</summary>
+/// <summary>Factories for the built-in storage engines (LSM tree, in-memory and SQLite), and offline verification and repair.</summary>
 public static partial class StorageEngines
 {
 }

@@ -2,19 +2,19 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage;
 
-/// <summary>The steps with files that every engine takes in the same way.</summary>
+/// <summary>Crash-safe file operations shared by all engines.</summary>
 internal static class StorageFiles
 {
-    /// <summary>What is added to the name of a file that is being written.</summary>
+    /// <summary>The name suffix of a file that is still being written.</summary>
     public const string TemporarySuffix = ".new";
 
     private const int CopyBufferBytes = 256 * 1024;
 
-    /// <summary>Writes a file that is there whole or not at all: under another name, flushed, renamed, directory flushed.</summary>
-    /// <param name="files">Where the file is.</param>
-    /// <param name="path">Its name; what had it is replaced.</param>
+    /// <summary>Writes a file atomically and durably: temporary file, fsync, rename, directory fsync.</summary>
+    /// <param name="files">The file system.</param>
+    /// <param name="path">The final path. An existing file is replaced.</param>
     /// <param name="write">Writes the content.</param>
-    /// <returns>Bytes written.</returns>
+    /// <returns>The length of the file.</returns>
     public static long WriteWhole(IFileSystem files, string path, Action<IFile> write)
     {
         string temporary = path + TemporarySuffix;
@@ -28,7 +28,7 @@ internal static class StorageFiles
         }
         catch (IOException error) when (DiskErrors.IsDiskFull(error))
         {
-            // What is half-done takes room that others need.
+            // Free the space of the partial file, since the disk is full.
             files.Delete(temporary);
             throw;
         }
@@ -38,11 +38,11 @@ internal static class StorageFiles
         return bytes;
     }
 
-    /// <summary>Fills the directory of a checkpoint; gives back what it filled of it if that fails.</summary>
-    /// <param name="files">Where the directory is.</param>
-    /// <param name="directory">Absent or empty.</param>
-    /// <param name="fill">Writes and flushes the files of the copy.</param>
-    /// <exception cref="ArgumentException">It is neither; nothing was changed.</exception>
+    /// <summary>Creates and fills a checkpoint directory, and removes the partial copy if that fails.</summary>
+    /// <param name="files">The file system.</param>
+    /// <param name="directory">A missing or empty directory.</param>
+    /// <param name="fill">Writes and fsyncs the checkpoint's files.</param>
+    /// <exception cref="ArgumentException">The directory is not empty. Nothing was changed.</exception>
     public static void FillCheckpoint(IFileSystem files, string directory, Action fill)
     {
         bool existed = files.DirectoryExists(directory);
@@ -67,7 +67,7 @@ internal static class StorageFiles
         }
     }
 
-    /// <summary>Gives a file a second name; where that cannot be, another volume or a file system without links, a copy.</summary>
+    /// <summary>Hard-links a file, or copies it if the target is on another volume or the file system has no hard links.</summary>
     public static void LinkOrCopy(IFileSystem files, string source, string target, CancellationToken cancellationToken)
     {
         try
@@ -80,7 +80,7 @@ internal static class StorageFiles
         }
     }
 
-    /// <summary>Copies a file; its bytes are durable when it returns.</summary>
+    /// <summary>Copies a file and fsyncs the copy.</summary>
     public static void Copy(IFileSystem files, string source, string target, CancellationToken cancellationToken)
     {
         using IFile from = files.Open(source, FileOpenMode.Read);

@@ -2,19 +2,24 @@ using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Storage;
 
-/// <summary>Memory budgets, workers and rate limit that all engines of one node share (or one engine that is opened alone has).</summary>
-/// <remarks>Disposed after the engines that use them. Nothing is allocated and no thread is started before an engine needs it.</remarks>
+/// <summary>
+/// The block cache, memtable budget, background workers and compaction rate limit that all engines of a node share. A standalone engine has
+/// its own.
+/// </summary>
+/// <remarks>
+/// Dispose the resources after the engines that use them. No memory is allocated and no thread is started until an engine needs it.
+/// </remarks>
 public sealed class StorageResources : IDisposable
 {
     private readonly Lock _gate = new();
     private LsmShared? _lsm;
     private bool _disposed;
 
-    /// <summary>Creates them with the defaults.</summary>
+    /// <summary>Creates resources with the default settings.</summary>
     public StorageResources() : this(new StorageResourceOptions()) { }
 
-    /// <summary>Creates them.</summary>
-    /// <exception cref="ConfigurationException">A setting has a value that cannot work.</exception>
+    /// <summary>Creates resources with the given settings.</summary>
+    /// <exception cref="ConfigurationException">A setting is out of range.</exception>
     public StorageResources(StorageResourceOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
@@ -25,13 +30,13 @@ public sealed class StorageResources : IDisposable
         Options = options;
     }
 
-    /// <summary>The settings they were made with.</summary>
+    /// <summary>The settings that the resources were created with.</summary>
     public StorageResourceOptions Options { get; }
 
-    /// <summary>Told, on any thread, each time that a background job of an engine met a full disk.</summary>
+    /// <summary>Called, on any thread, whenever an engine's background job finds the disk full.</summary>
     internal Action? DiskIsFull { get; init; }
 
-    /// <summary>What the engines of the kind <c>lsm</c> share.</summary>
+    /// <summary>The state shared by all <c>lsm</c> engines, created on first use.</summary>
     internal LsmShared Lsm
     {
         get
@@ -44,7 +49,7 @@ public sealed class StorageResources : IDisposable
         }
     }
 
-    /// <summary>Blocks of tables that were looked for in the cache so far.</summary>
+    /// <summary>The block cache's hits and misses so far.</summary>
     internal (long Hits, long Misses) CacheReads
     {
         get
@@ -54,7 +59,7 @@ public sealed class StorageResources : IDisposable
         }
     }
 
-    /// <summary>Gives back memory that is kept for engines that would be written to.</summary>
+    /// <summary>Frees the pooled memtable memory that no engine is using.</summary>
     internal void ReleaseUnused()
     {
         lock (_gate)
@@ -86,17 +91,18 @@ public sealed class StorageResources : IDisposable
 /// <summary>Settings of <see cref="StorageResources"/>.</summary>
 public sealed record StorageResourceOptions
 {
-    /// <summary>Block cache, in bytes. Default 256 MiB.</summary>
+    /// <summary>The capacity of the block cache, in bytes. Default 256 MiB; must not be negative.</summary>
     public long BlockCacheBytes { get; init; } = 256L * 1024 * 1024;
 
-    /// <summary>Memtables of all engines together, in bytes. Default 256 MiB.</summary>
+    /// <summary>The memory budget for the memtables of all engines together, in bytes. Default 256 MiB; at least 4,096.</summary>
     public long WriteBufferBytes { get; init; } = 256L * 1024 * 1024;
 
     /// <summary>
-    /// Threads for flushes and compactions; of several, one is kept for flushes. Default: half of the processors, but 2 to 8.
+    /// The number of threads for memtable flushes and compactions; at least 1. With several, one is reserved for flushes. Default: half the
+    /// CPU count, but from 2 to 8.
     /// </summary>
     public int BackgroundJobs { get; init; } = Math.Clamp(Environment.ProcessorCount / 2, 2, 8);
 
-    /// <summary>Bytes a second that compactions may write; 0: no limit.</summary>
+    /// <summary>The rate limit for compaction writes, in bytes per second. The default, 0, means no limit.</summary>
     public long CompactionBytesPerSecond { get; init; }
 }

@@ -1,39 +1,39 @@
 namespace ShardForge.Storage;
 
-/// <summary>What an engine did since it was opened, and what it holds now. What an engine does not know is 0.</summary>
+/// <summary>An engine's counters since it was opened, and its current sizes. A value that the engine does not track is 0.</summary>
 public sealed record StorageStatistics
 {
-    /// <summary>Name of the engine's kind.</summary>
+    /// <summary>The name of the engine kind, such as <c>lsm</c>.</summary>
     public string Engine { get; init; } = "";
 
-    /// <summary>Point reads.</summary>
+    /// <summary>The number of point reads.</summary>
     public long Reads { get; init; }
 
-    /// <summary>Operations written (puts, deletes, range deletes).</summary>
+    /// <summary>The number of operations written: puts, deletes and range deletes.</summary>
     public long Writes { get; init; }
 
     /// <summary>Bytes of keys and values written by callers.</summary>
     public long UserBytesWritten { get; init; }
 
-    /// <summary>Bytes written to files: logs, tables, manifests.</summary>
+    /// <summary>Bytes written to files: logs, SSTables and manifests.</summary>
     public long DiskBytesWritten { get; init; }
 
-    /// <summary>Bytes of files now.</summary>
+    /// <summary>The current size of the engine's files, in bytes.</summary>
     public long DiskBytes { get; init; }
 
-    /// <summary>About how many bytes of files would be left if everything were compacted.</summary>
+    /// <summary>The estimated size of the files after a full compaction, in bytes.</summary>
     public long LiveBytesEstimate { get; init; }
 
-    /// <summary>Bytes of memtables now.</summary>
+    /// <summary>The current size of the memtables, in bytes.</summary>
     public long MemtableBytes { get; init; }
 
-    /// <summary>Estimated number of keys now.</summary>
+    /// <summary>The estimated number of keys.</summary>
     public long KeyCountEstimate { get; init; }
 
-    /// <summary>Range deletes that are still kept, in pieces that do not overlap.</summary>
+    /// <summary>The number of range tombstones still stored, counted as non-overlapping fragments.</summary>
     public long RangeDeletes { get; init; }
 
-    /// <summary>Snapshots and transactions that are open: they keep what they see.</summary>
+    /// <summary>The number of open snapshots and transactions. Each one keeps the data it sees from being reclaimed.</summary>
     public int OpenSnapshots { get; init; }
 
     /// <summary>Block reads served from the cache.</summary>
@@ -42,49 +42,49 @@ public sealed record StorageStatistics
     /// <summary>Block reads that went to a file.</summary>
     public long BlockCacheMisses { get; init; }
 
-    /// <summary>Bytes of blocks in the cache now, of all engines that share it.</summary>
+    /// <summary>The current size of the block cache, in bytes, for all engines that share it.</summary>
     public long BlockCacheBytes { get; init; }
 
-    /// <summary>Flushes of memtables.</summary>
+    /// <summary>The number of memtable flushes.</summary>
     public long Flushes { get; init; }
 
-    /// <summary>Compactions.</summary>
+    /// <summary>The number of compactions.</summary>
     public long Compactions { get; init; }
 
-    /// <summary>Compactions that run now.</summary>
+    /// <summary>The number of compactions in progress.</summary>
     public int CompactionsRunning { get; init; }
 
-    /// <summary>About how many bytes of tables compactions have to read until no more are due.</summary>
+    /// <summary>The compaction backlog: the estimated SSTable bytes that compactions must read before none is due.</summary>
     public long CompactionDebtBytes { get; init; }
 
-    /// <summary>Compactions that only gave tables another level, without reading them.</summary>
+    /// <summary>The number of trivial moves: compactions that moved SSTables to another level without rewriting them.</summary>
     public long TableMoves { get; init; }
 
-    /// <summary>Bytes of tables that compactions read.</summary>
+    /// <summary>SSTable bytes read by compactions.</summary>
     public long CompactionBytesRead { get; init; }
 
-    /// <summary>Bytes of tables that were taken in from outside.</summary>
+    /// <summary>Bytes of external SSTables ingested.</summary>
     public long IngestedBytes { get; init; }
 
-    /// <summary>Bytes that compactions wrote.</summary>
+    /// <summary>SSTable bytes written by compactions.</summary>
     public long CompactionBytesWritten { get; init; }
 
-    /// <summary>Time that writers were held back.</summary>
+    /// <summary>The total time for which writes were delayed or stopped (write stalls).</summary>
     public TimeSpan WriteStallTime { get; init; }
 
-    /// <summary>Levels from the top; empty for engines without levels.</summary>
+    /// <summary>Statistics for each level of the LSM tree, from level 0 down. Empty for engines without levels.</summary>
     public IReadOnlyList<StorageLevelStatistics> Levels { get; init; } = [];
 
     /// <summary>Bytes written to files per byte written by callers; 0 before the first write.</summary>
     public double WriteAmplification => UserBytesWritten == 0 ? 0 : (double)DiskBytesWritten / UserBytesWritten;
 
     /// <summary>
-    /// Blocks looked into (in the cache or in files) per point read; scans and version reads count their blocks, too. 0 before the first
-    /// read.
+    /// Blocks accessed (in the cache or in files) per point read, or 0 before the first read. Blocks accessed by scans and version reads
+    /// count too.
     /// </summary>
     public double ReadAmplification => Reads == 0 ? 0 : (double)(BlockCacheHits + BlockCacheMisses) / Reads;
 
-    /// <summary>Bytes of files per byte that would be left if everything were compacted; 0 where nothing is.</summary>
+    /// <summary>The size of the files divided by their estimated size after a full compaction, or 0 if that estimate is 0.</summary>
     public double SpaceAmplification => LiveBytesEstimate == 0 ? 0 : (double)DiskBytes / LiveBytesEstimate;
 
     /// <summary>Share of block reads that the cache served, 0 to 1.</summary>
@@ -92,24 +92,24 @@ public sealed record StorageStatistics
         BlockCacheHits + BlockCacheMisses == 0 ? 0 : (double)BlockCacheHits / (BlockCacheHits + BlockCacheMisses);
 }
 
-/// <summary>One level of an LSM tree.</summary>
-/// <param name="Level">Number, 0 is the youngest.</param>
-/// <param name="Files">Tables.</param>
-/// <param name="Bytes">Their bytes.</param>
+/// <summary>Statistics of one level of an LSM tree.</summary>
+/// <param name="Level">The level number. Level 0 holds the newest data.</param>
+/// <param name="Files">The number of SSTables.</param>
+/// <param name="Bytes">The total size of the SSTables, in bytes.</param>
 public sealed record StorageLevelStatistics(int Level, int Files, long Bytes)
 {
-    /// <summary>Values and deletes in it.</summary>
+    /// <summary>The number of values and tombstones in the level.</summary>
     public long Entries { get; init; }
 
-    /// <summary>Deletes in it.</summary>
+    /// <summary>The number of tombstones (point deletes) in the level.</summary>
     public long Deletes { get; init; }
 
-    /// <summary>Range deletes in it, in pieces that do not overlap.</summary>
+    /// <summary>The number of range tombstones in the level, counted as non-overlapping fragments.</summary>
     public long RangeDeletes { get; init; }
 
-    /// <summary>Bytes of tables that compactions into this level have read.</summary>
+    /// <summary>SSTable bytes read by compactions into this level.</summary>
     public long BytesRead { get; init; }
 
-    /// <summary>Bytes that flushes and compactions have written into it.</summary>
+    /// <summary>Bytes written into this level by flushes and compactions.</summary>
     public long BytesWritten { get; init; }
 }

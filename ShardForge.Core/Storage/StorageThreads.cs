@@ -1,13 +1,13 @@
 namespace ShardForge.Storage;
 
-/// <summary>Named threads for single long pieces of blocking work, e.g. a checkpoint; dispose waits for those that run.</summary>
+/// <summary>Runs long blocking jobs, such as checkpoints, each on its own named thread. Disposal waits for the running jobs.</summary>
 internal sealed class StorageThreads : IAsyncDisposable
 {
     private readonly Lock _gate = new();
     private readonly HashSet<Task> _running = [];
     private bool _closed;
 
-    /// <summary>Does the work on a thread of its own.</summary>
+    /// <summary>Runs the work on a new thread.</summary>
     public Task RunAsync(string name, Action work)
     {
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -24,7 +24,7 @@ internal sealed class StorageThreads : IAsyncDisposable
         }
         catch (OutOfMemoryException)
         {
-            // There is no thread that would end it, and a dispose waits for it.
+            // No thread will complete the task, so disposal must not wait for it.
             lock (_gate)
                 _running.Remove(done.Task);
             throw;
@@ -42,7 +42,7 @@ internal sealed class StorageThreads : IAsyncDisposable
             running = [.. _running];
         }
 
-        // Their failures belong to their callers.
+        // A job's failure is reported to its caller, not here.
         await Task.WhenAll(running).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 

@@ -2,18 +2,19 @@ using System.Buffers;
 
 namespace ShardForge.Storage;
 
-/// <summary>The engine transaction, over any engine: reads a snapshot, keeps its writes in memory, writes them as one batch.</summary>
+/// <summary>A transaction over any engine: it reads a snapshot, buffers its writes in memory, and commits them as one batch.</summary>
 /// <remarks>
-/// Snapshot isolation: at the commit the engine refuses the batch if one of its keys was written since the begin (the first committer
-/// wins), in the order in which it orders its writes. Ended by commit, rollback or dispose; a failed or cancelled commit ends it too.
-/// Threads: one at a time.
+/// Snapshot isolation, first committer wins: the engine rejects the batch if, in its write order, one of the keys was written after the
+/// transaction began. Commit, rollback and disposal all end the transaction, as does a failed or cancelled commit. Not thread-safe.
 /// </remarks>
 internal sealed class StorageTransaction(ITransactionalEngine engine, TransactionStart start) : IStorageTransaction
 {
-    /// <summary>Bytes of keys and values that a transaction may buffer: they become one batch, and a batch is one array.</summary>
+    /// <summary>
+    /// The most key and value bytes that a transaction may buffer. The writes become one batch, which must fit in one array.
+    /// </summary>
     internal const long BytesMax = 1L << 30;
 
-    private readonly SortedMapEditor _writes = new(SortedMap.Empty);    // value null: a delete
+    private readonly SortedMapEditor _writes = new(SortedMap.Empty);    // a null value is a delete
     private bool _ended;
 
     public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default)
@@ -71,7 +72,7 @@ internal sealed class StorageTransaction(ITransactionalEngine engine, Transactio
 
     public ValueTask RollbackAsync(CancellationToken cancellationToken = default)
     {
-        // Never cancelled: it only lets go.
+        // A rollback only releases resources, so it ignores cancellation.
         if (!_ended)
         {
             _ended = true;

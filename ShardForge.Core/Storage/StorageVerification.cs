@@ -1,48 +1,48 @@
 namespace ShardForge.Storage;
 
-/// <summary>A place in an engine's files that is not what was written.</summary>
-/// <param name="Path">The file.</param>
-/// <param name="Offset">Where in the file, in bytes.</param>
-/// <param name="Reason">What is wrong there.</param>
+/// <summary>A corruption found in an engine's files.</summary>
+/// <param name="Path">The path of the corrupt file.</param>
+/// <param name="Offset">The byte offset of the corruption in the file.</param>
+/// <param name="Reason">A description of the problem.</param>
 public sealed record StorageDamage(string Path, long Offset, string Reason);
 
-/// <summary>What <see cref="StorageEngines.VerifyAsync(string, CancellationToken)"/> found.</summary>
+/// <summary>The result of <see cref="StorageEngines.VerifyAsync(string, CancellationToken)"/>.</summary>
 public sealed record StorageVerification
 {
-    /// <summary>Whether every file that counts is there and is what was written.</summary>
+    /// <summary>True if all live files exist and no corruption was found.</summary>
     public bool IsIntact => Damage.Count == 0;
 
-    /// <summary>Everything that is not; in the order of the check: marker, manifest, tables, logs.</summary>
+    /// <summary>The corruptions found, in the order of the check: engine marker, manifest, SSTables, write-ahead logs.</summary>
     public IReadOnlyList<StorageDamage> Damage { get; init; } = [];
 
-    /// <summary>Files that were checked.</summary>
+    /// <summary>The number of files checked.</summary>
     public int Files { get; init; }
 
-    /// <summary>Their bytes.</summary>
+    /// <summary>The total size of the files checked, in bytes.</summary>
     public long Bytes { get; init; }
 
-    /// <summary>Blocks of tables and records of logs whose checksums were right.</summary>
+    /// <summary>The number of SSTable blocks and log records with valid checksums.</summary>
     public long Blocks { get; init; }
 
-    /// <summary>Entries read in tables (values, deletes) and operations read in logs.</summary>
+    /// <summary>The number of SSTable entries (values and tombstones) and log operations read.</summary>
     public long Entries { get; init; }
 }
 
-/// <summary>What <see cref="StorageEngines.RepairAsync(string, string, CancellationToken)"/> saved.</summary>
+/// <summary>The result of <see cref="StorageEngines.RepairAsync(string, string, CancellationToken)"/>.</summary>
 public sealed record StorageRepair
 {
-    /// <summary>What was damaged; everything else was taken over.</summary>
+    /// <summary>The corruptions found. All other data was copied.</summary>
     public IReadOnlyList<StorageDamage> Damage { get; init; } = [];
 
-    /// <summary>Entries of tables that were taken over, deletes included.</summary>
+    /// <summary>The number of SSTable entries salvaged, including tombstones.</summary>
     public long EntriesSaved { get; init; }
 
-    /// <summary>Operations of logs that were taken over.</summary>
+    /// <summary>The number of write-ahead log operations salvaged.</summary>
     public long OperationsSaved { get; init; }
 
     /// <summary>
-    /// Whether it was known which tables counted. If not (the manifest is damaged), all tables that were there were merged by the age of
-    /// their entries, and what compactions had replaced but not yet deleted may have come back.
+    /// Whether the manifest, which lists the live SSTables, was readable. If not, all SSTables in the directory were merged by sequence
+    /// number, so data from obsolete files that were not yet deleted may have reappeared.
     /// </summary>
     public bool ManifestWasIntact { get; init; }
 }

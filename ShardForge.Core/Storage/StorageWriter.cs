@@ -1,46 +1,45 @@
 namespace ShardForge.Storage;
 
-/// <summary>What a <see cref="StorageWriter"/> writes to.</summary>
+/// <summary>The engine side of a <see cref="StorageWriter"/>, which commits each group of writes.</summary>
 internal interface IStorageCommitter
 {
-    /// <summary>Writes a group in its order, durable if one of it must be, and makes it visible.</summary>
-    /// <param name="group">Those that cannot be written get a <see cref="StorageWrite.Refusal"/>; the others are written.</param>
-    /// <exception cref="ShardForgeException">Transient: nothing of the group was written, later ones may be.</exception>
-    /// <exception cref="Exception">Any other: nobody knows what was written, and nothing more is.</exception>
+    /// <summary>Writes a group in order, fsyncs it if any of its writes requires that, and makes it visible.</summary>
+    /// <param name="group">The writes. A rejected write gets a <see cref="StorageWrite.Refusal"/>; the others are still written.</param>
+    /// <exception cref="ShardForgeException">If transient: nothing of the group was written, and later groups may succeed.</exception>
+    /// <exception cref="Exception">Any other error: the outcome is unknown, and the writer accepts no more writes.</exception>
     void Commit(IReadOnlyList<StorageWrite> group);
 }
 
 /// <summary>One entry in the queue of a <see cref="StorageWriter"/>: a batch, or work to do between batches.</summary>
 internal sealed class StorageWrite
 {
-    /// <summary>The operations; unchanged until the entry is done.</summary>
+    /// <summary>The encoded batch. Must not change until the entry has completed.</summary>
     public ReadOnlyMemory<byte> Encoded { get; init; }
 
     public int OperationCount { get; init; }
 
     public StorageDurability Durability { get; init; }
 
-    /// <summary>Of a transaction's batch: what it must not conflict with since.</summary>
+    /// <summary>For a transaction's commit, the start point for conflict detection; otherwise null.</summary>
     public TransactionStart? Start { get; init; }
 
-    /// <summary>What to do instead of writing a batch.</summary>
+    /// <summary>An action to run on the writer thread instead of writing a batch.</summary>
     public Action? Work { get; init; }
 
-    /// <summary>Why this one was not written, though its group was.</summary>
+    /// <summary>The reason why this write was rejected although the rest of its group was written.</summary>
     public Exception? Refusal { get; set; }
 
     public TaskCompletionSource Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }
 
 /// <summary>
-/// The one writer of an engine: a named thread behind a bounded queue, which writes all that waits as one group (group commit).
+/// An engine's single writer: a dedicated thread with a bounded queue, which writes all waiting batches together (group commit).
 /// </summary>
 /// <remarks>
-/// Invariants: entries are done in the order in which they were queued; a batch is visible before its waiter goes on; after a failed
-/// write nothing is written any more, and every caller is told why.
-/// The queue is bounded in entries and bytes; what does not fit is refused with <see cref="OverloadedException"/>, not awaited, so that the
-/// memory of waiting writes has a bound too. Lock order: <c>_gate</c> is a leaf; no work and no waiter runs under it.
-/// The thread is started by the first entry.
+/// Invariants: entries complete in queue order; a batch is visible before its caller resumes; after a failed write nothing more is written,
+/// and every caller gets the cause. The queue is bounded in entries and bytes. A write that does not fit throws
+/// <see cref="OverloadedException"/> instead of waiting, which also bounds the memory of waiting writes. Lock order: <c>_gate</c> is a
+/// leaf; no work or continuation runs under it. The first entry starts the thread.
 /// </remarks>
 internal sealed class StorageWriter(string name, IStorageCommitter committer) : IAsyncDisposable
 {
@@ -56,7 +55,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
     private bool _closed;
     private Exception? _failure;
 
-    /// <summary>What ended the writing; null: nothing did.</summary>
+    /// <summary>The error that stopped the writer, or null.</summary>
     public Exception? Failure => Volatile.Read(ref _failure);
 
     /// <summary>Writes a batch. Cancelling stops the wait, not the write.</summary>
@@ -67,7 +66,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
             return ValueTask.FromCanceled(cancellationToken);
         return QueueAsync(new StorageWrite
         {
-            // A caller that stops waiting gets its batch back while the write is still queued: then the queue needs its own copy.
+            // A caller that cancels may reuse its batch while the write is still queued, so a cancellable write needs a copy.
             Encoded = cancellationToken.CanBeCanceled ? batch.Encoded.ToArray() : batch.EncodedMemory,
             OperationCount = batch.Count,
             Durability = durability,
@@ -75,16 +74,16 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
         }, cancellationToken);
     }
 
-    /// <summary>Does work on the writer's thread, behind all that is queued; also after a failed write.</summary>
+    /// <summary>Runs an action on the writer thread after all queued entries, even if a write has failed.</summary>
     public ValueTask RunAsync(Action work, CancellationToken cancellationToken) =>
         cancellationToken.IsCancellationRequested
             ? ValueTask.FromCanceled(cancellationToken)
             : QueueAsync(new StorageWrite { Work = work }, cancellationToken);
 
-    /// <summary>No batch is written from now on. Called on the writer's thread.</summary>
+    /// <summary>Rejects all further batches. Called on the writer thread.</summary>
     public void Fail(Exception cause) => Interlocked.CompareExchange(ref _failure, cause, null);
 
-    /// <summary>Finishes what is queued, then ends the thread. What is queued later throws <see cref="ObjectDisposedException"/>.</summary>
+    /// <summary>Drains the queue, then ends the thread. Later calls throw <see cref="ObjectDisposedException"/>.</summary>
     public async ValueTask DisposeAsync()
     {
         lock (_gate)
@@ -113,7 +112,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
                 { Reason = OverloadReason.StorageEngine });
             }
 
-            // Before the entry is queued: a system that gives no thread refuses this call alone.
+            // Start the thread before enqueuing, so that a failure to create it fails only this call.
             if (_thread is null)
             {
                 Thread thread = new(Run) { Name = $"shardforge-storage {name}", IsBackground = true };
@@ -144,7 +143,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
         _ended.SetResult();
     }
 
-    /// <returns>False: closed, and nothing is left.</returns>
+    /// <returns>False if the writer is closed and the queue is empty.</returns>
     private bool TryTake(List<StorageWrite> group)
     {
         lock (_gate)
@@ -216,7 +215,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
         }
     }
 
-    /// <summary>What callers get after a failed write.</summary>
+    /// <summary>Creates the error with which writes are rejected after a failed write.</summary>
     public ShardForgeException Ended(Exception failure) =>
         new(
             $"{name} takes no more writes since one failed: {failure.Message} Nothing was written; what was written before can still be "

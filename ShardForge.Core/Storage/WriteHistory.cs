@@ -2,19 +2,21 @@ using System.IO.Hashing;
 
 namespace ShardForge.Storage;
 
-/// <summary>Where a transaction began: what it reads, and what of the write history it still needs.</summary>
-/// <param name="Snapshot">The state it reads. Owned by the transaction.</param>
-/// <param name="Sequence">Number of the last write that the snapshot holds.</param>
+/// <summary>The start point of an engine transaction: its snapshot, and its position in the write history.</summary>
+/// <param name="Snapshot">The snapshot that the transaction reads and owns.</param>
+/// <param name="Sequence">The sequence number of the last write in the snapshot.</param>
 internal sealed record TransactionStart(IStorageSnapshot Snapshot, long Sequence);
 
-/// <summary>Which keys were written since the oldest open transaction began: enough to let the first committer win.</summary>
+/// <summary>
+/// Tracks the keys written since the oldest open transaction began, to detect write-write conflicts (first committer wins).
+/// </summary>
 /// <remarks>
-/// Keys are remembered by a 64-bit hash (XxHash3) with the number of their last write: two keys with one hash cost a conflict that is
-/// none, never a missed one. Nothing is remembered while no transaction is open. More than <c>entriesMax</c> remembered writes push the
-/// oldest out, and transactions that began before them conflict (as in FoundationDB's resolvers).
-/// The engine numbers its writes 1, 2, 3… in the order in which they become visible, and calls <see cref="Begin"/>,
-/// <see cref="TryFindConflict"/> and <see cref="Record"/> in that order, one at a time: under the lock, or on the thread, that orders its
-/// writes, with the snapshot taken there too. <see cref="End"/> may come from any thread.
+/// Each key is stored as a 64-bit hash (XxHash3) with the sequence number of its last write, so a hash collision can cause a false conflict
+/// but never a missed one. Nothing is recorded while no transaction is open. Beyond <c>entriesMax</c> the oldest writes are evicted, and
+/// transactions that began before them conflict (as in FoundationDB's resolvers).
+/// <para>The engine numbers its writes in the order in which they become visible. The engine must call <see cref="Begin"/>,
+/// <see cref="TryFindConflict"/> and <see cref="Record"/> under the lock (or on the thread) that orders its writes, and take the snapshot
+/// there too. <see cref="End"/> may be called from any thread.</para>
 /// </remarks>
 internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
 {
@@ -26,11 +28,11 @@ internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
     private readonly Dictionary<ulong, long> _lastWrites = [];                   // hash of a key -> its last write
     private readonly Queue<(ulong Hash, long Sequence)> _writes = new();         // in order; the dictionary holds the newest of each hash
     private readonly Queue<(byte[] Start, byte[] End, long Sequence)> _ranges = new();
-    // writes up to here are not remembered; at first and between transactions, none is
+    // Writes up to this sequence number are not recorded. While no transaction is open, that means all writes.
     private long _floor = long.MaxValue;
     private volatile bool _recording;
 
-    /// <summary>A transaction starts that sees all writes up to a number.</summary>
+    /// <summary>Registers a transaction that sees all writes up to a sequence number.</summary>
     public void Begin(long sequence)
     {
         lock (_gate)
@@ -42,7 +44,7 @@ internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
         }
     }
 
-    /// <summary>A transaction has ended, whichever way.</summary>
+    /// <summary>Unregisters a committed or rolled-back transaction.</summary>
     public void End(long sequence)
     {
         lock (_gate)
@@ -58,13 +60,13 @@ internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
                 return;
             }
 
-            // A commit whose caller stopped waiting may still be queued: with nothing remembered it must conflict.
+            // A commit whose caller cancelled may still be queued. With the history gone, that commit must fail as a conflict.
             _recording = false;
             ForgetLocked(long.MaxValue);
         }
     }
 
-    /// <summary>Notes the keys of a write, before it becomes visible.</summary>
+    /// <summary>Records the keys of a write. Call it before the write becomes visible.</summary>
     public void Record(ReadOnlySpan<byte> encodedBatch, long sequence)
     {
         if (!_recording)
@@ -94,8 +96,8 @@ internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
 
     /// <summary>Whether a key of a batch was written since a transaction began.</summary>
     /// <param name="encodedBatch">Puts and deletes of the transaction.</param>
-    /// <param name="startSequence">Where the transaction began.</param>
-    /// <param name="conflict">What to tell the caller; null: no conflict.</param>
+    /// <param name="startSequence">The sequence number at which the transaction began.</param>
+    /// <param name="conflict">The exception for the caller, or null if there is no conflict.</param>
     public bool TryFindConflict(ReadOnlySpan<byte> encodedBatch, long startSequence, out TransactionConflictException? conflict)
     {
         lock (_gate)
@@ -148,13 +150,13 @@ internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
         return first.Current;
     }
 
-    /// <summary>Forgets all writes up to a number.</summary>
+    /// <summary>Discards all recorded writes up to a sequence number.</summary>
     private void ForgetLocked(long sequence)
     {
         while (_writes.TryPeek(out (ulong Hash, long Sequence) write) && write.Sequence <= sequence)
         {
             _writes.Dequeue();
-            // Absent where the same batch wrote the key once more: then it is in the queue twice.
+            // The hash is already gone if one batch wrote the key twice, which queues it twice.
             if (_lastWrites.TryGetValue(write.Hash, out long last) && last == write.Sequence)
                 _lastWrites.Remove(write.Hash);
         }
