@@ -4,13 +4,13 @@ using System.Runtime.InteropServices;
 namespace ShardForge.Storage.Lsm;
 
 /// <summary>
-/// A cursor over entries in their order (key ascending, trailer descending): of a memtable, a table, a level, or a merge of them.
+/// A cursor over the internal entries of a memtable, an SSTable, a level or a merge of these, ordered by key ascending, then newest first.
 /// </summary>
 /// <remarks>
-/// Key and value live until the next move. A cursor that was sought forward (<see cref="SeekFirst"/>, <see cref="Seek"/>) moves with
-/// <see cref="MoveNext"/>, one sought backward (<see cref="SeekLast"/>, <see cref="SeekBefore"/>) with <see cref="MovePrevious"/>;
-/// to turn around, seek again. That keeps merges simple, and costs one seek per turn. One thread at a time.
-/// <para>What it stands on is kept in fields that each move sets, so that looking at an entry is no call. They point into native or pinned
+/// Key and value are valid until the next move. After a forward seek (<see cref="SeekFirst"/>, <see cref="Seek"/>) only
+/// <see cref="MoveNext"/> is allowed; after a backward seek (<see cref="SeekLast"/>, <see cref="SeekBefore"/>) only
+/// <see cref="MovePrevious"/>. Changing direction takes a new seek, which keeps merging simple. Not thread-safe.
+/// <para>Each move stores the current entry in fields, so that reading it needs no virtual call. The fields point into native or pinned
 /// memory.</para>
 /// </remarks>
 internal abstract unsafe class EntryCursor : IDisposable
@@ -26,9 +26,7 @@ internal abstract unsafe class EntryCursor : IDisposable
 
     public ReadOnlySpan<byte> Value => new(_value, _valueBytes);
 
-    /// <summary>
-    /// First bytes of the key (<see cref="Common.KeyWord"/>), for whoever compares this cursor with others: theirs to set.
-    /// </summary>
+    /// <summary>The key's first bytes (<see cref="Common.KeyWord"/>), cached here by the merging cursor to speed up comparisons.</summary>
     internal ulong Word { get; set; }
 
     public abstract void SeekFirst();
@@ -36,30 +34,31 @@ internal abstract unsafe class EntryCursor : IDisposable
     public abstract void SeekLast();
 
     /// <summary>
-    /// Has fetched what <see cref="Seek"/> will look at, so that several cursors wait for their memory at once. That seek comes next.
+    /// Prefetches the memory that the next <see cref="Seek"/> will read, so that the cache misses of several cursors overlap. That seek
+    /// must be the next call.
     /// </summary>
     public virtual void PrepareSeek(ReadOnlySpan<byte> key, ulong trailer) { }
 
-    /// <summary>To the first entry at or after (key, trailer).</summary>
+    /// <summary>Moves to the first entry at or after (key, trailer).</summary>
     public abstract void Seek(ReadOnlySpan<byte> key, ulong trailer);
 
-    /// <summary>To the last entry before (key, trailer).</summary>
+    /// <summary>Moves to the last entry before (key, trailer).</summary>
     public abstract void SeekBefore(ReadOnlySpan<byte> key, ulong trailer);
 
     public abstract void MoveNext();
 
-    /// <summary>Moves forward over entries that are at hand, as long as they are values that a sequence number sees.</summary>
-    /// <param name="entries">Gets them; the cursor ends on the last one.</param>
-    /// <param name="sequence">What is seen.</param>
-    /// <param name="end">Their keys lie before it; empty: anywhere.</param>
-    /// <returns>False: it has not moved.</returns>
+    /// <summary>Reads a batch of readily available entries, for as long as they are puts visible at the given sequence number.</summary>
+    /// <param name="entries">Receives the entries. The cursor stops on the last one.</param>
+    /// <param name="sequence">The reader's sequence number.</param>
+    /// <param name="end">The exclusive upper bound of the keys, or empty for no bound.</param>
+    /// <returns>False if nothing was read and the cursor has not moved.</returns>
     public virtual bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end) => false;
 
     public abstract void MovePrevious();
 
     public abstract void Dispose();
 
-    /// <summary>Stands on an entry. Its bytes do not move and stay until the next move.</summary>
+    /// <summary>Sets the current entry. Its bytes must stay at the same address until the next move.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     protected void StandOn(byte* key, int keyBytes, ulong trailer, byte* value, int valueBytes)
     {
@@ -71,16 +70,16 @@ internal abstract unsafe class EntryCursor : IDisposable
         IsValid = true;
     }
 
-    /// <summary>Stands on an entry of native memory.</summary>
+    /// <summary>Sets the current entry from spans over native memory.</summary>
     protected void StandOn(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value) =>
         StandOn(
             (byte*)Unsafe.AsPointer(ref MemoryMarshal.GetReference(key)), key.Length, trailer,
             (byte*)Unsafe.AsPointer(ref MemoryMarshal.GetReference(value)), value.Length);
 
-    /// <summary>Stands where another cursor does.</summary>
+    /// <summary>Sets the current entry to that of another cursor.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     protected void StandOn(EntryCursor other) => StandOn(other._key, other._keyBytes, other.Trailer, other._value, other._valueBytes);
 
-    /// <summary>Stands nowhere.</summary>
+    /// <summary>Marks the cursor as having no current entry.</summary>
     protected void StandNowhere() => IsValid = false;
 }

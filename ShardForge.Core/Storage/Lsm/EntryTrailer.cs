@@ -2,25 +2,27 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>What an entry of the engine says about its key. Numbers are on disk.</summary>
-/// <remarks>3 (merge operand), 4 (value with expiry) and 5 (reference to a value elsewhere) are reserved; a reader refuses what it does not
-/// know.</remarks>
+/// <summary>The kind of an internal entry. The numeric values are stored on disk.</summary>
+/// <remarks>
+/// The values 3 (merge operand), 4 (value with expiry) and 5 (reference to a separately stored value) are reserved. A reader rejects
+/// unknown kinds.
+/// </remarks>
 internal enum EntryKind : byte
 {
     Delete = 0,
     Put = 1,
 
-    /// <summary>Only in range-tombstone blocks: the key is the start, the value the end (exclusive).</summary>
+    /// <summary>A range tombstone: the key is its start and the value its exclusive end. Occurs only in range-tombstone blocks.</summary>
     RangeDelete = 2,
 }
 
 /// <summary>
-/// The eight bytes behind a key: sequence number &lt;&lt; 8 | kind. Entries are ordered by key ascending, then trailer descending (newest
+/// The eight bytes after a key: sequence number &lt;&lt; 8 | kind. Entries are ordered by key ascending, then by trailer descending (newest
 /// first).
 /// </summary>
 /// <remarks>
-/// Sequence 0 is an entry of the bottom that every reader sees; the first write has 1. The trailer 0 is never written, so a seek to
-/// (key, 0) lands behind all versions of the key, and one to (key, <see cref="Newest"/>) before them.
+/// The first write has sequence number 1; 0 marks a bottommost entry that every reader sees. The trailer 0 is never written, so a seek to
+/// (key, 0) lands after all entries of the key, and a seek to (key, <see cref="Newest"/>) before them.
 /// </remarks>
 internal static class EntryTrailer
 {
@@ -29,7 +31,7 @@ internal static class EntryTrailer
 
     public static ulong Of(ulong sequence, EntryKind kind) => (sequence << 8) | (byte)kind;
 
-    /// <summary>Where a seek has to start to find the newest entry that a reader at <paramref name="sequence"/> sees.</summary>
+    /// <summary>The trailer to seek to in order to find the newest entry visible at <paramref name="sequence"/>.</summary>
     public static ulong Visible(ulong sequence) => (sequence << 8) | 0xFF;
 
     public static ulong Sequence(ulong trailer) => trailer >> 8;

@@ -1,17 +1,18 @@
 namespace ShardForge.Storage.Lsm;
 
 /// <summary>
-/// The versions of one key: keys of one length that are the same before the version suffix. Without a suffix every key is its own group.
+/// A key group is the set of MVCC versions of one key: keys of equal length that differ only in the version suffix. Without a suffix, every
+/// key is its own group.
 /// </summary>
 /// <remarks>
-/// A group never spans two tables of a level, and moves down as a whole: so, like a newer entry of one key, a newer entry of a group
-/// is never in an older level, which is what lets a point read stop early (R26). That holds by sequence number whatever the keys are;
-/// that the newest version is also the newest entry is the caller's part: versions of one key are written in ascending order, and the
-/// parts before the suffix are prefix-free (an escaped key with its terminator is).
+/// A group never spans two SSTables of a level and is compacted as a whole. A newer entry of a group is therefore never in an older level,
+/// which lets a point read stop at the first match (R26). The engine guarantees this order by sequence number. The caller must ensure that
+/// the newest version is also the newest entry: it writes the versions of a key in ascending order, and the parts before the suffix are
+/// prefix-free (as an escaped key with its terminator is).
 /// </remarks>
 internal static class KeyGroup
 {
-    /// <summary>What filters hash: the key without its version.</summary>
+    /// <summary>Returns the key without its version suffix. Bloom filters hash these bytes.</summary>
     public static ReadOnlySpan<byte> Of(ReadOnlySpan<byte> key, int suffixBytes) => key.Length > suffixBytes ? key[..^suffixBytes] : key;
 
     public static bool Same(ReadOnlySpan<byte> left, ReadOnlySpan<byte> right, int suffixBytes) =>
@@ -32,7 +33,7 @@ internal static class KeyGroup
             return end;
         }
 
-        // The highest suffix and one byte more: above all of the same length that start with the group.
+        // The highest suffix plus one more byte sorts after every version of the key.
         end = new byte[key.Length + 1];
         group.CopyTo(end);
         end.AsSpan(group.Length).Fill(0xFF);

@@ -3,16 +3,18 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>A copy by hard links: tables never change, so a second name is a copy.</summary>
-/// <remarks>Order: tables, manifest, CURRENT, marker, directory. A crash before the marker leaves a directory that no engine
-/// opens.</remarks>
+/// <summary>Writes checkpoints. SSTables are immutable, so a hard link serves as a copy.</summary>
+/// <remarks>
+/// The write order is SSTables, manifest, CURRENT, engine marker, directory fsync. A crash before the marker leaves a directory that no
+/// engine opens.
+/// </remarks>
 internal sealed class LsmCheckpoint(LsmEnvironment environment, LsmContents contents, WritePath writes, LsmHealth health)
 {
     private readonly IFileSystem _fileSystem = environment.FileSystem;
 
-    /// <summary>Writes a copy of all that was written so far.</summary>
-    /// <param name="directory">Absent or empty.</param>
-    /// <param name="cancellationToken">Stops it; what was written of the copy is removed.</param>
+    /// <summary>Writes a checkpoint that contains all earlier writes.</summary>
+    /// <param name="directory">A missing or empty directory.</param>
+    /// <param name="cancellationToken">Cancels the checkpoint and removes the partial copy.</param>
     public async Task WriteAsync(string directory, CancellationToken cancellationToken)
     {
         await writes.FlushMemtableAsync(cancellationToken).ConfigureAwait(false);
@@ -27,8 +29,8 @@ internal sealed class LsmCheckpoint(LsmEnvironment environment, LsmContents cont
 
         try
         {
-            // On a thread of its own: where there are no hard links it copies everything, and no flush may wait for that. Not cancelled
-            // here: the thread notices, and removes what it wrote before the task ends.
+            // Use a dedicated thread: without hard links every file is copied, and flushes must not wait for that. The wait is not
+            // cancellable, because the thread itself observes the token and removes the partial copy before the task ends.
             await environment.Threads.RunAsync($"{environment.Name} checkpoint", () =>
                 StorageFiles.FillCheckpoint(_fileSystem, directory, () => Fill(directory, version, cancellationToken)))
                 .ConfigureAwait(false);
@@ -39,7 +41,7 @@ internal sealed class LsmCheckpoint(LsmEnvironment environment, LsmContents cont
         }
         catch (Exception error) when (error is not ShardForgeException && Faults.Passes(error))
         {
-            // Of the copy only: the engine itself is as it was.
+            // Only the checkpoint has failed; the engine is unaffected.
             throw health.Refused(error);
         }
         finally

@@ -7,11 +7,13 @@ using ShardForge.Storage.Lsm.Wal;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Everything that holds entries: the log, the memtable that is written, those that wait for their flush, the version; and up to
-/// which sequence number all of it is visible.</summary>
+/// <summary>
+/// The data of an engine: the write-ahead log, the active memtable, the immutable memtables that await a flush, the SSTables, and the
+/// visible sequence number.
+/// </summary>
 /// <remarks>
-/// Readers take no latch: they find a <see cref="ReadState"/> here, which names all places at one moment, and read the visible sequence
-/// number after it. Each change of the places is made under the gate and installs a new state; the old one is released outside of it.
+/// Readers take no latch. They get a <see cref="ReadState"/>, which lists the memtables and SSTables of one moment, and then read the
+/// visible sequence number. Every change to those lists installs a new state under the gate; the old state is released outside the gate.
 /// </remarks>
 internal sealed class LsmContents(LsmEnvironment environment)
 {
@@ -20,42 +22,44 @@ internal sealed class LsmContents(LsmEnvironment environment)
 
     // Guarded by the gate.
     private readonly List<Memtable> _immutables = [];    // newest first
-    private ReadState? _state;                           // null: disposed
+    private ReadState? _state;                           // null once disposed
 
-    // Copies for writers, who do not take the gate for them.
+    // Copies that writers can read without taking the gate.
     private int _levelZeroCount, _immutableCount;
 
-    /// <summary>Set by the recovery.</summary>
+    /// <summary>The SSTables and their manifest. Set by recovery.</summary>
     public VersionSet Versions { get; set; } = null!;
 
-    /// <summary>Null: the owner keeps the log, and an entry is durable once its memtable is flushed.</summary>
+    /// <summary>
+    /// The write-ahead log, or null if the engine's owner keeps the log. Without a log, an entry is durable once its memtable is flushed.
+    /// </summary>
     public WriteAheadLog? Log { get; set; }
 
-    /// <summary>The memtable that is written. Changed under both latches.</summary>
+    /// <summary>The memtable that receives writes. Replaced only under both the write latch and the gate.</summary>
     public Memtable Active { get; private set; } = null!;
 
     public int SuffixBytes => Versions.VersionSuffixBytes;
 
-    /// <summary>Sequence number up to which all is visible; written under the write latch, read by all.</summary>
+    /// <summary>The highest sequence number that readers may see. Written under the write latch and read without a latch.</summary>
     public ref ulong VisibleSequence => ref _visible.Sequence;
 
-    /// <summary>Length of level 0 as it counts for writers.</summary>
+    /// <summary>The size of level 0 that write stalls are based on.</summary>
     public int LevelZeroCount => Volatile.Read(ref _levelZeroCount);
 
-    /// <summary>Whether one more memtable may wait for its flush; may be late by a moment.</summary>
+    /// <summary>Whether there is room for one more immutable memtable. May be slightly stale.</summary>
     public bool CanRotate => Volatile.Read(ref _immutableCount) < environment.Options.ImmutableMemtablesMax;
 
-    /// <summary>How many memtables wait for their flush. Under the gate.</summary>
+    /// <summary>The number of memtables that await a flush. The caller holds the gate.</summary>
     public int ImmutableCountLocked => _immutables.Count;
 
-    /// <summary>The memtable that is flushed next; null: none waits. Under the gate.</summary>
+    /// <summary>The next memtable to flush, or null if there is none. The caller holds the gate.</summary>
     public Memtable? OldestImmutableLocked => _immutables.Count > 0 ? _immutables[^1] : null;
 
     public Memtable? NewestImmutableLocked => _immutables.Count > 0 ? _immutables[0] : null;
 
     public Memtable NewMemtable(ulong logNumber) => new(environment.Shared.Chunks, logNumber);
 
-    /// <summary>The first state, after the recovery. Nobody reads or writes yet.</summary>
+    /// <summary>Installs the first read state after recovery, before any reader or writer runs.</summary>
     public void Begin(Memtable active)
     {
         Active = active;
@@ -63,7 +67,7 @@ internal sealed class LsmContents(LsmEnvironment environment)
         Volatile.Write(ref _levelZeroCount, CompactionPicker.LevelZeroLength(Versions.Current, environment.Options));
     }
 
-    /// <summary>The state that reads start from; it stays until the end of the caller's epoch.</summary>
+    /// <summary>Returns the current read state, which stays valid until the caller leaves its read epoch.</summary>
     public ReadState PresentState()
     {
         ReadState? state = Volatile.Read(ref _state);
@@ -71,21 +75,22 @@ internal sealed class LsmContents(LsmEnvironment environment)
         return state;
     }
 
-    /// <summary>The same with a reference.</summary>
+    /// <summary>Returns the current read state with a reference that the caller must release.</summary>
     public ReadState AcquireState()
     {
         while (true)
         {
             ReadState state = PresentState();
 
-            // False: it was replaced between the two; the new one is there already.
+            // This fails only if the state was just replaced, in which case the new state is already installed.
             if (state.TryAddReference())
                 return state;
         }
     }
 
-    /// <summary>The memtable that was written joins those that wait, unless it is empty; another one is written from now on. Under both
-    /// latches.</summary>
+    /// <summary>
+    /// Makes the active memtable immutable, unless it is empty, and activates a new one. The caller holds the write latch and the gate.
+    /// </summary>
     /// <returns>See <see cref="InstallLocked"/>.</returns>
     public ReadState? RotateLocked(Memtable next)
     {
@@ -95,19 +100,21 @@ internal sealed class LsmContents(LsmEnvironment environment)
         return InstallLocked();
     }
 
-    /// <summary>Number of the first log that is needed once the oldest memtable is in a table. Under the gate.</summary>
+    /// <summary>The number of the first log that is still needed after the oldest memtable is flushed. The caller holds the gate.</summary>
     public ulong LogAfterOldestLocked() => (_immutables.Count > 1 ? _immutables[^2] : Active).LogNumber;
 
-    /// <summary>The oldest memtable is in a table that the present version names. The caller installs the state, and has the memtable's
-    /// reference. Under the gate.</summary>
+    /// <summary>
+    /// Removes the oldest memtable once the current version contains its SSTable. The caller holds the gate, takes over the memtable's
+    /// reference and installs the new state.
+    /// </summary>
     public void RemoveOldestLocked(Memtable flushed)
     {
         Invariant.Require(_immutables[^1] == flushed);
         _immutables.RemoveAt(_immutables.Count - 1);
     }
 
-    /// <summary>Makes the present memtables and version what readers look in. Under the gate.</summary>
-    /// <returns>The state before, to be released outside the gate.</returns>
+    /// <summary>Publishes the current memtables and version to readers. The caller holds the gate.</summary>
+    /// <returns>The previous state, which the caller releases outside the gate.</returns>
     public ReadState? InstallLocked()
     {
         LsmVersion version = Versions.Current;
@@ -120,7 +127,7 @@ internal sealed class LsmContents(LsmEnvironment environment)
         return old;
     }
 
-    /// <summary>Lets go of state and memtables, also after an open that failed half-way.</summary>
+    /// <summary>Releases the read state and the memtables. Safe after a partly failed open.</summary>
     public void Release()
     {
         ReadState? state;
@@ -137,8 +144,9 @@ internal sealed class LsmContents(LsmEnvironment environment)
         _immutables.Clear();
     }
 
-    /// <summary>What every write changes and every read looks at: on cache lines of its own, so that readers do not wait for them when they
-    /// look at anything else.</summary>
+    /// <summary>
+    /// Pads the visible sequence number, which every write changes, so that it shares no cache line with other data (false sharing).
+    /// </summary>
     [StructLayout(LayoutKind.Explicit, Size = 256)]
     private sealed class VisibleLine
     {

@@ -3,7 +3,7 @@ using System.Runtime.InteropServices;
 namespace ShardForge.Storage.Lsm;
 
 /// <summary>
-/// What an engine counts. On the read path each thread has a line of its own, and those that came late share the last one.
+/// An engine's statistics counters. Read counters are per thread, each on its own cache line; threads beyond the first 32 share one line.
 /// </summary>
 internal sealed class LsmCounters
 {
@@ -33,14 +33,14 @@ internal sealed class LsmCounters
 
     public TimeSpan StallTime => TimeSpan.FromTicks(Volatile.Read(ref _stallTicks));
 
-    /// <summary>Under the write latch.</summary>
+    /// <summary>Counts a write. The caller holds the write latch.</summary>
     public void AddWrite(int operations, int bytes)
     {
         Volatile.Write(ref _writes, _writes + operations);
         Volatile.Write(ref _userBytesWritten, _userBytesWritten + bytes);
     }
 
-    /// <summary>Under the write latch.</summary>
+    /// <summary>Counts write-ahead log bytes. The caller holds the write latch.</summary>
     public void AddLogBytes(int bytes) => Volatile.Write(ref _logBytesWritten, _logBytesWritten + bytes);
 
     public void AddDiskBytes(long bytes) => Interlocked.Add(ref _diskBytesWritten, bytes);
@@ -57,7 +57,7 @@ internal sealed class LsmCounters
 
     public void AddStall(TimeSpan time) => Interlocked.Add(ref _stallTicks, time.Ticks);
 
-    /// <returns>How many this thread has counted.</returns>
+    /// <returns>The number of reads on this thread's counter.</returns>
     public long CountRead() => Count(ref Line(out bool isOwn).Reads, isOwn);
 
     public void CountReads(int count) => Count(ref Line(out bool isOwn).Reads, isOwn, count);
@@ -93,7 +93,7 @@ internal sealed class LsmCounters
 
     private delegate long Counter(in ReadLine line);
 
-    /// <summary>What one thread counted.</summary>
+    /// <summary>One thread's read counters, padded to a cache line.</summary>
     [StructLayout(LayoutKind.Sequential, Size = 64)]
     private struct ReadLine
     {

@@ -8,25 +8,29 @@ using ShardForge.Storage.Lsm.Wal;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>The log-structured merge tree: its surface, its open and its end.</summary>
-/// <remarks><code>
-/// write → write-ahead log (alone only) → memtable → [full: immutable] → flush → level 0 → compaction → level 1 … 6
+/// <summary>
+/// The log-structured merge tree (LSM) engine. This class opens and closes the engine and delegates each operation to a component.
+/// </summary>
+/// <remarks>
+/// <code>
+/// write → write-ahead log (standalone only) → memtable → [full: immutable] → flush → level 0 → compaction → level 1 … 6
 /// read  → memtable → immutables → level 0, newest first → level 1 … 6: the first entry found for a key is the newest
 /// </code>
-/// Parts, in the order of a write: <see cref="WritePath"/> → <see cref="WriteAheadLog"/> → <see cref="LsmContents"/>, which has the
-/// memtables → <see cref="MemtableFlusher"/> → <see cref="TableOutputs"/> → <see cref="VersionSet"/> → <see cref="CompactionScheduler"/> →
-/// <see cref="CompactionRunner"/>. Reads: <see cref="ReadPath"/>. Whole tables in and out: <see cref="TableIngestion"/>,
-/// <see cref="LsmCheckpoint"/>. Before the first write: <see cref="LsmRecovery"/>. Under all of them: <see cref="LsmJobs"/>,
-/// <see cref="LsmHealth"/>, <see cref="LsmEnvironment"/>. The folder <c>Verify</c> reads directories that are not open, <c>TimeToLive</c>
-/// is a layer above.
-/// <para><b>Threads.</b> Writers take the write latch one after the other and do no disk flush in it; readers take no latch: they enter an
-/// epoch (<see cref="ReadEpoch"/>) or add a reference to the read state, then read the visible sequence number. Flushes, one at a time, and
-/// compactions, several where they do not conflict, run on the node's workers.</para>
-/// <para><b>Latch order.</b> That of <see cref="VersionSet"/> (background only) → write latch → gate → those inside a part. Write latch and
-/// gate belong to all parts (<see cref="LsmEnvironment"/>): what is guarded by them says so, and a member that ends in <c>Locked</c> wants
-/// its caller to hold the gate, or in <see cref="WritePath"/> the write latch.</para>
-/// <para><b>Failure.</b> What passes leaves in memory what cannot be stored, any other error ends the engine's writes:
-/// <see cref="LsmHealth"/>. Reads go on. Opened again, the engine has what its files have.</para></remarks>
+/// A write passes through <see cref="WritePath"/> → <see cref="WriteAheadLog"/> → <see cref="LsmContents"/> (the memtables) →
+/// <see cref="MemtableFlusher"/> → <see cref="TableOutputs"/> → <see cref="VersionSet"/> → <see cref="CompactionScheduler"/> →
+/// <see cref="CompactionRunner"/>. <see cref="ReadPath"/> serves reads. <see cref="TableIngestion"/> and <see cref="LsmCheckpoint"/> import
+/// and export whole SSTables, and <see cref="LsmRecovery"/> runs at open. All of them use <see cref="LsmJobs"/>, <see cref="LsmHealth"/>
+/// and <see cref="LsmEnvironment"/>. The folder <c>Verify</c> checks closed directories, and <c>TimeToLive</c> adds expiry (TTL) on top of
+/// the engine.
+/// <para><b>Threads.</b> The write latch serializes writers, which never fsync while holding it. Readers take no latch: they enter an epoch
+/// (<see cref="ReadEpoch"/>) or add a reference to the read state, then read the visible sequence number. The node's workers run one flush
+/// at a time and any compactions that do not conflict.</para>
+/// <para><b>Latch order.</b> The <see cref="VersionSet"/> latch (background work only) → write latch → gate → locks inside a component. The
+/// write latch and the gate (the lock for background state) are in <see cref="LsmEnvironment"/>. A member whose name ends in <c>Locked</c>
+/// requires its caller to hold the gate or, in <see cref="WritePath"/>, the write latch.</para>
+/// <para><b>Failure.</b> After a transient error, data that cannot be stored stays in memory. Any other error stops writes until the engine
+/// is reopened from its files (<see cref="LsmHealth"/>). Reads continue in both cases.</para>
+/// </remarks>
 internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersions
 {
     public const string EngineName = "lsm", ExpiringEngineName = "lsm with time to live";
@@ -61,7 +65,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
         _health.Watch(_flusher, _compactions);
     }
 
-    /// <summary>Opens the engine of a directory; blocks for the disk.</summary>
+    /// <summary>Opens and recovers the engine in a directory. Blocks on disk I/O.</summary>
     public static LsmEngine Open(StorageEngineContext context, LsmOptions options, CancellationToken cancellationToken)
     {
         LsmEngine engine = new(context, options);
@@ -75,7 +79,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
             engine._environment.TryBeginDispose();
             engine._contents.Log?.Dispose();
 
-            // Before the directory's lock goes: the numbers of these files may be given again.
+            // Delete before releasing the directory lock, because the next open may reuse these file numbers.
             engine._jobs.DeleteObsolete();
             engine.Release();
             throw;
@@ -94,7 +98,9 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
     public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found) =>
         _reads.GetVersions(keys, suffixBytes, values, found);
 
-    /// <summary>What the tables have under a key once the full memtables are among them. It outlasts a power cut.</summary>
+    /// <summary>
+    /// Waits until the immutable memtables are flushed, then reads a key from the SSTables only. The result survives a power failure.
+    /// </summary>
     public async ValueTask<byte[]?> GetFlushedAsync(byte[] key, CancellationToken cancellationToken)
     {
         await _flusher.WaitForImmutables().WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -149,7 +155,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
             : new(new StorageTransaction(this, BeginTransaction()));
     }
 
-    /// <summary>The place of a new transaction; ended with <see cref="ITransactionalEngine.EndTransaction"/>.</summary>
+    /// <summary>Registers a new transaction. The caller must end it with <see cref="ITransactionalEngine.EndTransaction"/>.</summary>
     public TransactionStart BeginTransaction() => _writes.BeginTransaction();
 
     ValueTask ITransactionalEngine.CommitAsync(StorageBatch batch, TransactionStart start, CancellationToken cancellationToken) =>
@@ -216,7 +222,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
         await jobsEnded.ConfigureAwait(false);
         await _environment.Threads.DisposeAsync().ConfigureAwait(false);
 
-        // Whoever got into the latch before the flag was set is out now; whoever comes later sees it.
+        // Wait for writers that took the latch before the disposed flag was set. Later writers see the flag.
         lock (_environment.WriteLatch)
             Invariant.Check(_environment.IsDisposed);
         _contents.Log?.Dispose();
@@ -256,7 +262,9 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
         }
     }
 
-    /// <summary>Files cut short while nobody has them open shall be noticed; see <see cref="CurrentFile"/>.</summary>
+    /// <summary>
+    /// Records where the files end at a clean close, so that the next open can detect truncation; see <see cref="CurrentFile"/>.
+    /// </summary>
     private void WriteClosed()
     {
         WriteAheadLog? log = _contents.Log;
@@ -264,7 +272,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
             return;
         try
         {
-            // A log that nothing was flushed into may be gone after a power cut, with its name, and nobody misses it.
+            // A log that was never fsynced may vanish in a power failure, so it is not recorded.
             long logEnd = log?.Current.DurableOffset ?? 0;
             VersionSet versions = _contents.Versions;
             CleanEnd end = new(versions.ManifestNumber, versions.ManifestDurableOffset, logEnd > 0 ? log!.Current.Number : 0, logEnd);
@@ -272,17 +280,17 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersion
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // A help, not a promise: without it the next open knows less.
+            // The CLOSED file is best effort. Without it the next open only checks less.
             return;
         }
     }
 
-    /// <summary>Lets go of everything that is there, also after an open that failed half-way.</summary>
+    /// <summary>Releases all resources. Safe after a partly failed open.</summary>
     private void Release()
     {
         _contents.Release();
 
-        // What ended while the engine closed: no job took it any more.
+        // Files that became obsolete during the close had no background job to delete them.
         _jobs.DeleteObsolete();
         _contents.Versions?.Dispose();
         _directoryLock?.Dispose();

@@ -6,9 +6,12 @@ namespace ShardForge.Storage;
 
 public static partial class StorageEngines
 {
-    /// <summary>The log-structured merge tree: memtables, sorted tables on disk, leveled compaction. The default.</summary>
-    /// <param name="options">Null: the defaults.</param>
-    /// <exception cref="ConfigurationException">An option has a value that cannot work.</exception>
+    /// <summary>
+    /// Returns a factory for the default engine, a log-structured merge tree (LSM) with memtables, SSTables and, by default, leveled
+    /// compaction.
+    /// </summary>
+    /// <param name="options">The settings, or null for the defaults.</param>
+    /// <exception cref="ConfigurationException">A setting is out of range.</exception>
     public static IStorageEngineFactory Lsm(LsmOptions? options = null)
     {
         LsmOptions chosen = options ?? new LsmOptions();
@@ -52,7 +55,7 @@ internal sealed class LsmEngineFactory(LsmOptions options) : IStorageEngineFacto
             return new(ExpiringEngine.Open(chosen, options, cancellationToken));
         }
 
-        // Blocks the caller only: an open is file reads, and there is nobody else to do them.
+        // Opening is synchronous file I/O, and runs on the caller's thread.
         return new(LsmEngine.Open(chosen, options, cancellationToken));
     }
 }

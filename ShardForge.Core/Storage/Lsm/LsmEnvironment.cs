@@ -5,16 +5,18 @@ using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>What every part of one engine uses: how it was opened, what it shares with the node's other engines, its two latches, and
-/// whether it is disposed.</summary>
+/// <summary>
+/// The state that all components of one LSM engine use: options, files, counters, the node's shared resources, the two latches and the
+/// disposed flag.
+/// </summary>
 internal sealed class LsmEnvironment : IDisposable
 {
     private readonly StorageResources? _ownResources;
     private int _disposed;
 
-    /// <param name="context">Where the engine is, and what the node gives it.</param>
-    /// <param name="options">The engine's own.</param>
-    /// <param name="scheduleDeletes">Called when a file waits to be deleted; must not block.</param>
+    /// <param name="context">The engine's directory and the node's services.</param>
+    /// <param name="options">The engine's settings.</param>
+    /// <param name="scheduleDeletes">Called when an obsolete file is queued for deletion. Must not block.</param>
     public LsmEnvironment(StorageEngineContext context, LsmOptions options, Action scheduleDeletes)
     {
         Context = context;
@@ -38,10 +40,12 @@ internal sealed class LsmEnvironment : IDisposable
 
     public IFileSystem FileSystem => Context.FileSystem;
 
-    /// <summary>The engine's name in messages and of its threads.</summary>
+    /// <summary>The engine's name in messages and thread names.</summary>
     public string Name => Context.Name;
 
-    /// <summary>What the directory's marker says: values with their expiry are not values without.</summary>
+    /// <summary>
+    /// The engine name in the directory marker. An engine with a TTL has its own name, because it stores values in a different format.
+    /// </summary>
     public string MarkerName => Options.TimeToLive is null ? LsmEngine.EngineName : LsmEngine.ExpiringEngineName;
 
     public LsmCounters Counters { get; } = new();
@@ -50,27 +54,27 @@ internal sealed class LsmEnvironment : IDisposable
 
     public SnapshotList Snapshots { get; } = new();
 
-    /// <summary>For single long pieces of blocking work that no flush may wait for.</summary>
+    /// <summary>Dedicated threads for long blocking jobs that must not delay flushes.</summary>
     public StorageThreads Threads { get; } = new();
 
     /// <summary>Cancelled once the dispose has begun.</summary>
     public CancellationTokenSource Stop { get; } = new();
 
-    /// <summary>Taken by writers, one after the other. The outer one of the two.</summary>
+    /// <summary>The lock that serializes writers. Taken before the gate.</summary>
     public object WriteLatch { get; } = new();
 
-    /// <summary>Guards the lists and flags of background work. No I/O and no waiter's code runs in it.</summary>
+    /// <summary>The lock for the lists and flags of background work. No I/O or continuation runs under it.</summary>
     public Lock Gate { get; } = new();
 
     public bool IsDisposed => Volatile.Read(ref _disposed) != 0;
 
-    /// <summary>From now on every call is refused.</summary>
-    /// <returns>False: that was so before.</returns>
+    /// <summary>Marks the engine as disposed, so that further calls throw.</summary>
+    /// <returns>False if it was already marked.</returns>
     public bool TryBeginDispose() => Interlocked.Exchange(ref _disposed, 1) == 0;
 
     public void ThrowIfDisposed() => ObjectDisposedException.ThrowIf(IsDisposed, typeof(IStorageEngine));
 
-    /// <summary>Gives back what the engine had of the node, after everything else of it has ended.</summary>
+    /// <summary>Unregisters the engine from the shared resources. Called after everything else has stopped.</summary>
     public void Dispose()
     {
         Shared.RemoveEngine(Counters);

@@ -4,16 +4,18 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>The files of one engine's directory: their names, the open tables, and those that wait to be deleted.</summary>
-/// <remarks><code>
+/// <summary>Manages the files in an engine's directory: their names, opening SSTables, and deleting obsolete files.</summary>
+/// <remarks>
+/// <code>
 /// ENGINE, LOCK         see EngineMarker
 /// CURRENT              names the manifest
 /// CLOSED               where files ended at a clean close
 /// MANIFEST-000001      edits
-/// 000002.sst           a table
+/// 000002.sst           an SSTable
 /// 000003.log           a write-ahead log
 /// </code>
-/// A number is never used twice. What is there and not named by the manifest is removed at the next open.</remarks>
+/// A file number is never reused. The next open deletes files that the manifest does not reference.
+/// </remarks>
 internal sealed class LsmFiles(
     IFileSystem fileSystem, string directory, BlockCache cache, LsmCounters counters, Action scheduleDeletes) : TableStore
 {
@@ -26,10 +28,10 @@ internal sealed class LsmFiles(
 
     public static string TableName(ulong number) => $"{number:D6}.sst";
 
-    /// <summary>Tables that were written outside of an engine and taken in have ids of their own, with the highest bit.</summary>
+    /// <summary>Whether an id belongs to an externally written (ingested) SSTable. Such ids have the highest bit set.</summary>
     public static bool IsExternalTableId(ulong tableId) => tableId >> 63 != 0;
 
-    /// <summary>Whether the values of a table from outside are stored with their expiry: the second highest bit.</summary>
+    /// <summary>Whether an external SSTable stores expiry times with its values, which the second highest bit of its id records.</summary>
     public static bool HasExpiry(ulong externalTableId) => (externalTableId >> 62 & 1) != 0;
 
     public static ulong ExternalTableId(ulong hash, bool hasExpiry) => (hash & ~(3UL << 62)) | (1UL << 63) | (hasExpiry ? 1UL << 62 : 0);
@@ -65,7 +67,7 @@ internal sealed class LsmFiles(
         scheduleDeletes();
     }
 
-    /// <summary>Deletes what waits for it. Blocks. What cannot be deleted goes at the next open.</summary>
+    /// <summary>Deletes the queued obsolete files. Blocks. The next open removes any that could not be deleted.</summary>
     public void DeleteObsolete()
     {
         while (true)
@@ -82,9 +84,9 @@ internal sealed class LsmFiles(
     }
 
     /// <summary>
-    /// Reads the versions of the manifest and of the newest table: a newer build would have written that one in its own format.
+    /// Checks the format versions of the manifest and of the newest SSTable, which is the one that a newer release would have written.
     /// </summary>
-    /// <exception cref="ConfigurationException">A newer format.</exception>
+    /// <exception cref="ConfigurationException">The directory has a newer format.</exception>
     public static void CheckFormat(IFileSystem fileSystem, string directory)
     {
         ulong number = CurrentFile.Read(fileSystem, directory);
@@ -109,10 +111,10 @@ internal sealed class LsmFiles(
         TableFormat.ReadFooter(table, table.Length);
     }
 
-    /// <summary>The files of the directory that are an engine's, with their numbers.</summary>
+    /// <summary>Lists the SSTables, logs and manifests in the directory, with their numbers.</summary>
     public List<(string Path, LsmFileKind Kind, ulong Number)> List() => List(fileSystem, directory);
 
-    /// <summary>The same, of a directory that is not open.</summary>
+    /// <summary>Lists the SSTables, logs and manifests in a directory that is not open.</summary>
     public static List<(string Path, LsmFileKind Kind, ulong Number)> List(IFileSystem fileSystem, string directory)
     {
         List<(string, LsmFileKind, ulong)> found = [];

@@ -3,15 +3,17 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Whether the engine takes writes: now, as soon as there is room, or never again.</summary>
+/// <summary>
+/// Tracks background errors, and with them whether the engine accepts writes, rejects them for now, or has failed for good.
+/// </summary>
 /// <remarks>
-/// What passes (<see cref="Faults.Passes"/>) leaves in memory what cannot be stored: writes are refused as transient once there is no room
-/// for more, and the next one has the jobs try again. Any other error is final. Whoever waits for a job learns of both; whoever waits for
-/// room gets the signal that every flush, compaction and failure gives.
+/// After a transient error (<see cref="Faults.Passes"/>) such as a full disk, unflushed data stays in memory. Once the memtables are full,
+/// writes fail with a transient error, and a later write makes the background jobs retry. Any other error is permanent. Callers that wait
+/// for a job get either kind of error. Stalled writers are woken after every flush, compaction and failure.
 /// </remarks>
 internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents)
 {
-    /// <summary>What hinders the jobs is tried again at most this often.</summary>
+    /// <summary>The minimum interval between retries after a transient error.</summary>
     private static readonly TimeSpan s_hindranceRetry = TimeSpan.FromMilliseconds(50);
 
     private readonly Lock _gate = environment.Gate;
@@ -23,18 +25,20 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     private TaskCompletionSource _room = NewSignal();    // completed and replaced when something changed
     private IBackgroundWork[] _work = [];
 
-    /// <summary>Why the engine takes no more writes; null: it does.</summary>
+    /// <summary>The permanent error that stopped writes, or null.</summary>
     public Exception? Failure => _failure;
 
-    /// <summary>Whether jobs wait before they try again. Under the gate.</summary>
+    /// <summary>Whether background jobs are paused after a transient error. The caller holds the gate.</summary>
     public bool IsHinderedLocked => _hindrance is not null;
 
-    /// <summary>Whether the manifest may have an edit that memory does not know: then the files that it names must stay.</summary>
+    /// <summary>
+    /// Whether the manifest on disk may contain an edit that was not applied in memory. The files of that edit must then not be deleted.
+    /// </summary>
     public bool IsEditInDoubt => contents.Versions.IsEditInDoubt || _failure is not null;
 
     public static TaskCompletionSource NewSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>What makes room, in the order in which it is started. Before the open ends.</summary>
+    /// <summary>Registers the background work that frees room for writes, in scheduling order. Called before the open completes.</summary>
     public void Watch(params IBackgroundWork[] work) => _work = work;
 
     public void ThrowIfFailed()
@@ -43,8 +47,10 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
             throw new ShardForgeException($"{Ended(failure)} Nothing was written.", isTransient: false, failure);
     }
 
-    /// <summary>Lets jobs try again if the last try is long enough ago; whoever comes earlier is refused, and does not wait for a job that
-    /// nobody starts.</summary>
+    /// <summary>
+    /// Clears a transient error if the retry interval has passed. Otherwise throws, so that the caller does not wait for a job that will
+    /// not start.
+    /// </summary>
     public void ThrowIfHinderedLocked()
     {
         if (_hindrance is { } error && Stopwatch.GetElapsedTime(_hinderedAt) < s_hindranceRetry)
@@ -52,7 +58,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
         _hindrance = null;
     }
 
-    /// <summary>What a write is told that cannot be stored now.</summary>
+    /// <summary>Creates the transient error for a write that cannot be stored now.</summary>
     public OverloadedException Refused(Exception error)
     {
         bool isDiskFull = DiskErrors.IsDiskFull(error);
@@ -62,8 +68,10 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
         return new(message, error) { Reason = isDiskFull ? OverloadReason.DiskFull : OverloadReason.StorageEngine };
     }
 
-    /// <summary>Completes at the next change that may have made room. Taken before the try that it is for: a change after the try completes
-    /// this very signal.</summary>
+    /// <summary>
+    /// Returns a task that completes at the next event that may have freed room. Get it before trying the write, so that no wake-up is
+    /// lost.
+    /// </summary>
     public Task RoomSignal()
     {
         lock (_gate)
@@ -82,7 +90,9 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
         signal.TrySetResult();
     }
 
-    /// <summary>Called by a write that has no room: something must be on its way to make some, or the write is refused.</summary>
+    /// <summary>
+    /// Called by a stalled write: schedules background work that frees room, or throws if a recent transient error prevents that.
+    /// </summary>
     public void EnsureProgress()
     {
         lock (_gate)
@@ -92,7 +102,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
         }
     }
 
-    /// <summary>A job has stored something.</summary>
+    /// <summary>Called when a job succeeds: clears a transient error, schedules more work and wakes stalled writers.</summary>
     public void OnProgress()
     {
         bool wasHindered;
@@ -118,7 +128,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
             Fail(error);
     }
 
-    /// <summary>No more writes by this engine.</summary>
+    /// <summary>Permanently stops writes and fails all waiters.</summary>
     public void Fail(Exception error)
     {
         List<TaskCompletionSource> waiters = [];
@@ -135,7 +145,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
         SignalRoom();
     }
 
-    /// <summary>Takes out whoever waits for a job.</summary>
+    /// <summary>Removes all callers that wait for a background job and adds them to the list.</summary>
     public void TakeWaitersLocked(List<TaskCompletionSource> waiters)
     {
         foreach (IBackgroundWork work in _work)
@@ -147,7 +157,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
         foreach (TaskCompletionSource waiter in waiters)
         {
             waiter.TrySetException(error);
-            // Whoever waited may have left with its token, and an error that nobody looks at is reported to the host.
+            // Mark the exception as observed: the waiter may have cancelled, and the host would get an UnobservedTaskException.
             _ = waiter.Task.Exception;
         }
     }
@@ -183,12 +193,12 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     }
 }
 
-/// <summary>Work that makes room for writes. Both members are called under the gate.</summary>
+/// <summary>Background work (flushes or compactions) that frees room for writes. Both members are called under the gate.</summary>
 internal interface IBackgroundWork
 {
     /// <summary>Starts a job if there is something to do and none is under way.</summary>
     void ScheduleLocked();
 
-    /// <summary>Hands over all that wait for the work, since it will not be done for them.</summary>
+    /// <summary>Moves all waiting callers to the list, because the work will not be done for them.</summary>
     void TakeWaitersLocked(List<TaskCompletionSource> waiters);
 }

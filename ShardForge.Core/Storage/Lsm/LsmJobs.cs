@@ -1,7 +1,8 @@
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>The engine's jobs on the node's workers: how they start, end and are waited for; with the smallest of them, which deletes
-/// files.</summary>
+/// <summary>
+/// Starts, counts and awaits an engine's jobs on the node's background workers. Also runs the job that deletes obsolete files.
+/// </summary>
 internal sealed class LsmJobs
 {
     private readonly LsmEnvironment _environment;
@@ -23,7 +24,7 @@ internal sealed class LsmJobs
         _runDeletes = RunDeletes;
     }
 
-    /// <summary>Whether jobs start and go on. Under the gate.</summary>
+    /// <summary>Whether jobs may start or continue. The caller holds the gate.</summary>
     public bool MayRunLocked => !_closed && _health.Failure is null;
 
     public bool IsAnyRunning
@@ -35,10 +36,13 @@ internal sealed class LsmJobs
         }
     }
 
-    /// <summary>The open has ended: jobs may start. Under the gate.</summary>
+    /// <summary>Allows jobs to start once the engine has opened. The caller holds the gate.</summary>
     public void OpenLocked() => _closed = false;
 
-    /// <summary>Has a job run, which ends with <see cref="End"/>. Under the gate. False: there will be no more jobs.</summary>
+    /// <summary>
+    /// Queues a job, which must call <see cref="End"/> when it finishes. Returns false if the engine is closed or has failed. The caller
+    /// holds the gate.
+    /// </summary>
     public bool StartLocked(Action job, bool urgent)
     {
         if (!MayRunLocked || !_environment.Shared.Workers.Enqueue(job, urgent))
@@ -59,8 +63,8 @@ internal sealed class LsmJobs
         ended?.TrySetResult();
     }
 
-    /// <summary>No more jobs. Whoever waits for one is told.</summary>
-    /// <returns>Completes when those that run have ended.</returns>
+    /// <summary>Stops accepting jobs, and fails the callers that wait for one.</summary>
+    /// <returns>A task that completes when the running jobs have finished.</returns>
     public Task Close()
     {
         Task ended = Task.CompletedTask;
@@ -87,7 +91,7 @@ internal sealed class LsmJobs
         }
     }
 
-    /// <summary>Deletes the files that wait for it. Blocks.</summary>
+    /// <summary>Deletes the queued obsolete files. Blocks.</summary>
     public void DeleteObsolete()
     {
         try

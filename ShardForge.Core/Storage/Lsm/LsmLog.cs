@@ -2,7 +2,7 @@ using Microsoft.Extensions.Logging;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Log lines of the engine: changes of state only. Event ids 4000 to 4049.</summary>
+/// <summary>The LSM engine's log messages, which report only state changes. Event ids 4000 to 4049.</summary>
 internal static partial class LsmLog
 {
     [LoggerMessage(
@@ -13,17 +13,17 @@ internal static partial class LsmLog
         4001, LogLevel.Warning, "{Engine}: keys have a version suffix of {Stored} bytes since the directory was made; {Given} is ignored")]
     public static partial void SuffixDiffers(ILogger logger, string engine, int stored, int given);
 
-    [LoggerMessage(4002, LogLevel.Error, "{Engine}: takes no more writes")]
+    [LoggerMessage(4002, LogLevel.Error, "{Engine}: takes no more writes after a fatal error; reads continue")]
     public static partial void Failed(ILogger logger, Exception error, string engine);
 
     [LoggerMessage(
         4003, LogLevel.Warning,
-        "{Engine}: what was written cannot be stored at the moment; it stays in memory, and writes that find no room there are refused")]
+        "{Engine}: cannot write to disk at the moment; data stays in memory, and writes are refused once the memtables are full")]
     public static partial void Hindered(ILogger logger, Exception error, string engine);
 
-    [LoggerMessage(4004, LogLevel.Information, "{Engine}: what was written can be stored again")]
+    [LoggerMessage(4004, LogLevel.Information, "{Engine}: can write to disk again")]
     public static partial void WritesAgain(ILogger logger, string engine);
 
-    [LoggerMessage(4005, LogLevel.Warning, "{Engine}: an obsolete file could not be deleted; the next open does it")]
+    [LoggerMessage(4005, LogLevel.Warning, "{Engine}: an obsolete file could not be deleted; the next open will delete it")]
     public static partial void NotDeleted(ILogger logger, Exception error, string engine);
 }

@@ -1,109 +1,119 @@
 namespace ShardForge.Storage;
 
-/// <summary>How data blocks are compressed.</summary>
+/// <summary>The compression algorithm for SSTable blocks.</summary>
 public enum LsmCompression
 {
-    /// <summary>Not at all.</summary>
+    /// <summary>No compression.</summary>
     None,
 
-    /// <summary>LZ4, block by block, where it saves an eighth or more.</summary>
+    /// <summary>LZ4 for each block. A block stays uncompressed unless compression saves at least an eighth.</summary>
     Lz4,
 }
 
-/// <summary>How sorted runs are merged.</summary>
+/// <summary>The compaction strategy, which trades write amplification against read and space amplification.</summary>
 public enum LsmCompactionStyle
 {
     /// <summary>
-    /// Each level is one run, <see cref="LsmOptions.LevelMultiplier"/> times larger than the one above: least space, fewest runs to read,
-    /// most rewriting.
+    /// Each level is one sorted run, <see cref="LsmOptions.LevelMultiplier"/> times larger than the level above. Lowest space and read
+    /// amplification, highest write amplification.
     /// </summary>
     Leveled,
 
     /// <summary>
-    /// As many runs of about one size as <see cref="LsmOptions.LevelZeroTables"/> says become one of the next size: least rewriting, most
-    /// space and runs to read.
+    /// Size-tiered compaction: <see cref="LsmOptions.LevelZeroTables"/> sorted runs of similar size merge into one run of the next size.
+    /// Lowest write amplification, highest space and read amplification.
     /// </summary>
     Tiered,
 
     /// <summary>
-    /// Neighbours in age are merged by their sizes, within a limit of runs and of space that overwritten data may take: between the two.
+    /// Merges sorted runs of adjacent age by their size ratio, within limits on the number of runs and on space amplification. A compromise
+    /// between leveled and tiered.
     /// </summary>
     Universal,
 }
 
 /// <summary>
-/// Settings of the <c>lsm</c> engine. None but <see cref="TimeToLive"/> is stored: a directory may be opened with others later.
+/// Settings of the <c>lsm</c> engine. A directory can be reopened with different settings, except that <see cref="TimeToLive"/> cannot be
+/// turned on or off.
 /// </summary>
 public sealed record LsmOptions
 {
     /// <summary>
-    /// Size at which a memtable is written to a table, in bytes; smaller where many engines share the node's budget. 4 KiB to 1 GiB,
-    /// default 64 MiB.
+    /// The size, in bytes, at which a memtable is flushed to an SSTable. Flushes happen earlier if many engines share the node's budget. 4
+    /// KiB to 1 GiB, default 64 MiB.
     /// </summary>
     public long MemtableBytes { get; init; } = 64L * 1024 * 1024;
 
-    /// <summary>Memtables that may wait for their flush before writers wait. 1 to 16, default 2.</summary>
+    /// <summary>The number of full memtables that may await a flush before writes stall. 1 to 16, default 2.</summary>
     public int ImmutableMemtablesMax { get; init; } = 2;
 
     /// <summary>Size of a data block before compression, in bytes. 128 bytes to 4 MiB, default 4 KiB.</summary>
     public int BlockBytes { get; init; } = 4096;
 
-    /// <summary>Entries between two restart points of a block. 1 to 255, default 8.</summary>
+    /// <summary>
+    /// The number of entries between restart points, where a block stores a key without prefix compression. 1 to 255, default 8.
+    /// </summary>
     public int RestartInterval { get; init; } = 8;
 
-    /// <summary>Bits per key of the tables' filters; 0: no filters. At most 32, default 10.</summary>
+    /// <summary>The Bloom filter bits per key in each SSTable. 0 (no filters) to 32, default 10.</summary>
     public int BloomBitsPerKey { get; init; } = 10;
 
     /// <summary>Compression of data and index blocks. Default LZ4.</summary>
     public LsmCompression Compression { get; init; } = LsmCompression.Lz4;
 
-    /// <summary>How sorted runs are merged. Default leveled.</summary>
+    /// <summary>The compaction strategy. Default leveled.</summary>
     public LsmCompactionStyle CompactionStyle { get; init; } = LsmCompactionStyle.Leveled;
 
     /// <summary>
-    /// Universal compaction: by how much a run may be larger than all younger ones together to be merged with them, in percent. 0 to 1,000,
-    /// default 1.
+    /// For universal compaction, the percentage by which a run may exceed all newer runs together and still be merged with them. 0 to
+    /// 1,000, default 1.
     /// </summary>
     public int UniversalSizeRatioPercent { get; init; } = 1;
 
     /// <summary>
-    /// Universal compaction: bytes of all younger runs, in percent of the oldest one, at which all are merged. 10 to 10,000, default 200.
+    /// For universal compaction, the size of all newer runs, as a percentage of the oldest run, that triggers a full compaction. 10 to
+    /// 10,000, default 200.
     /// </summary>
     public int UniversalSpaceAmplificationPercent { get; init; } = 200;
 
     /// <summary>
-    /// Tables in level 0 that start a compaction; of the other styles, sorted runs (universal: in all; tiered: of one size). 1 to 100,
-    /// default 4; with tiered and universal at least 2.
+    /// The compaction trigger: the number of level 0 SSTables (leveled), of sorted runs of similar size (tiered), or of all sorted runs
+    /// (universal). 1 to 100, default 4; at least 2 for tiered and universal.
     /// </summary>
     public int LevelZeroTables { get; init; } = 4;
 
-    /// <summary>Tables in level 0 from which on writes pause now and then. Above <see cref="LevelZeroTables"/>, default 20.</summary>
+    /// <summary>
+    /// The number of level 0 SSTables at which writes are slowed down. Must exceed <see cref="LevelZeroTables"/>; default 20.
+    /// </summary>
     public int LevelZeroSlowdownTables { get; init; } = 20;
 
     /// <summary>
-    /// Tables in level 0 at which writes wait until there are fewer. Above <see cref="LevelZeroSlowdownTables"/>, default 36.
+    /// The number of level 0 SSTables at which writes stall until a compaction reduces it. Must exceed
+    /// <see cref="LevelZeroSlowdownTables"/>; default 36.
     /// </summary>
     public int LevelZeroStopTables { get; init; } = 36;
 
-    /// <summary>Size of level 1, in bytes. At least 4 KiB, default 256 MiB.</summary>
+    /// <summary>The target size of level 1, in bytes. At least 4 KiB, default 256 MiB.</summary>
     public long LevelBaseBytes { get; init; } = 256L * 1024 * 1024;
 
-    /// <summary>How much larger each next level is. 2 to 100, default 10.</summary>
+    /// <summary>The ratio between the target sizes of consecutive levels. 2 to 100, default 10.</summary>
     public int LevelMultiplier { get; init; } = 10;
 
-    /// <summary>Size of a table that a compaction writes, in bytes. 1 KiB to 4 GiB, default 64 MiB.</summary>
+    /// <summary>The target size of an SSTable written by a compaction, in bytes. 1 KiB to 4 GiB, default 64 MiB.</summary>
     public long TableBytes { get; init; } = 64L * 1024 * 1024;
 
     /// <summary>
-    /// How long values live after they were put; null (the default): until they are overwritten or deleted. Expired values are gone for
-    /// readers at once and leave the disk with the next compaction. For engines of their own only, not for those of a node; a directory
-    /// keeps to what it was made with, with or without. At least 1 ms.
+    /// The time to live (TTL) of a value after it is written; at least 1 ms. The default, null, means that values never expire.
     /// </summary>
+    /// <remarks>
+    /// Readers stop seeing a value as soon as it expires, and a later compaction removes it from disk. Only standalone engines support a
+    /// TTL, not those of a node. A directory created with a TTL must always be opened with one, and vice versa.
+    /// </remarks>
     public TimeSpan? TimeToLive { get; init; }
 
     internal const int LevelCount = 7;
 
-    /// <summary>Throws for what cannot work.</summary>
+    /// <summary>Throws a <c>ConfigurationException</c> if a setting is out of range.</summary>
     internal void Validate()
     {
         Check(nameof(MemtableBytes), MemtableBytes, 4096, 1L << 30);

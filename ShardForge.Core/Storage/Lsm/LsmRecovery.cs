@@ -5,23 +5,24 @@ using ShardForge.Storage.Lsm.Wal;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Brings a directory to the state that its engine goes on from: everything that was written is in tables, and no log is
-/// needed.</summary>
+/// <summary>Crash recovery: brings a directory to a state in which all data is in SSTables and no write-ahead log is needed.</summary>
 /// <remarks>
-/// 1. CURRENT leads to the manifest, that to the tables; each is there and as long as it should be.
-/// 2. The logs are read; nothing was changed so far, and what is wrong is thrown.
-/// 3. What the logs hold is written to tables of level 0; one edit names them and makes the logs obsolete. A crash before it leaves tables
-/// that no edit names, and the logs.
-/// 4. What is not named is removed.
-/// <para>The directory is locked and is this engine's. Runs once, on the thread that opens the engine.</para>
+/// 1. CURRENT names the manifest, which lists the SSTables. Each SSTable must exist and have its recorded length.
+/// 2. The logs are read. No existing file has been changed so far, and corruption throws.
+/// 3. The logs' operations are written to level 0 SSTables. One edit adds these and makes the logs obsolete. A crash before that edit
+/// leaves unreferenced SSTables, and the logs intact.
+/// 4. Unreferenced files are deleted.
+/// <para>The directory is already locked and its marker checked. Runs once, on the thread that opens the engine.</para>
 /// </remarks>
 internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents contents, TableOutputs outputs)
 {
     private readonly LsmFiles _files = environment.Files;
     private readonly IFileSystem _fileSystem = environment.FileSystem;
 
-    /// <summary>Fills in the versions of the contents, also before a failure.</summary>
-    /// <returns>Operations that were replayed from logs.</returns>
+    /// <summary>
+    /// Recovers or creates the engine. Sets the contents' version set early, so that the caller can dispose it after a failure.
+    /// </summary>
+    /// <returns>The number of operations replayed from logs.</returns>
     public long Run(CancellationToken cancellationToken)
     {
         List<(string Path, LsmFileKind Kind, ulong Number)> found = _files.List();
@@ -38,7 +39,7 @@ internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents conten
 
     private void CreateNew(List<(string Path, LsmFileKind Kind, ulong Number)> found)
     {
-        // A first open that was cut off leaves at most a manifest; tables and logs come after CURRENT.
+        // An interrupted first open leaves at most a manifest, because SSTables and logs are created after CURRENT.
         foreach ((string path, LsmFileKind kind, _) in found)
         {
             if (kind == LsmFileKind.Manifest)
@@ -52,7 +53,7 @@ internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents conten
         {
             throw new ConfigurationException(
                 nameof(StorageEngineContext.VersionSuffixBytes),
-                $"A version suffix of {suffixBytes:N0} bytes cannot be; allowed are 0 to {StorageBatch.KeyBytesMax:N0}.");
+                $"A version suffix of {suffixBytes:N0} bytes is out of range; allowed are 0 to {StorageBatch.KeyBytesMax:N0}.");
         }
 
         contents.Versions = VersionSet.Create(_fileSystem, _files.Directory, _files, suffixBytes);
@@ -90,7 +91,7 @@ internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents conten
             (ulong, long)? cleanLog = clean is { LogNumber: > 0 } known ? (known.LogNumber, known.LogEnd) : null;
             replayed = ReplayLogs(logs, cleanLog, edit, cancellationToken);
 
-            // After a clean close no more than a promise can have followed what it had flushed.
+            // After a clean close, only a promise record can follow the fsynced part of the manifest.
             bool isDurable = clean is { } seen && seen.ManifestNumber == manifestNumber
                 && seen.ManifestEnd + ManifestFormat.RecordHeaderBytes >= manifestEnd;
             versions.Continue(manifestNumber, manifestEnd, isDurable);

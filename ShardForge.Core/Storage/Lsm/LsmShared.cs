@@ -4,15 +4,17 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>What the engines of one node share: cache, memory for memtables, workers, rate limit.</summary>
+/// <summary>
+/// The resources that all LSM engines of a node share: block cache, memtable memory, background workers and compaction rate limit.
+/// </summary>
 internal sealed class LsmShared : IDisposable
 {
-    /// <summary>Below this a memtable is not worth its table, however many engines share the budget.</summary>
+    /// <summary>The smallest memtable worth flushing, however many engines share the budget.</summary>
     private const long MemtableBytesMin = 64 * 1024;
 
     /// <summary>
-    /// Half of a memtable at the defaults: the rest is touched ahead by the pool's thread, and memory that waits for the next memtable is
-    /// missing elsewhere.
+    /// The most free chunks to pool: half of a default memtable. The pool's thread pre-faults the rest on demand, so holding more would
+    /// only waste memory.
     /// </summary>
     private const int ChunksKeptMax = 16;
 
@@ -44,10 +46,10 @@ internal sealed class LsmShared : IDisposable
 
     public MergePace MergePace { get; } = new(static () => ThreadPool.PendingWorkItemCount > 0);
 
-    /// <summary>Told when a job met a full disk.</summary>
+    /// <summary>Called when a background job finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
 
-    /// <summary>Blocks that were looked for, in the cache and not, by all engines there have been.</summary>
+    /// <summary>The block cache hits and misses of all engines, including closed ones.</summary>
     public (long Hits, long Misses) CacheReads
     {
         get
@@ -87,7 +89,8 @@ internal sealed class LsmShared : IDisposable
     }
 
     /// <summary>
-    /// At which size an engine starts a new memtable, so that those of all engines, written and waiting, stay within the budget.
+    /// Returns the size at which an engine starts a new memtable, chosen so that the active and immutable memtables of all engines fit in
+    /// the budget.
     /// </summary>
     public long MemtableBytes(LsmOptions options)
     {

@@ -4,7 +4,7 @@ using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Puts together what an engine did and holds.</summary>
+/// <summary>Collects the public statistics of an LSM engine from its counters and current version.</summary>
 internal static class LsmStatistics
 {
     public static StorageStatistics Read(LsmEnvironment environment, LsmContents contents, CompactionScheduler compactions)

@@ -5,7 +5,7 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Flushes: memtables become tables of level 0, in their order, one at a time per engine.</summary>
+/// <summary>Flushes immutable memtables to level 0 SSTables, oldest first and one at a time.</summary>
 internal sealed class MemtableFlusher : IBackgroundWork
 {
     private readonly LsmEnvironment _environment;
@@ -19,7 +19,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
     // Guarded by the gate.
     private readonly List<(ulong Sequence, TaskCompletionSource Waiter)> _waiters = [];
     private bool _scheduled;
-    private bool _leftToIngestion;    // the last memtable is written by an ingestion, with what it takes in
+    private bool _leftToIngestion;    // an ingestion flushes the last memtable in its own edit
     private ulong _flushedSequence;
 
     public MemtableFlusher(LsmEnvironment environment, LsmContents contents, TableOutputs outputs, LsmJobs jobs, LsmHealth health)
@@ -33,7 +33,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
         _run = Run;
     }
 
-    /// <summary>What the recovery found is in tables. Before the open ends.</summary>
+    /// <summary>Sets the sequence number up to which recovery has put everything in SSTables. Called before the open completes.</summary>
     public void Begin(ulong flushedSequence) => _flushedSequence = flushedSequence;
 
     public void ScheduleLocked()
@@ -49,7 +49,9 @@ internal sealed class MemtableFlusher : IBackgroundWork
         _waiters.Clear();
     }
 
-    /// <summary>Completes when all up to a sequence number is in tables that an edit names. Its memtable is among those that wait.
+    /// <summary>
+    /// Returns a task that completes when all writes up to a sequence number are in committed SSTables. Their memtable must already be
+    /// immutable.
     /// </summary>
     public Task WaitFor(ulong sequence)
     {
@@ -58,7 +60,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
             if (_flushedSequence >= sequence)
                 return Task.CompletedTask;
 
-            // Again, now inside the gate: whoever fails or stops takes the waiters there, and nobody would take a later one.
+            // Check again under the gate: failure and disposal collect the waiters under it, and would miss one added later.
             _environment.ThrowIfDisposed();
             _health.ThrowIfFailed();
             _health.ThrowIfHinderedLocked();
@@ -69,7 +71,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
         }
     }
 
-    /// <summary>Completes when the memtables that wait now are in tables.</summary>
+    /// <summary>Returns a task that completes when the currently immutable memtables are flushed.</summary>
     public Task WaitForImmutables()
     {
         ulong sequence;
@@ -78,10 +80,12 @@ internal sealed class MemtableFlusher : IBackgroundWork
         return WaitFor(sequence);
     }
 
-    /// <summary>Memtables stay where they are until <see cref="TakeBack"/>. Under the gate.</summary>
+    /// <summary>
+    /// Suspends flushes until <see cref="TakeBack"/>, so that an ingestion can flush the memtable itself. The caller holds the gate.
+    /// </summary>
     public void LeaveToIngestionLocked() => _leftToIngestion = true;
 
-    /// <summary>The ingestion has ended; what is still there is flushed as always.</summary>
+    /// <summary>Resumes flushes after an ingestion.</summary>
     public void TakeBack()
     {
         lock (_gate)
@@ -91,9 +95,9 @@ internal sealed class MemtableFlusher : IBackgroundWork
         }
     }
 
-    /// <summary>All up to a sequence number is in tables. Under the gate.</summary>
-    /// <param name="sequence">The number.</param>
-    /// <param name="due">Gets those that waited for it, to be told outside the gate.</param>
+    /// <summary>Records that all writes up to a sequence number are in SSTables. The caller holds the gate.</summary>
+    /// <param name="sequence">The highest flushed sequence number.</param>
+    /// <param name="due">Receives the satisfied waiters, which the caller completes outside the gate.</param>
     public void NoteFlushedLocked(ulong sequence, List<TaskCompletionSource> due)
     {
         _flushedSequence = sequence;
@@ -106,7 +110,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
         }
     }
 
-    /// <summary>Counts the tables that memtables became.</summary>
+    /// <summary>Adds a flush and its SSTables to the statistics.</summary>
     public void Count(VersionEdit edit)
     {
         _environment.Counters.AddFlush();
@@ -169,7 +173,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
             throw;
         }
 
-        // Counted before it is told: who waited for the flush finds it in the statistics.
+        // Update the statistics first, so that a caller who awaited the flush sees it there.
         Count(edit);
         foreach (TaskCompletionSource waiter in due)
             waiter.TrySetResult();

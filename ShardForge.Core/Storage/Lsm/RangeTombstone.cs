@@ -1,9 +1,9 @@
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>The removal of every key in [start, end) that was written before a sequence number.</summary>
+/// <summary>A range tombstone: deletes every key in [start, end) that was written before its sequence number.</summary>
 internal readonly record struct RangeTombstone(byte[] Start, byte[] End, ulong Sequence)
 {
-    /// <summary>As a table has them: by start, of one start the newest first.</summary>
+    /// <summary>Compares in SSTable order: by start key, then newest first.</summary>
     public static int InBlockOrder(RangeTombstone left, RangeTombstone right)
     {
         int order = left.Start.AsSpan().SequenceCompareTo(right.Start);

@@ -1,19 +1,20 @@
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Range tombstones for lookups: which is the newest over a key, for a reader of any sequence number.</summary>
-/// <remarks><code>
+/// <summary>An index of range tombstones that finds the newest one covering a key, for a reader at any sequence number.</summary>
+/// <remarks>
+/// <code>
 /// tombstones   1 a───────────f   2 a──c   3 b──────e            by sequence number
-/// fragments    a─b 2 │ b──────e 3 │ e─f 1                       disjoint; of each place only the newest
+/// fragments    a─b 2 │ b──────e 3 │ e─f 1                       disjoint; only the newest tombstone of each
 /// </code>
-/// So there are at most twice as many fragments as tombstones, however those overlap: where a queue is trimmed from its beginning, each
-/// lies inside the next, and a list of all at each place would grow with their square. A reader that is older than the newest one over its
-/// key goes on in the older and the newer half of them, which are made when the first such reader comes.
-/// <para>A set that grows all the time is a chain: a new piece in front of older ones (<see cref="Memtables.MemtableTombstones"/>).
-/// Immutable but for the halves; safe for concurrent use.</para>
+/// Keeping only the newest tombstone per fragment gives at most twice as many fragments as tombstones. Listing all of them per fragment
+/// would grow quadratically when they nest, as when a queue is trimmed from its start. A reader that is older than the newest tombstone
+/// over its key searches the newer and the older half of the set recursively; the halves are built on first use.
+/// <para>A growing set is a chain, with each new piece in front of older ones (<see cref="Memtables.MemtableTombstones"/>). Immutable
+/// except for the lazily built halves. Thread-safe.</para>
 /// </remarks>
 internal sealed class RangeTombstoneSet
 {
-    /// <summary>So few are looked through one by one.</summary>
+    /// <summary>Smaller sets are searched linearly.</summary>
     private const int HalvedFrom = 32;
 
     private readonly RangeTombstone[] _bySequence, _fragments;
@@ -31,7 +32,7 @@ internal sealed class RangeTombstoneSet
 
     public bool IsEmpty => _bySequence.Length == 0 && _older is null;
 
-    /// <summary>All of them, oldest first.</summary>
+    /// <summary>All tombstones of an unchained set, oldest first.</summary>
     public ReadOnlySpan<RangeTombstone> BySequence
     {
         get
@@ -41,8 +42,8 @@ internal sealed class RangeTombstoneSet
         }
     }
 
-    /// <param name="tombstones">In any order.</param>
-    /// <param name="older">Pieces that the new one goes in front of, all of them older; null: none.</param>
+    /// <param name="tombstones">The tombstones, in any order.</param>
+    /// <param name="older">A chain of strictly older tombstones to put the new set in front of, or null.</param>
     public static RangeTombstoneSet Build(IReadOnlyCollection<RangeTombstone> tombstones, RangeTombstoneSet? older = null)
     {
         if (tombstones.Count == 0)
@@ -52,8 +53,11 @@ internal sealed class RangeTombstoneSet
         return new(bySequence, older);
     }
 
-    /// <summary>Of each place the newest tombstone: disjoint, in key order, neighbours of one tombstone as one.</summary>
-    /// <remarks>A sweep over the keys; the tombstones over the present one wait in a heap, the newest on top.</remarks>
+    /// <summary>
+    /// Splits tombstones into disjoint fragments in key order, each with the newest sequence number over it. Adjacent fragments of one
+    /// tombstone are joined.
+    /// </summary>
+    /// <remarks>A sweep over the keys keeps the tombstones that cover the current key in a heap, with the newest on top.</remarks>
     public static RangeTombstone[] Fragment(ReadOnlySpan<RangeTombstone> tombstones)
     {
         if (tombstones.IsEmpty)
@@ -87,7 +91,10 @@ internal sealed class RangeTombstoneSet
         return fragments.ToArray();
     }
 
-    /// <summary>Sequence number of the newest tombstone over a key that a reader at <paramref name="sequence"/> sees; 0: none.</summary>
+    /// <summary>
+    /// Returns the sequence number of the newest tombstone over a key that a reader at <paramref name="sequence"/> sees, or 0 if there is
+    /// none.
+    /// </summary>
     public ulong NewestOver(ReadOnlySpan<byte> key, ulong sequence)
     {
         for (RangeTombstoneSet? piece = this; piece is not null; piece = piece._older)
@@ -109,7 +116,7 @@ internal sealed class RangeTombstoneSet
         if (_bySequence.Length < HalvedFrom)
             return NewestOneByOne(key, sequence);
 
-        // Two readers may make them at once: both are the same.
+        // Two readers may build the halves concurrently, which is harmless because the results are equal.
         Halves halves = Volatile.Read(ref _halves) ?? MakeHalves();
         newest = halves.Newer.NewestHere(key, sequence);
         return newest > 0 ? newest : halves.Older.NewestHere(key, sequence);
@@ -135,7 +142,7 @@ internal sealed class RangeTombstoneSet
         return 0;
     }
 
-    /// <summary>By the fragment that starts last at or before the key.</summary>
+    /// <summary>Finds the newest tombstone over a key by binary search in the fragments.</summary>
     private ulong NewestOfAll(ReadOnlySpan<byte> key)
     {
         int low = 0, high = _fragments.Length;

@@ -3,35 +3,37 @@ using System.Runtime.InteropServices;
 namespace ShardForge.Storage.Lsm;
 
 /// <summary>
-/// Lets readers use shared memory without counting references: what was unlinked is given back when nobody can be reading it any more.
+/// Epoch-based memory reclamation: readers use shared memory without reference counting, and unlinked objects are freed once no reader can
+/// still see them.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// using ReadEpoch epoch = ReadEpoch.Enter();      // what is reachable from now on stays until the end of the scope
 /// </code>
-/// Epoch-based reclamation (Fraser, "Practical lock-freedom", 2004), with an asymmetric fence as in user-space RCU:
-/// 1. A reader stores the present epoch in its thread's slot, a line that only this thread writes, and then loads shared pointers.
-/// 2. Who unlinks something afterwards raises the epoch; the thing is stamped with the raised value.
-/// 3. A process-wide barrier, then a look at all slots: every reader whose store is not seen yet loads its pointers after the barrier, so
-/// after the
-///    unlinking. What is stamped at or below the smallest epoch in a slot is reachable by nobody.
-/// The reader pays two stores and no fence. Scopes nest (a caller's buffer writer may read again); the outermost one counts. A reader that
-/// stays long holds back memory, never a writer. Kept per process, since that is what the barrier and a thread's slot are.
-/// <para>What is retired goes as soon as it is safe: in <see cref="Retire"/>, or on the pool as the reader leaves that was in the way; a
-/// reader is never held up by it.</para></remarks>
+/// The scheme follows Fraser, "Practical lock-freedom", 2004, with an asymmetric fence as in user-space RCU:
+/// 1. A reader stores the current epoch in its thread's slot, a cache line that only it writes, and then loads shared pointers.
+/// 2. A writer unlinks an object, increments the epoch, and stamps the object with the new value.
+/// 3. The collector issues a process-wide barrier and scans all slots. A reader whose store it misses loads its pointers after the barrier,
+/// and so after the unlink. Objects stamped at or below the smallest epoch in any slot are unreachable.
+/// <para>A reader pays two stores and no fence. Scopes can nest (a caller's buffer writer may read again), and only the outermost counts. A
+/// slow reader delays reclamation but never a writer. The state is per process, like the barrier and the thread slots.</para>
+/// <para>A retired object is freed as soon as that is safe: in <see cref="Retire"/>, or on the thread pool when the last blocking reader
+/// leaves. Readers never do this work themselves.</para>
+/// </remarks>
 internal readonly unsafe ref struct ReadEpoch
 {
-    /// <summary>Two cache lines, so that neighbours are not fetched in pairs.</summary>
+    /// <summary>Two cache lines, because CPUs prefetch adjacent lines in pairs.</summary>
     private const int SlotBytes = 128;
 
     private static readonly Lock s_gate = new();
-    // never freed: there are as many as threads were at once
+    // Slots are never freed. Their number is the peak number of reading threads.
     private static readonly List<nint> s_slots = [];
     private static readonly Stack<int> s_freeSlots = new();
     private static readonly Queue<(long Stamp, IRetired Item)> s_retired = new();
     private static readonly Collector s_collector = new();
     private static int s_isCollectQueued;
     private static long s_epoch = 1;
-    // of the first that is retired and not yet safe; 0: none
+    // The stamp of the oldest retired object that is not yet safe to free, or 0.
     private static long s_waitingStamp;
 
     [ThreadStatic]
@@ -40,11 +42,11 @@ internal readonly unsafe ref struct ReadEpoch
     [ThreadStatic]
     private static SlotOwner? s_threadOwner;
 
-    private readonly Slot* _slot;                                                     // null: an inner scope
+    private readonly Slot* _slot;                                                     // null in a nested scope
 
     private ReadEpoch(Slot* slot) => _slot = slot;
 
-    /// <summary>Small number of this thread that no other living thread has: for counters of its own.</summary>
+    /// <summary>A small number that is unique among live threads, for indexing per-thread counters.</summary>
     public static int ThreadNumber => (s_threadSlot == null ? Register() : s_threadSlot)->Number;
 
     public static ReadEpoch Enter()
@@ -65,22 +67,22 @@ internal readonly unsafe ref struct ReadEpoch
         long epoch = _slot->Epoch;
         Volatile.Write(ref _slot->Epoch, 0);
 
-        // Only a reader that may have been in the way looks, so that one that stays long does not make all others look.
+        // Only a reader that may have blocked reclamation triggers a collection, so one slow reader does not make all others trigger one.
         if (epoch < Volatile.Read(ref s_waitingStamp) && Interlocked.Exchange(ref s_isCollectQueued, 1) == 0)
             ThreadPool.UnsafeQueueUserWorkItem(s_collector, preferLocal: false);
     }
 
-    /// <summary>The stamp of all that was unlinked before the call.</summary>
+    /// <summary>Advances the epoch, and returns the stamp for everything that was unlinked before the call.</summary>
     public static long Stamp() => Interlocked.Increment(ref s_epoch);
 
-    /// <summary>What is stamped at or below the result cannot be reached any more. Costs a barrier over all processors.</summary>
+    /// <summary>Returns the stamp at or below which objects are unreachable. Costs a memory barrier on all CPUs.</summary>
     public static long SafeStamp()
     {
         lock (s_gate)
             return SafeStampLocked();
     }
 
-    /// <summary>Hands over what was unlinked before the call.</summary>
+    /// <summary>Schedules an object that has already been unlinked to be freed when no reader can see it.</summary>
     public static void Retire(IRetired item)
     {
         lock (s_gate)
@@ -88,7 +90,7 @@ internal readonly unsafe ref struct ReadEpoch
         Collect();
     }
 
-    /// <summary>Gives back what is safe by now.</summary>
+    /// <summary>Frees the retired objects that have become unreachable.</summary>
     private static void Collect()
     {
         while (true)
@@ -102,7 +104,7 @@ internal readonly unsafe ref struct ReadEpoch
                     return;
                 }
 
-                // Before the look at the slots: whoever is seen there sees this as it leaves.
+                // Publish the stamp before scanning the slots, so that every reader found there sees it when leaving.
                 Volatile.Write(ref s_waitingStamp, first.Stamp);
                 if (SafeStampLocked() < first.Stamp)
                     return;
@@ -158,13 +160,13 @@ internal readonly unsafe ref struct ReadEpoch
     {
         public void Execute()
         {
-            // Before the look: a reader that leaves from now on queues it again.
+            // Reset the flag before collecting, so that a reader that leaves from now on queues another collection.
             Volatile.Write(ref s_isCollectQueued, 0);
             Collect();
         }
     }
 
-    /// <summary>Only its thread refers to it: when that has ended, the slot goes to another thread.</summary>
+    /// <summary>Referenced only by its thread. When the thread has exited, the finalizer frees the slot for reuse.</summary>
     private sealed class SlotOwner(int number)
     {
         ~SlotOwner()
@@ -178,9 +180,9 @@ internal readonly unsafe ref struct ReadEpoch
     }
 }
 
-/// <summary>What is given back when no reader can reach it any more.</summary>
+/// <summary>An object that is freed once no reader can reach it.</summary>
 internal interface IRetired
 {
-    /// <summary>Called once, on any thread, under no latch. Never fails: there is nobody to tell.</summary>
+    /// <summary>Frees the object. Called once, on any thread, under no latch. Must not throw.</summary>
     void OnUnreachable();
 }

@@ -6,15 +6,15 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Writes the engine's tables, and the edits that make them count; tables that no edit came to name are deleted here,
-/// too.</summary>
-/// <remarks>Order: tables, flushed; their names, by a flush of the directory; the edit. An edit that names a missing file would be
-/// damage.</remarks>
+/// <summary>Writes the engine's new SSTables, commits them to the manifest, and deletes those that were never committed.</summary>
+/// <remarks>
+/// The order is: fsync the SSTables, fsync the directory, append the edit. An edit that references a missing file would be corruption.
+/// </remarks>
 internal sealed class TableOutputs(LsmEnvironment environment, LsmContents contents, LsmHealth health)
 {
     private readonly LsmFiles _files = environment.Files;
 
-    /// <summary>Writes a memtable to a table of level 0, durable but for its name, and adds it to the edit.</summary>
+    /// <summary>Writes a memtable to a level 0 SSTable and adds it to the edit. The file is fsynced; the directory is not.</summary>
     public void WriteMemtable(Memtable memtable, VersionEdit edit)
     {
         MergeTask task = new()
@@ -28,14 +28,14 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
         Invariant.Require(edit.Added.Count > 0);
     }
 
-    /// <summary>Merges entries into tables of a level, durable but for their names, and adds them to the edit.</summary>
-    /// <param name="task">What becomes of the entries.</param>
-    /// <param name="entries">In order.</param>
-    /// <param name="tombstones">Range tombstones over them.</param>
-    /// <param name="edit">Gets the tables, also those that were complete before a failure.</param>
-    /// <param name="level">Where they go.</param>
-    /// <param name="written">Told of every piece that was written, in bytes; may block.</param>
-    /// <param name="stop">Ends it between two entries.</param>
+    /// <summary>Merges entries into SSTables of one level and adds them to the edit. The files are fsynced; the directory is not.</summary>
+    /// <param name="task">The rules for keeping and dropping entries.</param>
+    /// <param name="entries">The sorted input.</param>
+    /// <param name="tombstones">The input's range tombstones.</param>
+    /// <param name="edit">Receives the SSTables, including those completed before a failure.</param>
+    /// <param name="level">The output level.</param>
+    /// <param name="written">Called with the size of each write. May block, for rate limiting.</param>
+    /// <param name="stop">Stops the merge between two entries.</param>
     public void Write(
         MergeTask task, EntryCursor entries, RangeTombstoneSet tombstones, VersionEdit edit, int level, Action<int> written,
         CancellationToken stop)
@@ -68,11 +68,13 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
         }
     }
 
-    /// <summary>Makes the names of new tables durable.</summary>
+    /// <summary>Fsyncs the directory, so that the new SSTables' directory entries are durable.</summary>
     public void FlushNames() => environment.FileSystem.FlushDirectory(_files.Directory);
 
-    /// <summary>Makes an edit durable and installs it. If anything but a step without effect fails, manifest and memory may differ, and
-    /// what the manifest names must stay: the engine ends.</summary>
+    /// <summary>
+    /// Commits an edit and installs the new version. Any failure except a harmless full disk fails the engine, because the manifest and
+    /// memory may then differ.
+    /// </summary>
     public void Apply(VersionEdit edit, Action<LsmVersion> install)
     {
         long bytes;
@@ -89,11 +91,12 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
         environment.Counters.AddDiskBytes(bytes);
     }
 
-    /// <summary>Starts a new manifest if this one has become long.</summary>
+    /// <summary>Starts a new manifest if the current one is too long.</summary>
     public void TrimManifest() => environment.Counters.AddDiskBytes(contents.Versions.RollIfLong());
 
-    /// <summary>After a failure: the tables that were written for nothing. Once the engine has ended, the manifest may name them: they
-    /// stay, and the next open knows.</summary>
+    /// <summary>
+    /// Deletes the SSTables of a failed edit. If the manifest might reference them, they are left for the next open to decide.
+    /// </summary>
     public void Delete(VersionEdit edit)
     {
         if (health.IsEditInDoubt)

@@ -1,13 +1,14 @@
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Decides when writers pause, so that they slow down before they have to stop.</summary>
+/// <summary>Write throttling: decides when writers pause, so that they slow down before they have to stall.</summary>
 /// <remarks>
 /// <code>
-/// tables in level 0    below the slowdown: no pause | up to the stop: 4 ms per 1 MiB written, per less the closer the stop is | at the stop: writers wait
-/// memtables            one more may wait for its flush: no pause | none: 20 ms at each half and three quarters of the one written | it is full, too: writers wait
+/// level 0 SSTables   below the slowdown limit: no pause | up to the stop limit: 4 ms per 1 MiB written, more often near the limit | then: stall
+/// memtables          room for another immutable one: no pause | no room: 20 ms at 1/2 and at 3/4 of the active one | active one full: stall
 /// </code>
-/// Few long pauses, not many short ones: one write in thousands waits, and no percentile that anybody looks at moves. A pause ends early
-/// when a flush or a compaction ends. Pure: no clock and no thread of its own; called under the write latch.</remarks>
+/// A few long pauses are better than many short ones: only one write in thousands waits, so the usual latency percentiles do not move. A
+/// pause ends early when a flush or compaction finishes. The class has no clock or thread, and is called under the write latch.
+/// </remarks>
 internal sealed class WritePace(int slowdownTables, int stopTables)
 {
     public static readonly TimeSpan LevelZeroPause = TimeSpan.FromMilliseconds(4), MemtablePause = TimeSpan.FromMilliseconds(20);
@@ -17,15 +18,15 @@ internal sealed class WritePace(int slowdownTables, int stopTables)
     private long _burstBytes;
     private int _quartersSeen;
 
-    /// <summary>A memtable begins.</summary>
+    /// <summary>Resets the state for a new memtable.</summary>
     public void StartMemtable() => _quartersSeen = 0;
 
-    /// <summary>After a write: how long the next one waits; zero: not at all.</summary>
-    /// <param name="bytes">Written.</param>
-    /// <param name="levelZeroTables">How long level 0 is.</param>
-    /// <param name="canRotate">Whether another memtable may wait for its flush.</param>
-    /// <param name="memtableBytes">In the memtable that is written.</param>
-    /// <param name="memtableBytesMax">At which it is full.</param>
+    /// <summary>Returns how long the next write must pause after this one, or zero.</summary>
+    /// <param name="bytes">The size of this write.</param>
+    /// <param name="levelZeroTables">The size of level 0.</param>
+    /// <param name="canRotate">Whether there is room for another immutable memtable.</param>
+    /// <param name="memtableBytes">The size of the active memtable.</param>
+    /// <param name="memtableBytesMax">The size at which the memtable is full.</param>
     public TimeSpan After(int bytes, int levelZeroTables, bool canRotate, long memtableBytes, long memtableBytesMax)
     {
         if (levelZeroTables >= slowdownTables)

@@ -6,12 +6,14 @@ using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm;
 
-/// <summary>Writes: one after the other under the write latch, into the log and the memtable; then they are visible; then they wait for
-/// their flush.</summary>
-/// <remarks>A write that has no room waits outside the latch, for the signal that every flush, compaction and failure gives.</remarks>
+/// <summary>
+/// Serves an engine's writes. Under the write latch, a batch is appended to the log, applied to the memtable and made visible. The caller
+/// then waits for the fsync outside the latch.
+/// </summary>
+/// <remarks>A stalled write waits outside the latch, and is woken after every flush, compaction and failure.</remarks>
 internal sealed class WritePath(LsmEnvironment environment, LsmContents contents, MemtableFlusher flusher, LsmJobs jobs, LsmHealth health)
 {
-    /// <summary>Keeps a thread's batch for single writes; one that grew over this is dropped.</summary>
+    /// <summary>Each thread reuses one batch for single-key writes, unless it has grown beyond this size.</summary>
     private const int ReusedBatchBytesMax = 64 * 1024;
 
     [ThreadStatic]
@@ -22,11 +24,11 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
     private readonly LsmOptions _options = environment.Options;
     private readonly WriteHistory _history = new();
     private readonly WritePace _pace = new(environment.Options.LevelZeroSlowdownTables, environment.Options.LevelZeroStopTables);
-    private Pause? _pause;                               // set under the write latch: what the next writes wait for
+    private Pause? _pause;                               // the throttling pause for the next writes; set under the write latch
 
     // Guarded by the write latch.
     private long _memtableBytesMax;
-    private bool _isHeld;                                // by an ingestion
+    private bool _isHeld;                                // an ingestion is blocking writers
 
     public ValueTask PutAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, CancellationToken cancellationToken)
     {
@@ -44,10 +46,10 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         return WriteSingle(batch, cancellationToken);
     }
 
-    /// <summary>Writes a batch, all or nothing.</summary>
-    /// <param name="batch">Left unchanged until the task ends.</param>
-    /// <param name="durability">What it survives once the task has ended.</param>
-    /// <param name="start">Of the transaction that it belongs to; null: none.</param>
+    /// <summary>Writes a batch atomically.</summary>
+    /// <param name="batch">The operations. Must not be modified until the task completes.</param>
+    /// <param name="durability">Which failures the write survives once the task completes.</param>
+    /// <param name="start">The transaction's start point for conflict detection, or null outside a transaction.</param>
     /// <param name="cancellationToken">Stops the wait, not the write.</param>
     public ValueTask Write(StorageBatch batch, StorageDurability durability, TransactionStart? start, CancellationToken cancellationToken)
     {
@@ -62,7 +64,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
             : WaitFor(contents.Log.FlushedAsync(place), cancellationToken);
     }
 
-    /// <summary>The place of a new transaction; ended with <see cref="EndTransaction"/>.</summary>
+    /// <summary>Registers a new transaction. The caller must end it with <see cref="EndTransaction"/>.</summary>
     public TransactionStart BeginTransaction()
     {
         lock (_writeLatch)
@@ -80,7 +82,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         start.Snapshot.Dispose();
     }
 
-    /// <summary>All that was written so far survives a power cut once the task has ended.</summary>
+    /// <summary>Makes all earlier writes durable, by an fsync of the log or, without a log, by a memtable flush.</summary>
     public ValueTask FlushAsync(CancellationToken cancellationToken)
     {
         if (contents.Log is null)
@@ -89,7 +91,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         return WaitFor(contents.Log.FlushedAsync(), cancellationToken);
     }
 
-    /// <summary>Writes the memtable to a table, and waits until all that was written so far is in tables that an edit names.</summary>
+    /// <summary>Flushes the memtable, and waits until all earlier writes are in committed SSTables.</summary>
     public async Task FlushMemtableAsync(CancellationToken cancellationToken)
     {
         while (true)
@@ -106,7 +108,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
     }
 
-    /// <summary>Has writers wait, until <see cref="LetGo"/>.</summary>
+    /// <summary>Blocks other writers until <see cref="LetGo"/>.</summary>
     public async Task HoldAsync(CancellationToken cancellationToken)
     {
         while (true)
@@ -135,8 +137,8 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
     }
 
     /// <summary>
-    /// With writers held: waits for older memtables, and starts a new one. The one so far is left to the ingestion, which flushes it; the
-    /// log goes on in a new file, since the old one could say that the ingestion's number is the next batch's.
+    /// While writers are blocked, waits for older memtables to flush, starts a new memtable, and returns the previous one for the ingestion
+    /// to flush. The log moves to a new file, because the old one may promise the ingestion's sequence number to the next batch.
     /// </summary>
     public async Task<Memtable> LeaveMemtableAsync(CancellationToken cancellationToken)
     {
@@ -150,10 +152,9 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
     }
 
-    /// <summary>What an ingestion took in counts as one write, with its sequence number. Under the write latch, before it is
-    /// visible.</summary>
-    /// <param name="range">All that may have been written, as one deleted range.</param>
-    /// <param name="sequence">The number.</param>
+    /// <summary>Records an ingestion as one write. Called under the write latch, before the ingestion becomes visible.</summary>
+    /// <param name="range">A range delete that covers all ingested keys.</param>
+    /// <param name="sequence">The ingestion's sequence number.</param>
     public void RecordIngestionLocked(StorageBatch range, ulong sequence)
     {
         contents.Log?.SkipSequence(sequence);
@@ -163,7 +164,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
     private static ValueTask WaitFor(Task task, CancellationToken cancellationToken) =>
         task.IsCompletedSuccessfully ? ValueTask.CompletedTask : new(task.WaitAsync(cancellationToken));
 
-    /// <summary>The thread's batch, taken out so that a caller's code that runs in between cannot take it too.</summary>
+    /// <summary>Takes the thread's reusable batch out of its slot, so that a reentrant call cannot use it too.</summary>
     private static StorageBatch TakeBatch()
     {
         StorageBatch batch = s_threadBatch ?? new StorageBatch();
@@ -179,7 +180,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         if (Volatile.Read(ref _pause) is not null || !TryWrite(batch, StorageDurability.Flushed, start: null, out long place))
             return WriteAfterWaitAsync(batch, StorageDurability.Flushed, start: null, cancellationToken);
 
-        // Written: nothing needs the batch any more.
+        // The write is done, so the batch can be reused.
         if (batch.Encoded.Length <= ReusedBatchBytesMax)
             s_threadBatch = batch;
         return contents.Log is null ? ValueTask.CompletedTask : WaitFor(contents.Log.FlushedAsync(place), cancellationToken);
@@ -194,8 +195,8 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         {
             if (Volatile.Read(ref _pause) is { } pause)
             {
-                // Ended early by any change, so a clock that stands still does not hold writers for ever. With a full disk nothing may be
-                // on its way to make one.
+                // Any finished job ends the pause early, so a stopped clock cannot block writers forever. Skip the pause if no job is
+                // running, as on a full disk.
                 if (jobs.IsAnyRunning)
                 {
                     await pause.Signal.WaitAsync(pause.Time, environment.Context.TimeProvider, cancellationToken)
@@ -225,11 +226,11 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
             await WaitFor(contents.Log.FlushedAsync(place), cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Writes a batch, if there is room.</summary>
-    /// <param name="batch">Not empty.</param>
-    /// <param name="durability">What its caller waits for; the log goes by it.</param>
-    /// <param name="start">Of the transaction that it belongs to; null: none.</param>
-    /// <param name="place">In the log, behind it.</param>
+    /// <summary>Writes a batch, or returns false if the write must stall.</summary>
+    /// <param name="batch">The operations; at least one.</param>
+    /// <param name="durability">The requested durability, which decides how the log appends.</param>
+    /// <param name="start">The transaction's start point for conflict detection, or null outside a transaction.</param>
+    /// <param name="place">The log position after the batch.</param>
     private bool TryWrite(StorageBatch batch, StorageDurability durability, TransactionStart? start, out long place)
     {
         place = 0;
@@ -250,7 +251,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
             ulong last = sequence + (ulong)count - 1;
             environment.Counters.AddWrite(count, encoded.Length);
 
-            // Last: from here on readers see all of it.
+            // Publish the sequence number last, so that readers see the whole batch at once.
             Volatile.Write(ref contents.VisibleSequence, last);
             TimeSpan wait = _pace.After(
                 encoded.Length, contents.LevelZeroCount, contents.CanRotate, contents.Active.UsedBytes, _memtableBytesMax);
@@ -270,8 +271,8 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
         catch (Exception error)
         {
-            // No memory, most likely. Half of the batch may be there, under numbers that the next write would make visible, and the log has
-            // all of it.
+            // Most likely out of memory. The log has the whole batch but the memtable may have only part, which the next write would make
+            // visible.
             health.Fail(error);
             throw new OutcomeUnknownException(
                 $"A write of {environment.Name} ended half-way: whether it survives is not known. The engine takes no more writes.", error);
@@ -290,7 +291,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
         catch (Exception error)
         {
-            // How much of the record is there is not known: neither "written" nor "not written" would be true.
+            // The record may or may not be in the log, so the outcome is unknown.
             health.Fail(error);
             throw new OutcomeUnknownException(
                 $"Writing the log of {environment.Name} failed: whether the write survives is not known. The engine takes no more writes.",
@@ -298,7 +299,10 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
     }
 
-    /// <summary>Starts a new memtable if this one is full. False: too many wait for their flush, or level 0 is too long.</summary>
+    /// <summary>
+    /// Starts a new memtable if the active one is full. Returns false if the write must stall: too many memtables await a flush, level 0 is
+    /// too large, or an ingestion is blocking writers.
+    /// </summary>
     private bool TryMakeRoomLocked()
     {
         if (_isHeld || contents.LevelZeroCount >= _options.LevelZeroStopTables)
@@ -329,8 +333,8 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         return true;
     }
 
-    /// <summary>Goes on in a new log file, the first of a memtable.</summary>
-    /// <returns>Its number; 0: there is no log.</returns>
+    /// <summary>Switches to a new log file for a new memtable.</summary>
+    /// <returns>The file's number, or 0 if the engine has no log.</returns>
     private ulong RollLogLocked(bool isFull)
     {
         if (contents.Log is null)
@@ -347,14 +351,14 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // The log goes on in the file it has: the next call tries again.
+            // The log stays in its current file, and the next call tries again.
             throw new ShardForgeException(
                 $"{environment.Name} could not begin a log file in {environment.Files.Directory}: {error.Message} Nothing was written.",
                 isTransient: false, error);
         }
     }
 
-    /// <summary>False: too many memtables wait.</summary>
+    /// <summary>Starts flushing the active memtable. Returns false if too many memtables already await a flush.</summary>
     private bool TryStartFlush(out Task flushed)
     {
         flushed = Task.CompletedTask;
@@ -382,7 +386,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
                     return false;
             }
 
-            // Only here, and under the write latch, does another memtable join those that wait.
+            // The check stays true after the gate is released, because memtables become immutable only under the write latch.
             ulong number = 0;
             if (contents.Log is not null)
             {
@@ -404,6 +408,6 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
     }
 
-    /// <summary>What writes wait for before they go on: a time, or a change that makes room.</summary>
+    /// <summary>A throttling pause, which ends after its time or when the signal reports more room.</summary>
     private sealed record Pause(Task Signal, TimeSpan Time);
 }

@@ -1,11 +1,11 @@
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>The named threads that flush and compact for all engines of a node.</summary>
+/// <summary>The threads that run memtable flushes and compactions for all engines of a node.</summary>
 /// <remarks>
-/// Flushes go first, and of several threads one is never given to anything else, so that a long compaction cannot hold writers up. Where
-/// that one is busy, or there is only one thread, a merge lets urgent jobs run in between (<see cref="RunUrgent"/>). Threads start when
-/// they are needed. The queues are bounded by their users: an engine has at most one flush, one compaction with its parts and one clean-up
-/// in them. A job does not throw: it is the top of its own loop.
+/// Urgent jobs (flushes) go first. With several threads, one is reserved for them, so that a long compaction cannot stall writers. If that
+/// thread is busy, or there is only one, a compaction yields to urgent jobs through <see cref="RunUrgent"/>. Threads start on demand. The
+/// callers bound the queues: an engine queues at most one flush, one compaction with its subcompactions, and one file deletion job. Jobs
+/// must not throw, because nothing above them catches.
 /// </remarks>
 internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
 {
@@ -15,10 +15,10 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
     private int _idle, _runningOther, _urgentWaiting;
     private bool _disposed;
 
-    /// <summary>How many compactions, or parts of them, run at once.</summary>
+    /// <summary>The maximum number of compactions or subcompactions that run concurrently.</summary>
     public int CompactionsMax => Math.Max(1, threadsMax - 1);
 
-    /// <summary>Called by a long job where it holds no latch: runs, on its thread, urgent jobs that no other thread has taken.</summary>
+    /// <summary>Runs waiting urgent jobs on the calling thread. A long job calls this at points where it holds no latch.</summary>
     public void RunUrgent()
     {
         while (Volatile.Read(ref _urgentWaiting) > 0)
@@ -34,7 +34,7 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
         }
     }
 
-    /// <summary>Has a job run. False: the workers are disposed.</summary>
+    /// <summary>Queues a job. Returns false if the workers are disposed.</summary>
     public bool Enqueue(Action job, bool urgent)
     {
         lock (_gate)
@@ -43,7 +43,7 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
                 return false;
             if (_idle > 0)
             {
-                // Counted here, not by the thread when it gets to run: two jobs in a row need two threads.
+                // Decrement here rather than in the woken thread, so that two jobs in a row wake two threads.
                 _idle--;
                 Monitor.Pulse(_gate);
             }
@@ -55,7 +55,7 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
         }
     }
 
-    /// <summary>Waits until the running jobs have ended. What still waits is not run.</summary>
+    /// <summary>Waits for the running jobs and discards the queued ones.</summary>
     public void Dispose()
     {
         Thread[] threads;
@@ -85,8 +85,8 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
         }
         catch (OutOfMemoryException) when (_threads.Count > 0)
         {
-            // The system gives no more threads: those that there are come to the job. Without any the caller is told, and the job is not
-            // taken.
+            // The OS refused another thread, so an existing thread will run the job. If there is none, the exception reaches the caller and
+            // the job is not queued.
         }
     }
 

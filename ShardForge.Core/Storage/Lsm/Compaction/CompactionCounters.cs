@@ -1,6 +1,6 @@
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>What flushes, compactions and ingestions did, by level. Background threads count, any thread reads.</summary>
+/// <summary>Per-level byte counters of flushes, compactions and ingestions. Thread-safe.</summary>
 internal sealed class CompactionCounters
 {
     private readonly long[] _bytesRead = new long[LsmOptions.LevelCount], _bytesWritten = new long[LsmOptions.LevelCount];
@@ -10,10 +10,10 @@ internal sealed class CompactionCounters
 
     public long IngestedBytes => Volatile.Read(ref _ingestedBytes);
 
-    /// <summary>Bytes of tables that merges into a level read.</summary>
+    /// <summary>SSTable bytes read by compactions into a level.</summary>
     public long BytesRead(int level) => Volatile.Read(ref _bytesRead[level]);
 
-    /// <summary>Bytes of tables that flushes and merges wrote into a level.</summary>
+    /// <summary>SSTable bytes written into a level by flushes and compactions.</summary>
     public long BytesWritten(int level) => Volatile.Read(ref _bytesWritten[level]);
 
     public void AddMerge(int level, long bytesRead, long bytesWritten)

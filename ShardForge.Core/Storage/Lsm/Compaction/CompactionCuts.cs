@@ -2,13 +2,16 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Where a merge is cut into parts that run side by side.</summary>
+/// <summary>Splits a compaction into subcompactions over disjoint key ranges, which run in parallel.</summary>
 internal static class CompactionCuts
 {
-    /// <summary>Ascending bounds between key groups, so that each part has about the same bytes of input; none: one part.</summary>
-    /// <param name="pick">What is merged.</param>
-    /// <param name="partsMax">Workers that are free for it.</param>
-    /// <param name="partBytesMin">Below this a part is not worth its own tables.</param>
+    /// <summary>
+    /// Returns ascending split keys, each between two key groups, that give the subcompactions similar input sizes. An empty list means no
+    /// split.
+    /// </summary>
+    /// <param name="pick">The compaction.</param>
+    /// <param name="partsMax">The number of workers available for it.</param>
+    /// <param name="partBytesMin">The smallest input size that justifies a subcompaction.</param>
     public static List<byte[]> Choose(CompactionPick pick, int partsMax, long partBytesMin)
     {
         List<byte[]> cuts = [];
@@ -17,7 +20,7 @@ internal static class CompactionCuts
         if (parts < 2 || pick.IsMove)
             return cuts;
 
-        // Tables count at their first key: coarse, but without a look into their files, and parts need not be equal.
+        // Count each SSTable's whole size at its first key. This is coarse but needs no I/O, and the parts need not be equal.
         TableFile[] tables = pick.Tables.ToArray();
         Array.Sort(tables, static (left, right) => left.GroupStart.AsSpan().SequenceCompareTo(right.GroupStart));
         long before = 0;

@@ -2,9 +2,13 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>A compaction that runs, in one part or in several side by side, each over its own range of keys with its own tables.</summary>
-/// <remarks>Whoever ends the last part ends the job: nobody waits for another part, so parts cannot block each other for want of a worker.
-/// The first failure stops the others.</remarks>
+/// <summary>
+/// A running compaction, made of one or more parallel parts (subcompactions). Each part has its own key range and output SSTables.
+/// </summary>
+/// <remarks>
+/// The thread that finishes the last part completes the job. No part waits for another, so a shortage of workers cannot deadlock them. The
+/// first failure cancels the other parts.
+/// </remarks>
 internal sealed class CompactionJob : IDisposable
 {
     private readonly Lock _gate = new();
@@ -12,11 +16,11 @@ internal sealed class CompactionJob : IDisposable
     private int _openParts;
     private Exception? _failure;
 
-    /// <param name="pick">What is merged.</param>
-    /// <param name="manual">Whose merge it is; null: an automatic one.</param>
-    /// <param name="version">Holds the inputs; the job has a reference of its own.</param>
-    /// <param name="cuts">Ascending bounds between the parts, each between two key groups.</param>
-    /// <param name="stop">Of the engine.</param>
+    /// <param name="pick">The inputs and the output level.</param>
+    /// <param name="manual">The manual compaction that this job is a step of, or null for an automatic compaction.</param>
+    /// <param name="version">The version that pins the input SSTables. The job owns one reference to it.</param>
+    /// <param name="cuts">The ascending split keys between the parts, each between two key groups.</param>
+    /// <param name="stop">The engine's shutdown token.</param>
     public CompactionJob(
         CompactionPick pick, ManualCompaction? manual, LsmVersion version, IReadOnlyList<byte[]> cuts, CancellationToken stop)
     {
@@ -40,7 +44,7 @@ internal sealed class CompactionJob : IDisposable
 
     public CancellationToken Stop => _stop.Token;
 
-    /// <summary>The first failure of a part; null: none.</summary>
+    /// <summary>The first error of any part, or null.</summary>
     public Exception? Failure
     {
         get
@@ -62,13 +66,13 @@ internal sealed class CompactionJob : IDisposable
         _stop.Cancel();
     }
 
-    /// <summary>True for the last one.</summary>
+    /// <summary>Marks one part as finished. Returns true if it was the last.</summary>
     public bool EndPart() => Interlocked.Decrement(ref _openParts) == 0;
 
     public void Dispose() => _stop.Dispose();
 }
 
-/// <summary>One part of a compaction: its range and what it wrote.</summary>
+/// <summary>A subcompaction: its key range and the SSTables that it wrote.</summary>
 internal sealed class CompactionPart(byte[]? start, byte[]? end)
 {
     public byte[]? Start => start;

@@ -2,22 +2,23 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Tables of one level that go into a compaction.</summary>
+/// <summary>A compaction's input SSTables from one level.</summary>
 internal readonly record struct CompactionInput(int Level, TableFile[] Tables);
 
-/// <summary>Which tables are merged into which level.</summary>
-/// <param name="Inputs">Young to old.</param>
-/// <param name="OutputLevel">Where the result goes; may be that of an input.</param>
-/// <param name="Older">Places that are older than the result, each of disjoint tables in key order.</param>
-/// <param name="IsMove">Nothing to merge: the tables go down as they are.</param>
+/// <summary>The plan of one compaction: its input SSTables and its output level.</summary>
+/// <param name="Inputs">The inputs, from newest to oldest.</param>
+/// <param name="OutputLevel">The level of the output, which may also be an input level.</param>
+/// <param name="Older">The sorted runs that are older than the output, each with disjoint SSTables in key order.</param>
+/// <param name="IsMove">True for a trivial move: the SSTables change level without being rewritten.</param>
 internal sealed record CompactionPick(CompactionInput[] Inputs, int OutputLevel, TableFile[][] Older, bool IsMove)
 {
     /// <summary>
-    /// Made at once: a merge asks for them while others are held against it, and two references are not read in one piece.
+    /// Computed eagerly: the compaction and the scheduler's conflict checks read the bounds concurrently, and a pair of references cannot
+    /// be published atomically.
     /// </summary>
     private readonly (byte[] Start, byte[] End) _bounds = TableRange.Of(Inputs.SelectMany(static input => input.Tables));
 
-    /// <summary>From the first key of the inputs to their last, whole key groups.</summary>
+    /// <summary>The key range of the inputs, widened to whole key groups.</summary>
     public KeyRange Range => KeyRange.Between(_bounds.Start, _bounds.End);
 
     public long Bytes
@@ -33,11 +34,12 @@ internal sealed record CompactionPick(CompactionInput[] Inputs, int OutputLevel,
 
     public IEnumerable<TableFile> Tables => Inputs.SelectMany(static input => input.Tables);
 
-    /// <summary>Whether the two cannot run side by side: they share a table, or their results could overlap in one level.</summary>
+    /// <summary>
+    /// Whether two compactions must not run in parallel, because they share an SSTable or their outputs could overlap in one level.
+    /// </summary>
     /// <remarks>
-    /// Nothing else can go wrong between two of them. What a merge takes for "nothing lies deeper" stays true: only tables of its own keys
-    /// that are above its output could bring something there, and those it has taken itself, since in every level it takes all that
-    /// overlaps.
+    /// No other conflict is possible. A compaction's finding that no deeper level holds a key stays true: only SSTables above its output
+    /// could move that key down, and the compaction has taken all overlapping SSTables of those levels as inputs.
     /// </remarks>
     public bool ConflictsWith(CompactionPick other)
     {
@@ -53,7 +55,7 @@ internal sealed record CompactionPick(CompactionInput[] Inputs, int OutputLevel,
         return OutputLevel == other.OutputLevel && OutputLevel > 0 && Overlaps(other._bounds.Start, other._bounds.End);
     }
 
-    /// <summary>Whether keys of a range could be in the result.</summary>
+    /// <summary>Whether the output could contain keys of the given range.</summary>
     public bool Overlaps(byte[] start, byte[] end) =>
         _bounds.Start.AsSpan().SequenceCompareTo(end) < 0 && start.AsSpan().SequenceCompareTo(_bounds.End) < 0;
 }

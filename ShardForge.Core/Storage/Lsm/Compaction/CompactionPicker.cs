@@ -2,14 +2,14 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Decides what is compacted next, by the style that the options choose. Pure: no disk, no clock.</summary>
+/// <summary>Chooses the next compaction according to the configured compaction style. A pure function, without I/O or clock.</summary>
 internal static class CompactionPicker
 {
-    /// <param name="version">What is there.</param>
-    /// <param name="options">The style and its sizes.</param>
-    /// <param name="running">Compactions that run: the next one must not conflict with them.</param>
-    /// <param name="isCalm">Little is written: there is time for what makes reads and files smaller, and not only for what has to be
-    /// done.</param>
+    /// <param name="version">The current SSTables.</param>
+    /// <param name="options">The compaction style and size limits.</param>
+    /// <param name="running">The running compactions, with which the new one must not conflict.</param>
+    /// <param name="isCalm">True if the write load is low, which allows optional compactions that reduce read and space
+    /// amplification.</param>
     public static CompactionPick? Pick(LsmVersion version, LsmOptions options, IReadOnlyList<CompactionPick> running, bool isCalm) =>
         options.CompactionStyle switch
         {
@@ -19,14 +19,15 @@ internal static class CompactionPicker
         };
 
     /// <summary>
-    /// About how many bytes have to be read until nothing is due: by levels what is over their sizes, or by runs what is merged next.
+    /// Estimates the compaction backlog in bytes to read. Leveled: enough to bring every level within its target size. Other styles: the
+    /// input of the next compaction.
     /// </summary>
     public static long EstimateDebt(LsmVersion version, LsmOptions options) => options.CompactionStyle == LsmCompactionStyle.Leveled
         ? LeveledPicker.EstimateDebt(version, options)
         : Pick(version, options, [], isCalm: false)?.Bytes ?? 0;
 
     /// <summary>
-    /// How long level 0 is for the limits that slow writers: tables, or where several tables may be one sorted run, runs.
+    /// The size of level 0 for write stalls: the number of SSTables with leveled compaction, otherwise the number of sorted runs.
     /// </summary>
     public static int LevelZeroLength(LsmVersion version, LsmOptions options) =>
         options.CompactionStyle == LsmCompactionStyle.Leveled ? version.Levels[0].Length : SortedRun.CountLevelZero(version);

@@ -3,19 +3,23 @@ using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Runs one compaction: its merge, in parts where workers are free, and the edit that makes it count.</summary>
-/// <param name="environment">Of the engine.</param>
-/// <param name="contents">Whose tables are merged.</param>
-/// <param name="outputs">Where new ones come from.</param>
-/// <param name="jobs">For the parts.</param>
-/// <param name="health">Told what became of it.</param>
-/// <param name="ended">Called once for each compaction, after its edit or failure is known.</param>
+/// <summary>
+/// Runs a compaction: merges the inputs, in parallel subcompactions if workers are free, and commits the result to the manifest.
+/// </summary>
+/// <param name="environment">The engine's shared state.</param>
+/// <param name="contents">The engine's memtables and SSTables.</param>
+/// <param name="outputs">Creates the output SSTables.</param>
+/// <param name="jobs">Runs the subcompactions.</param>
+/// <param name="health">Receives the outcome.</param>
+/// <param name="ended">Called once for each compaction, after it has committed or failed.</param>
 internal sealed class CompactionRunner(
     LsmEnvironment environment, LsmContents contents, TableOutputs outputs, LsmJobs jobs, LsmHealth health, Action<CompactionJob> ended)
 {
     private readonly Lock _gate = environment.Gate;
 
-    /// <summary>Runs the first part here and has the others run beside it. Whoever ends the last part ends the compaction.</summary>
+    /// <summary>
+    /// Runs the first part on this thread and queues the others. The thread that finishes the last part completes the compaction.
+    /// </summary>
     public void Run(CompactionJob job)
     {
         for (int index = 1; index < job.Parts.Length; index++)
@@ -27,7 +31,7 @@ internal sealed class CompactionRunner(
             if (started)
                 continue;
 
-            // Closed or failed meanwhile: the part ends before it began.
+            // The engine has closed or failed, so this part will never run.
             job.Fail(new OperationCanceledException(environment.Stop.Token));
             Invariant.Require(!job.EndPart());
         }
@@ -68,7 +72,7 @@ internal sealed class CompactionRunner(
             Finish(job);
     }
 
-    /// <summary>All parts have ended.</summary>
+    /// <summary>Commits or discards the output after all parts have finished.</summary>
     private void Finish(CompactionJob job)
     {
         long bytes = 0;
@@ -87,7 +91,7 @@ internal sealed class CompactionRunner(
             foreach (CompactionPart part in job.Parts)
                 outputs.Delete(part.Edit);
 
-            // Before it is taken out: a full disk or a failure has to be known to whoever schedules the next one.
+            // Report the failure before ended(), which schedules the next compaction and must know about a full disk or a failure.
             if (!(failure is OperationCanceledException && job.Manual is { Stop.IsCancellationRequested: true }))
                 health.OnJobFailed(failure);
             ended(job);
@@ -146,7 +150,7 @@ internal sealed class CompactionRunner(
         List<RangeTombstone> tombstones = [];
         foreach (CompactionInput input in pick.Inputs)
         {
-            // Tables of level 0 each for itself: they may overlap.
+            // Level 0 SSTables may overlap, so each needs its own cursor.
             TableFile[][] levels = input.Level == 0 ? [input.Tables] : [[], input.Tables];
             ReadState.AddTableCursors(cursors, levels, fillCache: false);
             foreach (TableFile table in input.Tables)
@@ -158,8 +162,8 @@ internal sealed class CompactionRunner(
 
         using MergeCursor entries = new(cursors.ToArray());
 
-        // The filter before the snapshots, and these after the inputs were chosen: one that is opened later sees all that the filter read,
-        // and all of the inputs.
+        // Order matters: choose the inputs, create the filter, then list the snapshots. A snapshot that is opened later sees everything
+        // that the filter read and all of the inputs.
         ICompactionFilter? filter = BeginFilter(pick, job.Version, out ulong filterSequence);
         ulong[] snapshots = environment.Snapshots.ToArray();
         BackgroundWorkers workers = environment.Shared.Workers;
@@ -185,10 +189,10 @@ internal sealed class CompactionRunner(
         }, job.Stop);
     }
 
-    /// <summary>Asks the owner what may go.</summary>
-    /// <param name="pick">What is merged.</param>
-    /// <param name="version">What is durable.</param>
-    /// <param name="sequence">Of the newest entry that the answer may rest on.</param>
+    /// <summary>Creates the owner's compaction filter, if there is one.</summary>
+    /// <param name="pick">The compaction.</param>
+    /// <param name="version">The durable state that the filter may read.</param>
+    /// <param name="sequence">The highest sequence number that the filter read while it was created.</param>
     private ICompactionFilter? BeginFilter(CompactionPick pick, LsmVersion version, out ulong sequence)
     {
         sequence = 0;

@@ -2,22 +2,23 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Which compactions run when: automatic ones and those of a range that somebody asked for, side by side where they do not
-/// conflict.</summary>
+/// <summary>Schedules an engine's automatic and manual compactions, in parallel where they do not conflict.</summary>
 /// <remarks>
-/// A job in the workers' queue is not bound to a compaction: what is best is decided when it gets a thread. An engine has at most one such
-/// job in the queue, and as many that run as the node has workers for them. While the next merge of a range that was asked for waits for
-/// running ones, no new automatic ones start, so that it gets its turn.
+/// A queued job is not bound to a particular compaction: the best one is picked when the job gets a thread. An engine has at most one
+/// queued job, and at most as many running jobs as the node has compaction workers. While the next step of a manual compaction waits for
+/// running compactions, no automatic ones start, so that it cannot starve.
 /// </remarks>
 internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
 {
-    /// <summary>Of a memtable, what may have been written while the last one was flushed for it to be calm.</summary>
+    /// <summary>The write load counts as low if at most 1/N of a memtable was written during the last flush.</summary>
     private const int CalmMemtableShare = 8;
 
-    /// <summary>Input of one merge of a range that was asked for, in tables.</summary>
+    /// <summary>The input limit of one step of a manual compaction, in multiples of the target SSTable size.</summary>
     private const long ManualPieceTables = 8;
 
-    /// <summary>A node that starts has other things to do than merges that its last life left; a flush brings them on earlier.</summary>
+    /// <summary>
+    /// Postpones compactions left over from the previous run so that they do not slow a node's startup. A flush starts them earlier.
+    /// </summary>
     private static readonly TimeSpan s_firstDelay = TimeSpan.FromSeconds(5);
 
     private readonly LsmEnvironment _environment;
@@ -33,10 +34,10 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
 
     // Guarded by the gate.
     private readonly Queue<ManualCompaction> _manual = new();
-    private readonly List<CompactionPick> _running = [];    // with the places that an ingestion has taken
+    private readonly List<CompactionPick> _running = [];    // includes the ranges reserved by an ingestion
     private readonly ReadPressure _reads = new();
     private int _jobCount;                                  // in the queue and running
-    private int _comingRanges;                              // asked for; the flush before them is under way
+    private int _comingRanges;                              // manual compactions that wait for their flush
     private bool _isQueued, _isBehind, _isDisposed;
 
     public CompactionScheduler(
@@ -62,10 +63,10 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
     }
 
-    /// <summary>The open ends: what is due starts, now or a little later. Under the gate.</summary>
+    /// <summary>Starts or schedules the compactions that are due when the engine has opened. The caller holds the gate.</summary>
     public void BeginLocked()
     {
-        // Where level 0 is long, writers would wait for it.
+        // Start at once in a standalone engine, or if level 0 is large enough to stall writers.
         if (_environment.Context.Resources is null || _contents.LevelZeroCount >= _options.LevelZeroSlowdownTables)
             ScheduleLocked();
         else if (IsDueLocked())
@@ -73,10 +74,10 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
                 s_firstDelay, Timeout.InfiniteTimeSpan);
     }
 
-    /// <summary>Rewrites what a range holds.</summary>
-    /// <param name="range">The keys.</param>
-    /// <param name="progress">Called on a worker after each piece; null: nobody wants to know.</param>
-    /// <param name="cancellationToken">Stops it between two entries.</param>
+    /// <summary>Flushes the memtable and runs a manual compaction of a key range.</summary>
+    /// <param name="range">The keys to compact.</param>
+    /// <param name="progress">Called on a worker after each step; may be null.</param>
+    /// <param name="cancellationToken">Stops the compaction between two entries.</param>
     public async Task CompactAsync(KeyRange range, IProgress<StorageCompactionProgress>? progress, CancellationToken cancellationToken)
     {
         lock (_gate)
@@ -119,7 +120,10 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         _jobCount++;
     }
 
-    /// <summary>A thread has read many keys. It does not wait for the gate: it comes again.</summary>
+    /// <summary>
+    /// Called after a thread has done many reads, which may trigger a compaction. Skips the check if the gate is busy, since it will be
+    /// called again.
+    /// </summary>
     public void NoteReads()
     {
         if (_contents.Log is not null || _contents.LevelZeroCount == 0 || !_gate.TryEnter())
@@ -132,7 +136,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
         catch (OutOfMemoryException)
         {
-            // No thread for a merge that need not be: the read goes on.
+            // No thread could be started for this optional compaction. The read must not fail because of it.
         }
         finally
         {
@@ -146,10 +150,12 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             waiters.Add(manual.Completion);
     }
 
-    /// <summary>Whether something is written, or on its way, among the keys of a table. Under the gate.</summary>
+    /// <summary>Whether a running compaction or ingestion writes into the key range of an SSTable. The caller holds the gate.</summary>
     public bool OverlapsLocked(TableFile table) => _running.Exists(pick => pick.Overlaps(table.GroupStart, table.GroupEnd));
 
-    /// <summary>Keeps compactions out of places that tables from outside are about to take. Under the gate.</summary>
+    /// <summary>
+    /// Keeps compactions out of the levels and key ranges that ingested SSTables are about to occupy. The caller holds the gate.
+    /// </summary>
     public void ReserveLocked(List<CompactionPick> places) => _running.AddRange(places);
 
     public void GiveBack(List<CompactionPick> places)
@@ -161,7 +167,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
     }
 
-    /// <summary>Stops what would begin by itself; running compactions are the jobs' to wait for.</summary>
+    /// <summary>Stops the startup timer. <c>LsmJobs</c> waits for the running compactions.</summary>
     public ValueTask DisposeAsync()
     {
         lock (_gate)
@@ -173,7 +179,10 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         return _first?.DisposeAsync() ?? ValueTask.CompletedTask;
     }
 
-    /// <summary>Behind: somebody waits for a merge, or level 0 is twice its length, or halfway to where writers pause.</summary>
+    /// <summary>
+    /// Tells the node's pacing whether this engine is behind: a manual compaction is waiting, or level 0 has reached twice its compaction
+    /// trigger or is halfway from the trigger to the write slowdown.
+    /// </summary>
     private void NoteBehindLocked()
     {
         long usual = _options.LevelZeroTables, tablesMax = Math.Min(2 * usual, (usual + _options.LevelZeroSlowdownTables) / 2);
@@ -191,7 +200,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
         catch (Exception error)
         {
-            // The top of a timer: nobody else would see it.
+            // An exception must not escape a timer callback.
             _health.OnJobFailed(error);
         }
     }
@@ -205,11 +214,13 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         return manual.Stop.IsCancellationRequested || manual.Next(version) is not { } pick || CompactionPicker.CanRun(pick, _running);
     }
 
-    /// <summary>Whether memtables are flushed faster than they fill. Not just before a range that was asked for: its merges would write the
-    /// same again.</summary>
+    /// <summary>
+    /// Whether the write load is low enough for optional compactions: memtables are flushed much faster than they fill. False just before a
+    /// manual compaction, which would rewrite the same data again.
+    /// </summary>
     /// <remarks>
-    /// An owner that keeps the log has memtables flushed in the midst of writing, many engines at once: there only reads tell that it is
-    /// calm.
+    /// Inside a node, the memtables of many engines are flushed together even under heavy writes, so there only the ratio of reads to
+    /// writes is used.
     /// </remarks>
     private bool IsCalmLocked()
     {
@@ -233,7 +244,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
                 if (job is null)
                     _jobCount--;
 
-                // The next one, to run beside this one; or what an ended range lets go on.
+                // Schedule another compaction to run in parallel, or one that the finished manual compaction was blocking.
                 ScheduleLocked();
             }
 
@@ -285,7 +296,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         return new CompactionJob(pick, manual, version, CompactionCuts.Choose(pick, free, _options.TableBytes), _environment.Stop.Token);
     }
 
-    /// <summary>Takes a compaction out of those that run.</summary>
+    /// <summary>Removes a finished compaction from the running list and schedules the next.</summary>
     private void End(CompactionJob job)
     {
         lock (_gate)
@@ -320,7 +331,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         manual.Completion.TrySetResult();
     }
 
-    /// <summary>A stranger's code: what it throws is its caller's, not the engine's.</summary>
+    /// <summary>Calls the user's progress callback. An exception from it fails the user's task, not the engine.</summary>
     private static void Report(ManualCompaction manual, bool ended)
     {
         try

@@ -4,10 +4,13 @@ using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Reads single keys in the tables of a version: what a power cut would leave. The caller holds the version.</summary>
+/// <summary>
+/// Looks up keys in a version's SSTables only, which is the state that would survive a power failure. The caller holds a reference to the
+/// version.
+/// </summary>
 internal sealed class DurableReader(LsmVersion version)
 {
-    /// <summary>The newest sequence number of what was found so far: a snapshot below it sees something older.</summary>
+    /// <summary>The highest sequence number found so far. A snapshot below it sees older data than this reader did.</summary>
     public ulong NewestSequence { get; private set; }
 
     public bool TryGet(ReadOnlySpan<byte> key, IBufferWriter<byte> value)

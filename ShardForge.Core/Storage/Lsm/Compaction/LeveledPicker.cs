@@ -2,14 +2,15 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Leveled compaction: each level is one sorted run, so many times larger than the one above.</summary>
+/// <summary>Leveled compaction: each level except level 0 is one sorted run, larger than the level above by a fixed multiplier.</summary>
 /// <remarks>
-/// The level that is most over its size goes first (level 0 counts tables, the others bytes). From level 0 all tables go together, so
-/// nothing older stays above what moved down. From a deeper level the table goes that overlaps least of the next level, for its size.
-/// Overlap is by key groups (<see cref="KeyGroup"/>). What conflicts with a compaction that runs is passed over for the next best.
-/// <para>When it is calm, level 0 goes down earlier: as soon as what overlaps in it is an eighth of what it is merged with. So values that
-/// were written again are not kept for long, and each byte costs nine in the worst case; while much is written that time is better spent on
-/// what has to be done.</para>
+/// The level that most exceeds its target goes first (level 0 is measured in SSTables, the others in bytes). All of level 0 is compacted
+/// together, so that no older data stays above newer data. From a deeper level, the SSTable with the least overlap in the next level,
+/// relative to its size, is chosen. Overlap is measured in key groups (<see cref="KeyGroup"/>). A candidate that conflicts with a running
+/// compaction is skipped for the next best.
+/// <para>Under a low write load, level 0 is compacted early: as soon as its overlapping SSTables are an eighth of the level 1 data that
+/// they merge with. This removes overwritten values soon, at a write amplification of at most nine. Under a high load only required
+/// compactions run.</para>
 /// </remarks>
 internal static class LeveledPicker
 {
@@ -29,13 +30,14 @@ internal static class LeveledPicker
         }
     }
 
-    /// <summary>1 and above: over its size.</summary>
+    /// <summary>A level's size divided by its target. A score of 1 or more calls for a compaction.</summary>
     public static double Score(LsmVersion version, LsmOptions options, int level) => level == 0
         ? (double)version.Levels[0].Length / options.LevelZeroTables
         : version.LevelBytes(level) / SizeOf(options, level);
 
     /// <summary>
-    /// What has to move down until every level has its size, each byte with its share of the level that it is merged with.
+    /// Estimates the bytes to compact until every level is within its target: each level's excess, plus the proportional share of the next
+    /// level.
     /// </summary>
     public static long EstimateDebt(LsmVersion version, LsmOptions options)
     {
@@ -53,10 +55,10 @@ internal static class LeveledPicker
         return (long)debt;
     }
 
-    /// <summary>How many bytes a level below 0 may have.</summary>
+    /// <summary>The target size, in bytes, of level 1 or deeper.</summary>
     private static double SizeOf(LsmOptions options, int level) => options.LevelBaseBytes * Math.Pow(options.LevelMultiplier, level - 1);
 
-    /// <summary>Tables of one level and what they overlap of the next.</summary>
+    /// <summary>Builds the compaction of the given SSTables with the overlapping SSTables of the next level.</summary>
     public static CompactionPick Down(LsmVersion version, int level, TableFile[] inputs, bool mayMove)
     {
         (byte[] start, byte[] end) = TableRange.Of(inputs);
@@ -74,7 +76,7 @@ internal static class LeveledPicker
             if (tried[level])
                 continue;
 
-            // Equal scores: the upper level, since writers wait for it.
+            // On a tie the upper level wins, because it is closer to stalling writers.
             double score = Score(version, options, level);
             if (score >= 1 && score > bestScore)
             {
@@ -95,7 +97,7 @@ internal static class LeveledPicker
             TableRange.Overlapping(version.Levels[1], table.GroupStart, table.GroupEnd).IsEmpty);
         if (movable.Length > 0)
         {
-            // Each for itself: between two of them may lie something of level 1, or of what is on its way there.
+            // Check each SSTable separately: the gap between two of them may hold level 1 data, or the output of a running compaction.
             movable = Array.FindAll(movable, table => CompactionPicker.CanRun(Down(version, 0, [table], mayMove: true), running));
             if (movable.Length > 0)
                 return new([new(0, movable)], 1, version.Levels[2..], IsMove: true);
@@ -105,7 +107,7 @@ internal static class LeveledPicker
         return CompactionPicker.CanRun(pick, running) ? pick : null;
     }
 
-    /// <summary>Whether level 0 has enough in it that may hide older entries, or be hidden.</summary>
+    /// <summary>Whether enough of level 0 overlaps other SSTables to make an early compaction worthwhile.</summary>
     private static bool IsWorthCalm(LsmVersion version)
     {
         TableFile[] tables = version.Levels[0];

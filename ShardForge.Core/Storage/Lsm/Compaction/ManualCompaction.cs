@@ -3,30 +3,31 @@ using ShardForge.Storage.Lsm.Manifest;
 namespace ShardForge.Storage.Lsm.Compaction;
 
 /// <summary>
-/// A compaction of a range that somebody asked for: level by level downwards, in pieces, then what is left in the deepest level, in place.
+/// The state of a user-requested compaction of a key range. The range moves down level by level in bounded steps; finally the deepest level
+/// is rewritten in place.
 /// </summary>
 /// <remarks>
-/// Every table of the range that was there at the beginning is merged once or moved on the way, and at the end none of them is left as it
-/// was. Its merges run one after the other, beside automatic ones. Guarded by the engine's gate, but for <see cref="Completion"/>.
+/// By the end, every SSTable that was in the range at the start has been rewritten. The steps run one at a time, in parallel with automatic
+/// compactions. Guarded by the engine's gate, except for <see cref="Completion"/>.
 /// </remarks>
 internal sealed class ManualCompaction(
     KeyRange range, long pieceBytesMax, IProgress<StorageCompactionProgress>? progress, CancellationToken stop)
 {
     private ulong? _firstNewTable;
     private int _level, _deepest;
-    private byte[]? _from;    // tables of the level that begin below it are done
+    private byte[]? _from;    // the level's SSTables that start before this key are done
     private long _doneBytes, _totalBytes;
 
     public CancellationToken Stop => stop;
 
     public TaskCompletionSource Completion { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Whether one of its merges runs.</summary>
+    /// <summary>Whether one of the steps is running.</summary>
     public bool IsRunning { get; set; }
 
-    /// <summary>Before the first merge.</summary>
-    /// <param name="version">What is there.</param>
-    /// <param name="nextFileNumber">Tables with this number and above are results of merges that began later.</param>
+    /// <summary>Finds the deepest level and estimates the total work. Only the first call has an effect.</summary>
+    /// <param name="version">The current SSTables.</param>
+    /// <param name="nextFileNumber">SSTables with this number or higher were written after the manual compaction began.</param>
     public void Begin(LsmVersion version, ulong nextFileNumber)
     {
         if (_firstNewTable is not null)
@@ -39,7 +40,7 @@ internal sealed class ManualCompaction(
                 _deepest = level;
         }
 
-        // Level by level, what came from above is merged once more.
+        // Data that comes from the levels above is rewritten again at each level.
         long carried = 0;
         for (int level = 0; level <= _deepest; level++)
         {
@@ -49,7 +50,7 @@ internal sealed class ManualCompaction(
         }
     }
 
-    /// <summary>The next merge; null: none is left. Changes nothing.</summary>
+    /// <summary>Returns the next step without changing any state, or null if the compaction is complete.</summary>
     public CompactionPick? Next(LsmVersion version)
     {
         byte[]? from = _from;
@@ -71,7 +72,7 @@ internal sealed class ManualCompaction(
         return last.Length == 0 ? null : new([new(_deepest, last)], _deepest, version.Levels[(_deepest + 1)..], IsMove: false);
     }
 
-    /// <summary>The merge that <see cref="Next"/> gave has been made.</summary>
+    /// <summary>Records that the step returned by <see cref="Next"/> has finished.</summary>
     public void Advance(CompactionPick done)
     {
         CompactionInput input = done.Inputs[0];
@@ -88,10 +89,12 @@ internal sealed class ManualCompaction(
         _doneBytes += done.IsMove ? 0 : done.Bytes;
     }
 
-    /// <summary>Tells whoever asked; outside of every latch, since it is a stranger's code.</summary>
+    /// <summary>Calls the user's progress callback. The caller must hold no latch.</summary>
     public void Report(bool ended) => progress?.Report(new(_doneBytes, ended ? _doneBytes : Math.Max(_doneBytes, _totalBytes)));
 
-    /// <summary>The next neighbours of a level that are in the range and wanted, as many as a piece may have.</summary>
+    /// <summary>
+    /// Collects the next adjacent SSTables of a level that are in the range and match the predicate, up to the size limit of a step.
+    /// </summary>
     private TableFile[] Piece(LsmVersion version, int level, byte[]? from, Func<TableFile, ulong, bool> isWanted)
     {
         List<TableFile> piece = [];

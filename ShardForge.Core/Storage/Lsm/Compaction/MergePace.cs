@@ -2,11 +2,14 @@ using System.Diagnostics;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Lets the merges of a node make way for callers who wait for a processor, as long as none of its engines is behind.</summary>
-/// <remarks>A merge that is due may as well be done in the next lull, or together with what comes meanwhile. It still gets a fifth of
-/// its thread's time, so it ends under any load. Real time by <see cref="Stopwatch"/>, as <see cref="RateLimit"/>. Safe for concurrent
-/// use.</remarks>
-/// <param name="doCallersWait">Whether work is queued that no thread has taken.</param>
+/// <summary>
+/// Throttles a node's compactions while foreground work waits for a CPU, unless an engine has fallen behind on compaction.
+/// </summary>
+/// <remarks>
+/// A due compaction can usually wait for the next lull. A throttled compaction still gets a fifth of its thread's time, so it finishes
+/// under any load. Uses real time (<see cref="Stopwatch"/>), like <see cref="RateLimit"/>. Thread-safe.
+/// </remarks>
+/// <param name="doCallersWait">Returns whether foreground work is queued that no thread has taken.</param>
 internal sealed class MergePace(Func<bool> doCallersWait)
 {
     private const int PausesOfTurnMax = 4;
@@ -22,8 +25,11 @@ internal sealed class MergePace(Func<bool> doCallersWait)
     /// <summary>An engine has fallen behind, or has caught up again.</summary>
     public void NoteBehind(bool isBehind) => Interlocked.Add(ref _behindCount, isBehind ? 1 : -1);
 
-    /// <summary>What one merge calls now and then. It pauses after each turn of work, on the merge's own thread.</summary>
-    /// <param name="meanwhile">Called each time, and between pauses.</param>
+    /// <summary>
+    /// Creates the yield callback that a compaction calls periodically. After each time slice, the callback may pause the compaction's
+    /// thread.
+    /// </summary>
+    /// <param name="meanwhile">Called on every yield, and between pauses.</param>
     /// <param name="stop">Ends a pause.</param>
     public Action CreateYield(Action meanwhile, CancellationToken stop)
     {

@@ -2,40 +2,42 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>What a merge has to respect.</summary>
+/// <summary>The parameters of the merge in a flush or compaction: which entries it must keep, and where it splits its output.</summary>
 internal sealed record MergeTask
 {
-    /// <summary>Sequence numbers that readers hold, ascending.</summary>
+    /// <summary>The sequence numbers of the open snapshots, ascending.</summary>
     public required ulong[] Snapshots { get; init; }
 
     /// <summary>
-    /// Places that are older than the output, each of disjoint tables in key order: for finding out whether a delete still hides something.
+    /// The sorted runs that are older than the output, each in key order. Used to decide whether a tombstone may still hide a value.
     /// </summary>
     public TableFile[][] Deeper { get; init; } = [];
 
-    /// <summary>False for flushes: everything else lies deeper.</summary>
+    /// <summary>
+    /// Whether obsolete tombstones are dropped. False for a memtable flush, since any SSTable may hold values that they hide.
+    /// </summary>
     public bool DropsDeletes { get; init; }
 
     /// <summary>
-    /// Whether what nothing lies under gets sequence 0. Not in level 0, whose tables are ordered by their sequence numbers.
+    /// Whether entries with nothing below them get sequence number 0. False for level 0, whose SSTables are ordered by sequence number.
     /// </summary>
     public bool ZeroesSequences { get; init; }
 
-    /// <summary>Where tables are cut.</summary>
+    /// <summary>The target size of an output SSTable.</summary>
     public required long TableBytes { get; init; }
 
     /// <summary>See <see cref="KeyGroup"/>.</summary>
     public required int VersionSuffixBytes { get; init; }
 
-    /// <summary>The owner's; null: none.</summary>
+    /// <summary>The owner's compaction filter, or null.</summary>
     public ICompactionFilter? Filter { get; init; }
 
-    /// <summary>Called now and then, on the merge's thread: lets what is more urgent run.</summary>
+    /// <summary>Called periodically on the merging thread, to let more urgent work run.</summary>
     public Action? Yield { get; init; }
 
-    /// <summary>First key of this part of a merge, between two key groups; null: from the beginning.</summary>
+    /// <summary>The inclusive start of this subcompaction, between two key groups, or null for no lower bound.</summary>
     public byte[]? Start { get; init; }
 
-    /// <summary>First key behind this part, between two key groups; null: to the end.</summary>
+    /// <summary>The exclusive end of this subcompaction, between two key groups, or null for no upper bound.</summary>
     public byte[]? End { get; init; }
 }

@@ -2,18 +2,20 @@ using System.Diagnostics;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Holds background writers to so many bytes a second, over all engines of a node.</summary>
-/// <remarks>It sleeps on the worker's own thread, at most 20 ms at a time. Real time by <see cref="Stopwatch"/>: a disk does not follow a
-/// test's clock.</remarks>
+/// <summary>Limits the bytes per second that the compactions of all engines of a node write together.</summary>
+/// <remarks>
+/// The worker sleeps on its own thread, at most 20 ms at a time. Uses real time (<see cref="Stopwatch"/>), because a disk does not follow a
+/// test's clock.
+/// </remarks>
 internal sealed class RateLimit(long bytesPerSecond)
 {
     private static readonly TimeSpan s_sleepMax = TimeSpan.FromMilliseconds(20);
     private readonly Lock _gate = new();
     private long _freeAt = Stopwatch.GetTimestamp();
 
-    /// <summary>Waits until the bytes may be written; less than a burst is never waited for.</summary>
-    /// <param name="bytes">About to be, or just, written.</param>
-    /// <param name="meanwhile">Called now and then while it waits.</param>
+    /// <summary>Waits until the rate limit allows the bytes. A burst of up to 100 ms worth of bytes passes without waiting.</summary>
+    /// <param name="bytes">The bytes just written or about to be written.</param>
+    /// <param name="meanwhile">Called periodically during the wait.</param>
     /// <param name="stop">Ends the wait.</param>
     public void Acquire(long bytes, Action meanwhile, CancellationToken stop)
     {

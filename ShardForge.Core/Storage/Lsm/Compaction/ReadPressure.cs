@@ -1,28 +1,30 @@
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Decides whether an engine is read so much, and written so little, that level 0 should go down before it is due.</summary>
-/// <remarks>Every read looks at each table of level 0, and without writes these would stay for good. LevelDB and Pebble let reads bring
-/// merges on for the same reason. Decides only; guarded by the engine's gate.</remarks>
+/// <summary>Read-triggered compaction: decides whether the workload is so read-heavy that level 0 should be compacted early.</summary>
+/// <remarks>
+/// Every read checks each level 0 SSTable, and without writes those SSTables would stay forever. LevelDB and Pebble trigger compactions
+/// from reads for the same reason. Guarded by the engine's gate.
+/// </remarks>
 internal sealed class ReadPressure
 {
-    /// <summary>A thread calls <see cref="Look"/> after so many of its reads.</summary>
+    /// <summary>A thread calls <see cref="Look"/> after this many of its reads.</summary>
     public const int ReadsBetweenLooks = 4_096;
 
-    // A load reads each key that it writes, and is not meant.
+    // A bulk load reads each key that it writes, and must not count as read-heavy.
     private const int ReadsPerWriteMin = 16;
 
-    // So a few reads do not have a large engine merged.
+    // One read justifies compacting this many bytes, so a few reads cannot trigger a large compaction.
     private const int BytesPerRead = 1_024;
 
     private long _reads, _writes, _readsInCalm;
 
-    /// <summary>Takes in the engine's counts since it was opened.</summary>
+    /// <summary>Samples the engine's cumulative read and write counts.</summary>
     public void Look(long reads, long writes)
     {
         _readsInCalm = reads - _reads >= (writes - _writes) * ReadsPerWriteMin ? _readsInCalm + reads - _reads : 0;
         (_reads, _writes) = (reads, writes);
     }
 
-    /// <summary>Whether a merge of so many bytes is worth it, at the engine's present count of writes.</summary>
+    /// <summary>Whether the recent reads justify a compaction of the given size, given the engine's current write count.</summary>
     public bool Pays(long mergedBytes, long writes) => writes - _writes < ReadsBetweenLooks && _readsInCalm > mergedBytes / BytesPerRead;
 }

@@ -2,19 +2,19 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>
-/// Tiered and universal compaction: neighbours in age among the sorted runs are merged into one, and nothing else is rewritten.
-/// </summary>
-/// <remarks><code>
+/// <summary>Tiered and universal compaction: merges sorted runs that are adjacent in age into one run, and rewrites nothing else.</summary>
+/// <remarks>
+/// <code>
 /// runs, young to old   0: a | 0: b c | 3: d … | 6: e …           level: tables
 /// merge b c, d         result one level above the next older run: 5
 /// merge with e         result in the last level
 /// merge a, b c         the next older run is in level 3: 2. Where it is in level 0 or 1: level 0, as one run of several tables
 /// </code>
-/// Tiered: so many runs of about one size become one of the next size; least rewriting, most runs to read. Where level 0 is so long that
-/// writes pause, the youngest are merged whatever their size. Universal, after RocksDB's: first the space that overwritten data may take,
-/// then runs that are not larger than all younger ones together, then the number of runs. Runs that never overlap are moved down without a
-/// merge.</remarks>
+/// <para>Tiered: a fixed number of runs of similar size merge into one run of the next size, which gives the least write amplification and
+/// the most runs to read. If level 0 is large enough to slow writes, the newest runs are merged regardless of size.</para>
+/// <para>Universal (after RocksDB) has three triggers, in this order: space amplification, a run that is no larger than all newer runs
+/// together, and the number of runs. In both styles, runs that do not overlap are moved down without a merge.</para>
+/// </remarks>
 internal static class RunPicker
 {
     public static CompactionPick? PickTiered(LsmVersion version, LsmOptions options, IReadOnlyList<CompactionPick> running)
@@ -25,7 +25,7 @@ internal static class RunPicker
         int tier = 0, first = 0;
         for (int index = 0; index <= runs.Count; index++)
         {
-            // A run that is smaller than a younger one (much of it was deleted) counts with that: the tiers go up with age.
+            // A run that is smaller than a newer one (after many deletes) gets the newer run's tier, so that tiers never decrease with age.
             int own = index < runs.Count ? Math.Max(tier, Tier(runs[index], options)) : int.MaxValue;
             if (own == tier)
                 continue;
@@ -35,7 +35,7 @@ internal static class RunPicker
             first = index;
         }
 
-        // Too few of each size, and still so many sizes in level 0 that writers will stop: nothing else would ever make it shorter.
+        // No tier is full, but level 0 has enough runs to stall writers. No other rule would ever shrink it.
         int levelZero = runs.FindLastIndex(static run => run.Level == 0) + 1;
         return levelZero >= options.LevelZeroSlowdownTables ? TryMerge(version, runs, 0, options.LevelZeroTables - 1, running) : null;
     }
@@ -64,7 +64,7 @@ internal static class RunPicker
                 return similar;
         }
 
-        // So many of the youngest that the limit holds again.
+        // Merge enough of the newest runs to get back within the limit on runs.
         return runs.Count > options.LevelZeroTables
             ? TryMerge(version, runs, 0, Math.Max(1, runs.Count - options.LevelZeroTables), running)
             : null;
@@ -76,9 +76,7 @@ internal static class RunPicker
         return ratio <= 1 ? 0 : (int)Math.Floor(Math.Log(ratio, Math.Max(2, options.LevelZeroTables)));
     }
 
-    /// <summary>
-    /// Many tables of level 0 that overlap nothing down to some run (keys that come in order): they only get another place.
-    /// </summary>
+    /// <summary>Picks a trivial move for level 0 SSTables that overlap no other input, as sequential inserts produce.</summary>
     private static CompactionPick? PickMove(
         LsmVersion version, List<SortedRun> runs, LsmOptions options, IReadOnlyList<CompactionPick> running)
     {
@@ -91,7 +89,9 @@ internal static class RunPicker
         return pick is { IsMove: true } ? pick : null;
     }
 
-    /// <summary>The merge of neighbours, if it may run now.</summary>
+    /// <summary>
+    /// Builds the compaction of adjacent runs. Returns null if there is nothing to do or it conflicts with a running compaction.
+    /// </summary>
     private static CompactionPick? TryMerge(
         LsmVersion version, List<SortedRun> runs, int first, int last, IReadOnlyList<CompactionPick> running)
     {

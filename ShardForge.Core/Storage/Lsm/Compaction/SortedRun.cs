@@ -2,14 +2,17 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Disjoint tables that together are older than all of the runs before: what a read has to look into once.</summary>
-/// <remarks>Each level below 0 is one. In level 0, neighbours in age that share no key group count as one. No other table lies between
-/// those of a run in age.</remarks>
+/// <summary>
+/// A sorted run: SSTables with disjoint key ranges, so that a lookup checks at most one of them. Runs are totally ordered by age.
+/// </summary>
+/// <remarks>
+/// Each level except level 0 is one run. In level 0, SSTables that are adjacent in age and share no key group form one run.
+/// </remarks>
 internal sealed record SortedRun(int Level, TableFile[] Tables)
 {
     public long Bytes { get; } = TableRange.Bytes(Tables);
 
-    /// <summary>Young to old.</summary>
+    /// <summary>Returns a version's runs from newest to oldest.</summary>
     public static List<SortedRun> Of(LsmVersion version)
     {
         List<SortedRun> runs = OfLevelZero(version);
@@ -25,10 +28,11 @@ internal sealed record SortedRun(int Level, TableFile[] Tables)
     public static int CountLevelZero(LsmVersion version) => OfLevelZero(version).Count;
 
     /// <summary>
-    /// About how many bytes a compaction of everything would leave: from the oldest run up, tables that overlap none of those counted
-    /// before.
+    /// Estimates the size after a full compaction: starting with the oldest run, sums the SSTables that overlap none already counted.
     /// </summary>
-    /// <remarks>What the others have is taken for newer values of the same keys. After RocksDB's estimate of live data.</remarks>
+    /// <remarks>
+    /// The other SSTables are assumed to hold newer values of the same keys. This follows RocksDB's estimate of live data.
+    /// </remarks>
     public static long EstimateLiveBytes(LsmVersion version)
     {
         long bytes = 0;
@@ -52,8 +56,8 @@ internal sealed record SortedRun(int Level, TableFile[] Tables)
         List<TableFile> open = [];    // in key order
         for (int first = 0, behind; first < tables.Length; first = behind)
         {
-            // Tables of one merge may interleave in their sequence numbers, and then stay together: what is between two of them in age is
-            // never outside a merge of both.
+            // The outputs of one compaction may have interleaved sequence numbers. Keep them in one run, so that a compaction of two
+            // SSTables always includes everything between them in age.
             ulong oldest = tables[first].Summary.SmallestSequence;
             for (behind = first + 1; behind < tables.Length && tables[behind].Summary.LargestSequence >= oldest; behind++)
                 oldest = Math.Min(oldest, tables[behind].Summary.SmallestSequence);

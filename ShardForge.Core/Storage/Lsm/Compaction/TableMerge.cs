@@ -4,15 +4,16 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Writes merged entries into tables and leaves out what nobody can see: the work of flushes and compactions.</summary>
+/// <summary>
+/// The core of flushes and compactions: writes merged entries into SSTables and drops the entries that no reader can see.
+/// </summary>
 /// <remarks>
-/// Snapshots cut the sequence numbers into stripes; all readers of one stripe see the same. Per stripe a key keeps its newest entry, and a
-/// range its newest tombstone. In the oldest stripe, where nothing of the key group lies deeper, deletes and tombstones go, and a put gets
-/// sequence 0.
-/// <para>A put under a kept tombstone keeps its sequence number: with 0 it would be covered.</para>
-/// Tables are cut between key groups only. Range tombstones are clipped to the table that they are in. One thread.
-/// <para>What is left after that is shown to the owner's filter, if there is one: entries of the oldest stripe only
-/// (<see cref="ICompactionFilterSource"/>).</para>
+/// Snapshots divide the sequence numbers into stripes. Within a stripe only a key's newest entry, and a range's newest tombstone, is
+/// visible and kept. For example, with a snapshot at 20 and puts of one key at 5, 12, 25 and 31, the merge keeps 12 and 31.
+/// <para>In the oldest stripe, if no deeper level holds the key group, tombstones are dropped and a put gets sequence number 0. A put
+/// inside a surviving range tombstone keeps its sequence number, because with 0 the tombstone would cover it. The remaining entries of the
+/// oldest stripe go through the owner's filter (<see cref="ICompactionFilterSource"/>), if there is one.</para>
+/// SSTables are split only between key groups, and range tombstones are clipped to their SSTable. Not thread-safe.
 /// </remarks>
 internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter Writer)> newTable, Action<ulong, TableSummary> finished)
 {
@@ -71,7 +72,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter
             RememberKey(key);
         _lastStripe = stripe;
 
-        // Whoever sees this entry sees the tombstone too.
+        // A newer range tombstone in the same stripe hides this entry from every reader.
         if (tombstones.NewestOver(key, stripe) > sequence)
             return false;
         if (!IsOldestStripe(sequence) || !task.DropsDeletes || HasDeeper(key))
@@ -83,7 +84,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter
         return true;
     }
 
-    /// <summary>Asks the owner's filter. False: the entry goes.</summary>
+    /// <summary>Applies the owner's filter. Returns false to drop the entry; may also turn it into a tombstone.</summary>
     private bool TryPass(ReadOnlySpan<byte> key, ref ulong trailer, ref ReadOnlySpan<byte> value)
     {
         ulong sequence = EntryTrailer.Sequence(trailer);
@@ -122,7 +123,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter
         _cut = cut;
     }
 
-    /// <summary>The kept tombstones from the last cut up to the next, clipped to that.</summary>
+    /// <summary>Returns the surviving range tombstones, clipped to the range from the previous split key to the given end.</summary>
     private List<RangeTombstone> RestOfTombstones(byte[]? end)
     {
         List<RangeTombstone> clipped = [];
@@ -156,7 +157,9 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter
         }
     }
 
-    /// <summary>The oldest reader that sees a sequence number, by its own.</summary>
+    /// <summary>
+    /// Identifies a sequence number's stripe by the oldest snapshot that sees it, or by the maximum sequence number if none does.
+    /// </summary>
     private ulong Stripe(ulong sequence)
     {
         foreach (ulong snapshot in task.Snapshots)
@@ -170,7 +173,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter
 
     private bool IsOldestStripe(ulong sequence) => task.Snapshots.Length == 0 || sequence <= task.Snapshots[0];
 
-    /// <summary>Whether a deeper level may have something of the key's group. Keys come in order, so each level is walked once.</summary>
+    /// <summary>Whether a deeper level may hold a version of the key. Keys arrive in order, so each level is traversed only once.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private bool HasDeeper(ReadOnlySpan<byte> key)
     {

@@ -2,7 +2,7 @@ using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
 
-/// <summary>Questions about the ranges of tables, by key groups (<see cref="KeyGroup"/>).</summary>
+/// <summary>Size and overlap calculations for sets of SSTables. Overlap is measured in key groups (<see cref="KeyGroup"/>).</summary>
 internal static class TableRange
 {
     public static long Bytes(ReadOnlySpan<TableFile> tables)
@@ -13,7 +13,7 @@ internal static class TableRange
         return bytes;
     }
 
-    /// <summary>From the first key group of tables to behind their last; there is at least one.</summary>
+    /// <summary>Returns the key range, widened to whole key groups, that covers one or more SSTables.</summary>
     public static (byte[] Start, byte[] End) Of(IEnumerable<TableFile> tables)
     {
         byte[]? start = null, end = null;
@@ -28,10 +28,10 @@ internal static class TableRange
         return (start!, end!);
     }
 
-    /// <summary>The tables of a level (disjoint, in key order) that share key groups with a range.</summary>
+    /// <summary>Returns the SSTables of a sorted level that share key groups with a range.</summary>
     public static ReadOnlySpan<TableFile> Overlapping(TableFile[] level, byte[] start, byte[] end)
     {
-        // By the plain ends, which go up; the ends of groups are bounds, and may lie behind the beginning of the next table.
+        // Search by the exact end keys, which ascend. A group end is only an upper bound and may lie past the next SSTable's start.
         int first = TableFile.FindEndingAfter(level, start);
         while (first > 0 && start.AsSpan().SequenceCompareTo(level[first - 1].GroupEnd) < 0)
             first--;
@@ -55,7 +55,7 @@ internal static class TableRange
         return true;
     }
 
-    /// <summary>Whether a table has keys of a range that a user gave.</summary>
+    /// <summary>Whether an SSTable overlaps a user-supplied key range, by exact keys.</summary>
     public static bool IsIn(TableFile table, KeyRange range) =>
         !range.IsEmpty && table.End.AsSpan().SequenceCompareTo(range.Start.Span) > 0 &&
         (!range.HasEnd || table.Smallest.AsSpan().SequenceCompareTo(range.End.Span) < 0);

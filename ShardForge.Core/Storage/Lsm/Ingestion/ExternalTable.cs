@@ -5,15 +5,15 @@ using ShardForge.Storage.Lsm.Verify;
 
 namespace ShardForge.Storage.Lsm.Ingestion;
 
-/// <summary>A table from outside, checked and with a second name in the engine's directory.</summary>
-/// <param name="Number">Its number in the engine.</param>
-/// <param name="Path">In the engine's directory.</param>
-/// <param name="Summary">Still with sequence 0.</param>
+/// <summary>An external SSTable that has been verified and linked or copied into the engine's directory for ingestion.</summary>
+/// <param name="Number">The file number that the engine assigned.</param>
+/// <param name="Path">The path in the engine's directory.</param>
+/// <param name="Summary">The SSTable's metadata, still with sequence number 0.</param>
 internal sealed record ExternalTable(ulong Number, string Path, TableSummary Summary)
 {
-    /// <summary>Reads and checks all of a file.</summary>
-    /// <exception cref="ArgumentException">It is no table from outside.</exception>
-    /// <exception cref="CorruptionException">It is damaged.</exception>
+    /// <summary>Reads and verifies a whole external SSTable.</summary>
+    /// <exception cref="ArgumentException">The file is missing, or is not an external SSTable that this engine can ingest.</exception>
+    /// <exception cref="CorruptionException">The file is corrupt.</exception>
     public static (TableSummary Summary, int VersionSuffixBytes) Check(
         IFileSystem files, string path, bool hasExpiry, CancellationToken cancellationToken)
     {
@@ -29,7 +29,7 @@ internal sealed record ExternalTable(ulong Number, string Path, TableSummary Sum
 
         if (!LsmFiles.IsExternalTableId(footer.TableId))
             throw new ArgumentException(
-                $"{path} is an engine's own table and cannot be taken in: its entries have sequence numbers of that engine. Nothing was "
+                $"{path} is an engine's own table and cannot be ingested: its entries have sequence numbers of that engine. Nothing was "
                 + "written.", nameof(path));
         if (LsmFiles.HasExpiry(footer.TableId) != hasExpiry)
             throw new ArgumentException(
@@ -55,9 +55,9 @@ internal sealed record ExternalTable(ulong Number, string Path, TableSummary Sum
         return (new TableSummary(bytes, smallest, largest, LargestIsExclusive: false, 0, 0, check.Entries, deletes, 0), check.VersionSuffixBytes);
     }
 
-    /// <summary>As the manifest would name it.</summary>
+    /// <summary>Describes the SSTable as a version would.</summary>
     public TableFile ToTable(TableStore store, int suffixBytes) => new(store, Number, Summary, suffixBytes);
 
-    /// <summary>What the manifest keeps: all of its entries have the number of their ingestion.</summary>
+    /// <summary>Returns the metadata for the manifest, in which all entries have the ingestion's sequence number.</summary>
     public TableSummary At(ulong sequence) => Summary with { SmallestSequence = sequence, LargestSequence = sequence };
 }

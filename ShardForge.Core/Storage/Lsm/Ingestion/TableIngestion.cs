@@ -7,17 +7,16 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Ingestion;
 
-/// <summary>Takes in sorted tables from outside.</summary>
+/// <summary>Ingests external SSTables (bulk load) as one atomic write.</summary>
 /// <remarks>
-/// 1. The files are checked and get a second name in the directory.
-/// 2. Writers are held, and older memtables are flushed as always.
-/// 3. The memtable that was written last becomes a table, written here: it shall enter the manifest with what is taken in, and nothing
-/// between them.
-/// 4. The tables get the next sequence number (one for all; it is in the manifest, not in the files), and the deepest level above which
-/// nothing overlaps them.
-/// 5. One edit; with it the number becomes visible, and writers go on.
-/// <para>A crash before the edit leaves files that nobody names, and the memtable where it was: in the log, or nowhere. So does a failure
-/// that is not final; then the memtable is flushed as always.</para>
+/// 1. The files are verified and hard-linked into the directory.
+/// 2. Writers are blocked, and older immutable memtables are flushed as usual.
+/// 3. The last active memtable is written to an SSTable here, so that it enters the manifest in the same edit as the ingested files.
+/// 4. All ingested files get the next sequence number (stored in the manifest, not in the files). Each goes to the deepest level such that
+/// nothing in or above that level overlaps it.
+/// 5. One manifest edit commits everything. The sequence number becomes visible, and writers resume.
+/// <para>A crash before the edit leaves unreferenced files, and the memtable's data only in the write-ahead log, if there is one. After a
+/// transient failure the memtable is flushed as usual.</para>
 /// </remarks>
 internal sealed class TableIngestion(
     LsmEnvironment environment, LsmContents contents, TableOutputs outputs, MemtableFlusher flusher, WritePath writes,
@@ -46,7 +45,7 @@ internal sealed class TableIngestion(
             }
             finally
             {
-                // Whatever became of it.
+                // Resume flushes and writes, whether or not the ingestion succeeded.
                 flusher.TakeBack();
                 writes.LetGo();
             }
@@ -93,7 +92,7 @@ internal sealed class TableIngestion(
         outputs.FlushNames();
     }
 
-    /// <summary>Gives a file a second name, durable but for that name: whoever brought it here may not have flushed it.</summary>
+    /// <summary>Links or copies a file and fsyncs its content, which the user may not have done. The caller fsyncs the directory.</summary>
     private void TakeFile(string source, string target, CancellationToken cancellationToken)
     {
         IFileSystem files = environment.FileSystem;
@@ -105,7 +104,7 @@ internal sealed class TableIngestion(
         }
         catch (UnauthorizedAccessException)
         {
-            // Read-only: the engine's own copy is not.
+            // The source is read-only and cannot be opened for fsync, so make a copy.
             files.Delete(target);
             StorageFiles.Copy(files, source, target, cancellationToken);
         }
@@ -113,7 +112,7 @@ internal sealed class TableIngestion(
 
     private void InstallTables(List<ExternalTable> tables, Memtable left)
     {
-        // Writers are held, so this is where the sequence stands until the end.
+        // Writers are blocked, so the sequence number cannot advance until the ingestion ends.
         ulong sequence = Volatile.Read(ref contents.VisibleSequence) + 1;
         VersionEdit edit = new() { LastSequence = sequence }, flushed = new();
         List<CompactionPick> places = [];
@@ -146,7 +145,7 @@ internal sealed class TableIngestion(
                 outputs.Delete(flushed);
             compactions.GiveBack(places);
 
-            // Not done: it waits among the others, if there is something in it.
+            // After a failure, a non-empty memtable stays among the immutable memtables to be flushed.
             if (done || left.IsEmpty)
                 left.Release();
         }
@@ -161,7 +160,10 @@ internal sealed class TableIngestion(
             environment.CompactionCounters.AddIngested(table.Summary.Bytes);
     }
 
-    /// <summary>For open transactions, all of the range is written: coarse, and on the safe side.</summary>
+    /// <summary>
+    /// Builds a range delete that stands for the ingestion in conflict detection. Open transactions treat the whole range as written, which
+    /// is coarse but safe.
+    /// </summary>
     private StorageBatch WholeRange(List<ExternalTable> tables)
     {
         (byte[] start, byte[] end) = TableRange.Of(tables.Select(table => table.ToTable(_files, suffixBytes: 0)));
@@ -170,8 +172,9 @@ internal sealed class TableIngestion(
         return range;
     }
 
-    /// <summary>Finds each table its level.</summary>
-    /// <returns>The places, which no compaction may write into until the edit is made; they count as compactions that run.</returns>
+    /// <summary>Chooses a level for each ingested SSTable.</summary>
+    /// <returns>The reservations, which count as running compactions and keep others out of those ranges until the edit is
+    /// committed.</returns>
     private List<CompactionPick> PlaceTables(List<ExternalTable> tables, ulong sequence, VersionEdit edit, VersionEdit flushed)
     {
         List<CompactionPick> places = [];
@@ -193,7 +196,7 @@ internal sealed class TableIngestion(
         return places;
     }
 
-    /// <summary>The deepest level above which, and in which, nothing overlaps: nothing older of its keys is there.</summary>
+    /// <summary>Returns the deepest level such that no SSTable in or above it overlaps the given one, or 0 if there is none.</summary>
     private static int DeepestFreeLevel(LsmVersion version, TableFile table)
     {
         if (Array.Exists(version.Levels[0], other => other.OverlapsGroups(table.GroupStart, table.GroupEnd)))
@@ -226,7 +229,7 @@ internal sealed class TableIngestion(
                 flusher.NoteFlushedLocked(sequence, due);
             }
 
-            // Last: from here on readers see all of it.
+            // Publish the sequence number last, so that readers see the whole ingestion at once.
             Volatile.Write(ref contents.VisibleSequence, sequence);
         }
 

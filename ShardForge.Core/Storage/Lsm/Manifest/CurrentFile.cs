@@ -4,15 +4,18 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Lsm.Manifest;
 
 /// <summary>
-/// Small files that name where to start: <c>CURRENT</c> (which manifest counts) and <c>CLOSED</c> (where the files ended at a clean close).
+/// Reads and writes <c>CURRENT</c>, which names the live manifest, and <c>CLOSED</c>, which records the file lengths at the last clean
+/// close.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// CURRENT | magic 8 | format version 4 | zero 4 | manifest number 8 | zero 4 | CRC-32C 4 of the 28 before |
 /// CLOSED  | magic 8 | format version 4 | zero 4 | manifest number 8 | manifest end 8 | log number 8 | log end 8 | zero 4 | CRC-32C 4 of the 52 before |
 /// </code>
-/// CURRENT is replaced by write, flush, rename, flush of the directory. CLOSED is a help against files that were cut short while nobody had
-/// them open: it is written without a flush, ignored where it is not valid, and true for ever, since what it names only grows or goes.
-/// Versions of the formats: 1.</remarks>
+/// CURRENT is replaced atomically: write, fsync, rename, directory fsync. CLOSED helps to detect files that were truncated while the engine
+/// was closed. CLOSED is not fsynced and is ignored if invalid; a stale one stays true, because the files it names only grow or are
+/// deleted. Versions of the formats: 1.
+/// </remarks>
 internal static class CurrentFile
 {
     public const string Name = "CURRENT", TemporaryName = "CURRENT.tmp", ClosedName = "CLOSED";
@@ -34,7 +37,7 @@ internal static class CurrentFile
             file.Flush();
         }
 
-        // The names of manifest and tables first: a disk may keep the rename and forget an older name.
+        // Make the directory entries of the manifest and SSTables durable first: a crash could keep the rename but lose an earlier entry.
         files.FlushDirectory(directory);
         files.Rename(temporary, Path.Combine(directory, Name));
         files.FlushDirectory(directory);
@@ -70,7 +73,7 @@ internal static class CurrentFile
         file.Write(bytes, 0);
     }
 
-    /// <summary>Where the files ended when they were closed last; null: unknown.</summary>
+    /// <summary>Returns the file lengths at the last clean close, or null if they are unknown.</summary>
     public static CleanEnd? ReadClosed(IFileSystem files, string directory)
     {
         string path = Path.Combine(directory, ClosedName);
@@ -96,5 +99,5 @@ internal static class CurrentFile
     }
 }
 
-/// <summary>Ends of the files at a clean close; log number 0: there was no log.</summary>
+/// <summary>The lengths of the manifest and the log at a clean close. Log number 0 means that there was no log.</summary>
 internal readonly record struct CleanEnd(ulong ManifestNumber, long ManifestEnd, ulong LogNumber, long LogEnd);

@@ -1,9 +1,11 @@
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>Checks that a version is what <see cref="LsmVersion"/> promises. For invariant builds, after every edit.</summary>
+/// <summary>
+/// Asserts the ordering invariants of an <see cref="LsmVersion"/>. Runs after every edit when invariant checks are enabled.
+/// </summary>
 internal static class LevelChecker
 {
-    /// <summary>More entries than this are not walked: the check must stay cheap beside the compaction that it follows.</summary>
+    /// <summary>Larger versions skip the entry-by-entry check, which must stay cheap compared with a compaction.</summary>
     private const long EntriesMax = 20_000;
 
     public static void Verify(LsmVersion version, int suffixBytes)
@@ -38,7 +40,7 @@ internal static class LevelChecker
     private static bool AreDisjoint(TableFile left, TableFile right) =>
         left.End.AsSpan().SequenceCompareTo(right.Smallest) <= 0 || right.End.AsSpan().SequenceCompareTo(left.Smallest) <= 0;
 
-    /// <summary>Of one key group, no entry is newer than one in a younger place.</summary>
+    /// <summary>Asserts that, within a key group, no entry is newer than an entry in a newer sorted run.</summary>
     private static void VerifyAges(LsmVersion version, int suffixBytes)
     {
         Dictionary<string, ulong> oldest = new(StringComparer.Ordinal);

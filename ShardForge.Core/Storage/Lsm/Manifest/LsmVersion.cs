@@ -1,10 +1,12 @@
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>The tables of an engine at one moment, by level. Immutable and counted: a reader that holds it keeps its files.</summary>
+/// <summary>
+/// An immutable list of an engine's SSTables, by level. Reference-counted: holding a version keeps its files from being deleted.
+/// </summary>
 /// <remarks>
-/// Level 0: newest first; tables that overlap have disjoint sequence numbers. Flushes, and the results of merges that stay there. Deeper
-/// levels: disjoint, in key order. An entry that is newer than another of its key group is never in an older place: that order is level 0
-/// from its newest table, then level 1, 2, ...
+/// Level 0 holds the output of flushes, and of compactions that stay in level 0. Its SSTables are listed newest first, and those that
+/// overlap in keys have disjoint sequence numbers. Each deeper level has disjoint SSTables in key order. Invariant: in the search order
+/// (level 0 from newest to oldest, then level 1, 2, ...) a newer entry of a key group never comes after an older one.
 /// </remarks>
 internal sealed class LsmVersion
 {
@@ -12,9 +14,8 @@ internal sealed class LsmVersion
     private RangeTombstoneSet? _tombstones;
     private int _references = 1;
 
-    /// <param name="levels">By level.</param>
-    /// <param name="previous">The version that this one follows: if both have the same range tombstones, they share the set; null:
-    /// none.</param>
+    /// <param name="levels">The SSTables of each level.</param>
+    /// <param name="previous">The preceding version, or null. Its set of range tombstones is reused if unchanged.</param>
     public LsmVersion(TableFile[][] levels, LsmVersion? previous = null)
     {
         Levels = levels;
@@ -42,7 +43,7 @@ internal sealed class LsmVersion
 
     public bool HasTombstones { get; }
 
-    /// <summary>Range tombstones of all tables together.</summary>
+    /// <summary>The range tombstones of all SSTables, loaded on first use.</summary>
     public RangeTombstoneSet Tombstones => HasTombstones ? Volatile.Read(ref _tombstones) ?? LoadTombstones() : RangeTombstoneSet.Empty;
 
     public long LevelBytes(int level)

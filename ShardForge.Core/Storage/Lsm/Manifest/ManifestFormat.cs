@@ -3,8 +3,9 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>The manifest file: every change of the set of tables, in order.</summary>
-/// <remarks><code>
+/// <summary>The format of the manifest, an append-only log of changes (edits) to the set of SSTables.</summary>
+/// <remarks>
+/// <code>
 /// manifest | header 32 | record | record | ...                                          little-endian
 /// header   | magic 8 | format version 4 | zero 4 | manifest number 8 | zero 4 | CRC-32C 4 of the 28 before |
 /// record   | payload bytes 4 | CRC-32C 4 | kind 1 | promised offset 8 | payload |
@@ -12,10 +13,12 @@ namespace ShardForge.Storage.Lsm.Manifest;
 ///   kind     1 edit, 2 promise (no payload)
 ///   promised all bytes below it were durable when the record was written
 /// </code>
-/// An edit counts once its flush ended; after it a promise is written (not flushed), which says so.
-/// <b>Torn tail or damage.</b> Reading stops at the first record that is not valid. If any later record is valid and promises an offset
-/// above that place, something that was durable is gone: damage. Else it is the tail of a write that no flush covered: it is cut off.
-/// Versions of the format: 1 (this one).</remarks>
+/// An edit is committed when its fsync completes. A promise record, a durability watermark that says so, is then appended without an fsync.
+/// <para><b>Torn tail or corruption.</b> Reading stops at the first invalid record. If a later valid record promises an offset beyond that
+/// point, durable data has been lost, which is corruption. Otherwise the invalid bytes are a torn write that was never fsynced, and are
+/// truncated.</para>
+/// Versions of the format: 1 (this one).
+/// </remarks>
 internal static class ManifestFormat
 {
     public const ulong Magic = 0x314E414D5F464453;    // "SDF_MAN1"
@@ -40,7 +43,7 @@ internal static class ManifestFormat
         if (file.Length < HeaderBytes)
             throw new CorruptionException(path, 0, $"{file.Length:N0} bytes are too short for a manifest.");
         if (BinaryPrimitives.ReadUInt64LittleEndian(file) != Magic)
-            throw new CorruptionException(path, 0, $"no manifest starts with {Convert.ToHexStringLower(file[..8])}.");
+            throw new CorruptionException(path, 0, $"invalid manifest magic number {Convert.ToHexStringLower(file[..8])}.");
         uint stored = BinaryPrimitives.ReadUInt32LittleEndian(file[28..]), computed = Crc32C.Compute(file[..28]);
         if (stored != computed)
             throw new CorruptionException(path, 0, $"CRC-32C of the header stored {stored:x8}, computed {computed:x8}.");
@@ -55,7 +58,7 @@ internal static class ManifestFormat
 
     public static byte[] Record(ulong manifest, long offset, ManifestRecordKind kind, long promise, ReadOnlySpan<byte> payload)
     {
-        Invariant.Check(promise >= 0 && promise <= offset);      // its pair is in TryReadRecord
+        Invariant.Check(promise >= 0 && promise <= offset);      // TryReadRecord checks the same
         byte[] record = new byte[RecordHeaderBytes + payload.Length];
         BinaryPrimitives.WriteInt32LittleEndian(record, payload.Length);
         record[KindAt] = (byte)kind;
@@ -65,7 +68,7 @@ internal static class ManifestFormat
         return record;
     }
 
-    /// <summary>The record at an offset, if it is valid there.</summary>
+    /// <summary>Reads the record at an offset. Returns false if there is no valid record there.</summary>
     public static bool TryReadRecord(
         ReadOnlySpan<byte> file, ulong manifest, long offset, out ManifestRecordKind kind, out long promise, out ReadOnlySpan<byte> payload)
     {
@@ -94,7 +97,7 @@ internal static class ManifestFormat
     }
 }
 
-/// <summary>What a record of the manifest is. Numbers are on disk.</summary>
+/// <summary>The kind of a manifest record. The numeric values are stored on disk.</summary>
 internal enum ManifestRecordKind : byte
 {
     Edit = 1,

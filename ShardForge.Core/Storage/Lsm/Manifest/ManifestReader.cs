@@ -2,13 +2,13 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>Reads a manifest from its beginning and tells a torn tail from damage (<see cref="ManifestFormat"/>).</summary>
+/// <summary>Reads a whole manifest, and distinguishes a torn tail from corruption (<see cref="ManifestFormat"/>).</summary>
 internal static class ManifestReader
 {
-    /// <summary>Largest manifest that is read: far above what the writer lets one grow to.</summary>
+    /// <summary>The largest manifest accepted, far above the size at which the writer starts a new one.</summary>
     private const long BytesMax = 1L << 30;
 
-    /// <returns>The edits in their order, and the offset behind the last valid record.</returns>
+    /// <returns>The edits in order, and the offset after the last valid record.</returns>
     public static (List<VersionEdit> Edits, long EndOffset) Read(IFileSystem files, string path, ulong number)
     {
         byte[] bytes = ReadAll(files, path);
@@ -40,7 +40,7 @@ internal static class ManifestReader
             throw new CorruptionException(path, 0, "CURRENT names this manifest, and it is missing.");
         using IFile file = files.Open(path, FileOpenMode.Read);
         if (file.Length > BytesMax)
-            throw new CorruptionException(path, 0, $"{file.Length:N0} bytes are more than any manifest has.");
+            throw new CorruptionException(path, 0, $"{file.Length:N0} bytes are too long for a manifest.");
         byte[] bytes = new byte[file.Length];
         int read = file.Read(bytes, 0);
         return read == bytes.Length ? bytes : bytes[..read];

@@ -3,7 +3,7 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>What all edits of a manifest together say.</summary>
+/// <summary>The result of replaying all edits of a manifest: the live SSTables and the engine's counters.</summary>
 internal sealed class ManifestState
 {
     private ManifestState(ulong number, long endOffset)
@@ -13,10 +13,10 @@ internal sealed class ManifestState
         NextFileNumber = number + 1;
     }
 
-    /// <summary>Of the manifest itself.</summary>
+    /// <summary>The manifest's file number.</summary>
     public ulong Number { get; }
 
-    /// <summary>Behind its last valid record.</summary>
+    /// <summary>The offset after the last valid record.</summary>
     public long EndOffset { get; }
 
     public int VersionSuffixBytes { get; private set; }
@@ -30,7 +30,7 @@ internal sealed class ManifestState
     public Dictionary<(int Level, ulong Number), TableSummary> Tables { get; } = [];
 
     /// <summary>Reads a manifest. Changes nothing.</summary>
-    /// <exception cref="CorruptionException">It is damaged, or its edits contradict each other.</exception>
+    /// <exception cref="CorruptionException">The manifest is corrupt, or its edits contradict each other.</exception>
     public static ManifestState Read(IFileSystem files, string directory, ulong number)
     {
         string path = Path.Combine(directory, ManifestFormat.FileName(number));
@@ -52,7 +52,7 @@ internal sealed class ManifestState
         foreach ((int level, ulong number, TableSummary summary) in edit.Added)
         {
             if ((uint)level >= LsmOptions.LevelCount || !Tables.TryAdd((level, number), summary))
-                throw new CorruptionException(path, EndOffset, $"an edit adds table {number} to level {level}, which cannot be.");
+                throw new CorruptionException(path, EndOffset, $"an edit adds table {number} to level {level} twice, or the level is invalid.");
         }
 
         NextFileNumber = Math.Max(NextFileNumber, edit.NextFileNumber ?? 0);

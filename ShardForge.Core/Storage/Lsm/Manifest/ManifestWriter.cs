@@ -2,9 +2,11 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>Appends edits to the manifest and makes each durable before it counts.</summary>
-/// <remarks>One thread at a time (the engine's manifest latch). A write that failed before its flush may be tried again at the same offset;
-/// a failed flush is final.</remarks>
+/// <summary>Appends edits to the manifest and fsyncs each one before it takes effect.</summary>
+/// <remarks>
+/// Not thread-safe; the engine's manifest latch serializes calls. A write that hit a full disk can be retried at the same offset. Any other
+/// failure, such as a failed fsync, is permanent.
+/// </remarks>
 internal sealed class ManifestWriter : IDisposable
 {
     private readonly IFile _file;
@@ -20,21 +22,19 @@ internal sealed class ManifestWriter : IDisposable
 
     public ulong Number { get; }
 
-    /// <summary>Where the next record goes.</summary>
+    /// <summary>The offset of the next record.</summary>
     public long EndOffset => _offset;
 
-    /// <summary>
-    /// Whether an edit was written of which nobody knows whether it counts: its tables must stay, and nothing may follow it.
-    /// </summary>
+    /// <summary>Whether an edit failed with an unknown outcome. Its SSTables must then be kept, and nothing more may be appended.</summary>
     public bool IsInDoubt { get; private set; }
 
-    /// <summary>Another manifest may count in its place: nothing may follow here.</summary>
+    /// <summary>Forbids further appends, because another manifest may have replaced this one.</summary>
     public void Doubt() => IsInDoubt = true;
 
-    /// <summary>What survives a power cut: all edits, not the promise behind the last one.</summary>
+    /// <summary>The length that survives a power failure: all edits, but not the promise record after the last one.</summary>
     public long DurableOffset => _durableOffset;
 
-    /// <summary>Starts a manifest with one edit that says everything; durable with its content, its name not yet.</summary>
+    /// <summary>Creates a manifest whose first edit describes the full state. The content is fsynced; the directory entry is not.</summary>
     public static ManifestWriter Create(IFileSystem files, string path, ulong number, VersionEdit everything)
     {
         IFile file = files.Open(path, FileOpenMode.CreateOrTruncate);
@@ -52,23 +52,23 @@ internal sealed class ManifestWriter : IDisposable
         }
     }
 
-    /// <summary>Goes on behind the last valid record; a torn tail goes, and what is there is flushed.</summary>
-    /// <param name="files">Where it is.</param>
+    /// <summary>Reopens a manifest for appending: truncates a torn tail and fsyncs the rest.</summary>
+    /// <param name="files">The file system.</param>
     /// <param name="path">The manifest.</param>
-    /// <param name="number">Its number.</param>
-    /// <param name="endOffset">Where its last valid record ends.</param>
-    /// <param name="isDurable">Whether all edits are known to be; else they are written again.</param>
+    /// <param name="number">The manifest's file number.</param>
+    /// <param name="endOffset">The offset after the last valid record.</param>
+    /// <param name="isDurable">Whether all edits are known to be on disk. If not, they are rewritten.</param>
     public static ManifestWriter Continue(IFileSystem files, string path, ulong number, long endOffset, bool isDurable)
     {
         IFile file = files.Open(path, FileOpenMode.ReadWrite);
         try
         {
-            // What was read may only be in the page cache; the caller is about to remove files because of it.
+            // The edits just read may exist only in the OS page cache, and the caller is about to delete files because of them.
             if (file.Length > endOffset)
                 file.SetLength(endOffset);
             if (!isDurable)
             {
-                // A flush that failed has left its pages there as clean ones, which no later flush would write.
+                // A failed fsync leaves its pages marked clean, so a later fsync would skip them. Rewriting makes them dirty again.
                 byte[] edits = new byte[endOffset];
                 file.Write(edits.AsSpan(0, file.Read(edits, 0)), 0);
             }
@@ -83,12 +83,12 @@ internal sealed class ManifestWriter : IDisposable
         }
     }
 
-    /// <summary>Writes and flushes an edit. Blocks.</summary>
+    /// <summary>Appends and fsyncs an edit, and returns the number of bytes written. Blocks.</summary>
     public int Append(VersionEdit edit)
     {
         if (IsInDoubt)
             throw new ShardForgeException(
-                $"An edit of {_file.Path} failed before, and it is not known whether it counts. Nothing of this one was written.",
+                $"An edit of {_file.Path} failed before, and its outcome is unknown. This edit was not written.",
                 isTransient: false);
         byte[] encoded = edit.Encode();
         Invariant.Check(VersionEdit.Decode(encoded, _file.Path, _offset).Encode().AsSpan().SequenceEqual(encoded));
@@ -103,9 +103,9 @@ internal sealed class ManifestWriter : IDisposable
         }
         catch (Exception error) when (isWritten || !DiskErrors.IsDiskFull(error))
         {
-            // A second flush could succeed without the pages that the first one lost. Only what a full disk cut off is known not to count;
-            // the next one overwrites it. Not before it has failed: others ask meanwhile, and would take their own full disk for the end of
-            // all writing.
+            // A retried fsync could succeed without the pages that the first one lost. Only a write cut short by a full disk is known to
+            // have no effect, and the next edit overwrites it. Set the flag only after a failure: other jobs read it concurrently, and
+            // would otherwise treat their own full-disk error as permanent.
             IsInDoubt = true;
             throw;
         }
@@ -120,7 +120,7 @@ internal sealed class ManifestWriter : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // The edit counts without it; the next edit overwrites what is there and promises the same.
+            // The edit is committed even without its promise record. The next edit overwrites the remains and carries the same promise.
             return record.Length;
         }
 

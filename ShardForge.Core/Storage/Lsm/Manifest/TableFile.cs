@@ -3,10 +3,10 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>A table as the manifest names it, shared by all versions that have it. Opened when it is first read.</summary>
+/// <summary>An SSTable listed in the manifest, shared by all versions that contain it. The file is opened on first read.</summary>
 /// <remarks>
-/// Counted by versions: the last one to go closes it, and has it deleted if an edit removed it. Bounds: every key, and every range
-/// tombstone, is in [<see cref="Smallest"/>, <see cref="End"/>).
+/// Each version holds one reference. Releasing the last one closes the file and, if an edit removed the SSTable, schedules its deletion.
+/// Every key and range tombstone lies in [<see cref="Smallest"/>, <see cref="End"/>).
 /// </remarks>
 internal sealed class TableFile
 {
@@ -35,7 +35,7 @@ internal sealed class TableFile
 
     public byte[] Smallest => Summary.Smallest;
 
-    /// <summary>First key behind it.</summary>
+    /// <summary>The exclusive upper bound of the SSTable's keys.</summary>
     public byte[] End { get; }
 
     /// <summary>A bound at or below all versions of its first key (see <see cref="KeyGroup"/>).</summary>
@@ -44,21 +44,23 @@ internal sealed class TableFile
     /// <summary>A bound above all versions of its last key.</summary>
     public byte[] GroupEnd { get; }
 
-    /// <summary>The open table; the caller holds a version that names it.</summary>
+    /// <summary>The reader, opened on first use. The caller must hold a version that contains this SSTable.</summary>
     public TableReader Reader => Volatile.Read(ref _reader) ?? Open();
 
-    /// <summary>Null: nobody has needed it yet.</summary>
+    /// <summary>The reader, or null if the file has not been opened yet.</summary>
     public TableReader? OpenedReader => Volatile.Read(ref _reader);
 
     public bool HasTombstones => Summary.Tombstones > 0;
 
     public bool Contains(ReadOnlySpan<byte> key) => key.SequenceCompareTo(Smallest) >= 0 && key.SequenceCompareTo(End) < 0;
 
-    /// <summary>Whether groups of keys may be in both this table and the range.</summary>
+    /// <summary>Whether the SSTable and the range may share a key group.</summary>
     public bool OverlapsGroups(ReadOnlySpan<byte> start, ReadOnlySpan<byte> end) =>
         GroupStart.AsSpan().SequenceCompareTo(end) < 0 && start.SequenceCompareTo(GroupEnd) < 0;
 
-    /// <summary>The first of disjoint, sorted tables that ends after a key; their count: none.</summary>
+    /// <summary>
+    /// Returns the index of the first SSTable of a sorted level that ends after a key, or the length of the level if none does.
+    /// </summary>
     public static int FindEndingAfter(TableFile[] tables, ReadOnlySpan<byte> key)
     {
         int low = 0, high = tables.Length;
@@ -76,7 +78,7 @@ internal sealed class TableFile
 
     public void AddReference() => Interlocked.Increment(ref _references);
 
-    /// <summary>An edit removed it: it is deleted once no version has it.</summary>
+    /// <summary>Marks the SSTable as obsolete, so that it is deleted when no version references it.</summary>
     public void MarkRemoved() => _removed = true;
 
     public void Release()
@@ -102,12 +104,12 @@ internal sealed class TableFile
     }
 }
 
-/// <summary>What tables need from the engine that has them.</summary>
+/// <summary>The engine's services for opening and deleting SSTable files.</summary>
 internal abstract class TableStore
 {
-    /// <summary>Opens a table's file and reads its frame. Blocks.</summary>
+    /// <summary>Opens an SSTable and reads its footer and metadata. Blocks.</summary>
     public abstract TableReader OpenTable(TableFile table);
 
-    /// <summary>Has a table's file deleted; never blocks and never fails.</summary>
+    /// <summary>Schedules an SSTable for deletion. Never blocks or throws.</summary>
     public abstract void DeleteTable(TableFile table);
 }

@@ -4,8 +4,9 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>One change of the set of tables: what a flush or a compaction did. All of it counts, or nothing.</summary>
-/// <remarks><code>
+/// <summary>One atomic change to the set of SSTables, such as the result of a flush or compaction, as stored in the manifest.</summary>
+/// <remarks>
+/// <code>
 /// edit    | field | field | ...                                      numbers are varints, byte strings are length and bytes
 /// field   | tag | content |
 ///   1 next file number    | number |      no file made so far has it or a higher one
@@ -16,8 +17,9 @@ namespace ShardForge.Storage.Lsm.Manifest;
 ///   6 added table         | level | number | content length | bytes | smallest sequence | largest sequence | entries | deletes | tombstones | flags | smallest | largest |
 ///                           flags 1: largest is exclusive (the end of a range tombstone). What follows within the content length is skipped
 /// </code>
-/// An unknown tag is refused: it may change what the others mean. Versions: 1 (this one); the manifest's header carries the
-/// number.</remarks>
+/// A reader rejects an unknown tag, because it might change the meaning of the others. Versions: 1 (this one); the manifest's header
+/// carries the number.
+/// </remarks>
 internal sealed class VersionEdit
 {
     private const ulong NextFileTag = 1, LastSequenceTag = 2, LogTag = 3, SuffixTag = 4, RemovedTag = 5, AddedTag = 6;
@@ -70,7 +72,9 @@ internal sealed class VersionEdit
         return target.WrittenSpan.ToArray();
     }
 
-    /// <summary>Reads an edit. The checksum around it was right: what does not fit was written wrong, or by a newer version.</summary>
+    /// <summary>
+    /// Decodes an edit whose checksum has passed. A malformed edit was therefore written incorrectly or by a newer release.
+    /// </summary>
     public static VersionEdit Decode(ReadOnlySpan<byte> source, string path, long offset)
     {
         VersionEdit edit = new();

@@ -2,16 +2,15 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Manifest;
 
-/// <summary>Which tables count: the present version, the manifest that says so, and the numbers that files get.</summary>
+/// <summary>Owns the current version (the live SSTables), the manifest that records it, and the allocation of file numbers.</summary>
 /// <remarks>
-/// Parts: <see cref="VersionEdit"/> → <see cref="ManifestWriter"/> → (disk) → <see cref="ManifestReader"/> → <see cref="LsmVersion"/> →
-/// <see cref="TableFile"/>. An edit is durable before it is installed. Threads: <see cref="Apply"/> blocks for the disk and has its own
-/// latch, which only background threads and the open take; it is the outermost one. <see cref="Current"/> may be read under the engine's
-/// latch.
+/// Data flow: <see cref="VersionEdit"/> → <see cref="ManifestWriter"/> → (disk) → <see cref="ManifestReader"/> → <see cref="LsmVersion"/> →
+/// <see cref="TableFile"/>. An edit is durable before it is installed. Threads: <see cref="Apply"/> blocks on disk I/O under its own latch,
+/// the outermost one, which only background threads and the open take. <see cref="Current"/> may be read under the engine's latches.
 /// </remarks>
 internal sealed class VersionSet : IDisposable
 {
-    /// <summary>Above this a new manifest is started, with one edit that says everything.</summary>
+    /// <summary>Above this size the manifest is replaced by a new one that starts with the full state.</summary>
     private const long ManifestBytesMax = 4 * 1024 * 1024;
 
     private readonly IFileSystem _files;
@@ -34,13 +33,13 @@ internal sealed class VersionSet : IDisposable
 
     public int VersionSuffixBytes { get; private set; }
 
-    /// <summary>The version that counts; whoever keeps it adds a reference.</summary>
+    /// <summary>The current version. A caller that keeps it must add a reference.</summary>
     public LsmVersion Current => Volatile.Read(ref _current);
 
-    /// <summary>Every table's entries are at or below it.</summary>
+    /// <summary>An upper bound on the sequence numbers in all SSTables.</summary>
     public ulong LastSequence => Volatile.Read(ref _lastSequence);
 
-    /// <summary>Write-ahead logs below it are not needed.</summary>
+    /// <summary>The number of the oldest write-ahead log that is still needed.</summary>
     public ulong LogNumber => Volatile.Read(ref _logNumber);
 
     public ulong ManifestNumber => _manifest!.Number;
@@ -52,7 +51,7 @@ internal sealed class VersionSet : IDisposable
 
     public long ManifestDurableOffset => _manifest!.DurableOffset;
 
-    /// <summary>Starts a directory: an empty version, durable when it returns.</summary>
+    /// <summary>Durably creates the manifest of a new directory, with an empty version.</summary>
     public static VersionSet Create(IFileSystem files, string directory, TableStore store, int suffixBytes)
     {
         VersionSet set = new(files, directory, store, suffixBytes);
@@ -60,7 +59,7 @@ internal sealed class VersionSet : IDisposable
         return set;
     }
 
-    /// <summary>Reads the directory's version. Changes nothing.</summary>
+    /// <summary>Loads the current version from the directory's manifest. Changes nothing.</summary>
     public static (VersionSet Set, ulong ManifestNumber, long EndOffset) Load(IFileSystem files, string directory, TableStore store)
     {
         ManifestState state = ManifestState.Read(files, directory, CurrentFile.Read(files, directory));
@@ -82,32 +81,33 @@ internal sealed class VersionSet : IDisposable
         return (set, state.Number, state.EndOffset);
     }
 
-    /// <summary>Goes on with the manifest that was read. Its content is durable when it returns.</summary>
+    /// <summary>Reopens the loaded manifest for appending, and makes its content durable.</summary>
     public void Continue(ulong manifestNumber, long endOffset, bool isDurable) =>
         _manifest = ManifestWriter.Continue(
             _files, Path.Combine(_directory, ManifestFormat.FileName(manifestNumber)), manifestNumber, endOffset, isDurable);
 
-    /// <summary>The number that the next new file gets, or a later one.</summary>
+    /// <summary>A lower bound on the number of the next new file.</summary>
     public ulong NextFileNumber => Volatile.Read(ref _nextFileNumber);
 
     public ulong NewFileNumber() => Interlocked.Increment(ref _nextFileNumber) - 1;
 
-    /// <summary>Numbers up to this one are taken by files that are there.</summary>
+    /// <summary>Ensures that new files get higher numbers than this existing file.</summary>
     public void NoteFileNumber(ulong number)
     {
         if (number >= _nextFileNumber)
             _nextFileNumber = number + 1;
     }
 
-    /// <summary>Makes an edit durable, then has the version that it leads to installed. Blocks.</summary>
-    /// <param name="edit">Its numbers of the next file are filled in.</param>
-    /// <param name="install">Called with the new version, of which it gets a reference, under no latch but this set's.</param>
+    /// <summary>Commits an edit to the manifest, then installs the resulting version. Blocks.</summary>
+    /// <param name="edit">The edit. This method fills in its next file number.</param>
+    /// <param name="install">Called with the new version, holding only this set's latch. The callback owns one reference to the
+    /// version.</param>
     /// <returns>Bytes written to the manifest.</returns>
     public long Apply(VersionEdit edit, Action<LsmVersion> install)
     {
         lock (_applyGate)
         {
-            // Read before the write: a later number is in the next edit, or its file is not named by any.
+            // A file number allocated after this read is covered by the edit that adds its file, if any does.
             edit.NextFileNumber = Volatile.Read(ref _nextFileNumber);
             LsmVersion next = new(ApplyTo(_current.Levels, edit), _current);
             long bytes;
@@ -126,7 +126,7 @@ internal sealed class VersionSet : IDisposable
             CheckSequences(next);
             foreach ((int level, ulong number) in edit.Removed)
             {
-                // A table that only moved is added again under its number.
+                // A trivial move adds the SSTable again under the same number, so it is not obsolete.
                 if (!edit.Added.Exists(added => added.Number == number))
                     Array.Find(_current.Levels[level], table => table.Number == number)!.MarkRemoved();
             }
@@ -141,7 +141,8 @@ internal sealed class VersionSet : IDisposable
     }
 
     /// <summary>
-    /// Starts a new manifest if this one has become long. A failure leaves open which of the two counts after a crash, so it is final.
+    /// Starts a new manifest if the current one is too long. A failure after CURRENT may have changed is permanent, because either manifest
+    /// could be live after a crash.
     /// </summary>
     /// <returns>Bytes written.</returns>
     public long RollIfLong()
@@ -153,13 +154,13 @@ internal sealed class VersionSet : IDisposable
             string old = Path.Combine(_directory, ManifestFormat.FileName(_manifest.Number));
             StartManifest();
 
-            // CURRENT is durable: the old one names nothing any more. Left behind, it goes at the next open.
+            // CURRENT durably names the new manifest. If this delete is lost, the next open removes the old one.
             _files.Delete(old);
             return _manifest.EndOffset;
         }
     }
 
-    /// <summary>An edit that says everything, for a new manifest.</summary>
+    /// <summary>Builds an edit that describes the full state, to start a new manifest.</summary>
     public VersionEdit Snapshot(LsmVersion version, ulong lastSequence, ulong logNumber)
     {
         VersionEdit edit = new()
@@ -187,7 +188,9 @@ internal sealed class VersionSet : IDisposable
     [System.Diagnostics.Conditional("SHARDFORGE_INVARIANTS")]
     private void CheckLevels(LsmVersion version) => LevelChecker.Verify(version, VersionSuffixBytes);
 
-    /// <summary>Or a write after the next open would get a number that a table has.</summary>
+    /// <summary>
+    /// Asserts that no SSTable is above the last sequence number. Otherwise a write after the next open would reuse a number.
+    /// </summary>
     [System.Diagnostics.Conditional("SHARDFORGE_INVARIANTS")]
     private void CheckSequences(LsmVersion version)
     {
@@ -225,7 +228,7 @@ internal sealed class VersionSet : IDisposable
         return result;
     }
 
-    /// <summary>Level 0 newest first, the others by key.</summary>
+    /// <summary>Sorts level 0 newest first, and the other levels by key.</summary>
     private static TableFile[] Sort(int level, IEnumerable<TableFile> tables)
     {
         TableFile[] sorted = tables.ToArray();
@@ -259,8 +262,8 @@ internal sealed class VersionSet : IDisposable
         {
             manifest.Dispose();
 
-            // The next open may go on with the new one: what is written to the old one from now on would be lost, and so would what others
-            // let go because of it.
+            // The next open may use the new manifest. Edits appended to the old one would then be lost, along with the data that was
+            // discarded because of them.
             if (_manifest is not null && !IsStillNamed(_manifest.Number))
                 _manifest.Doubt();
             throw;

@@ -2,12 +2,11 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Storage.Lsm.Memtables;
 
-/// <summary>Native memory that only grows and is freed at once: what a memtable's entries live in.</summary>
+/// <summary>A bump allocator over native memory for a memtable's entries. The memory only grows, and is freed all at once.</summary>
 /// <remarks>
-/// Chunks start small, so that an idle engine costs little, and double up to the pieces that the pool shares out; from
-/// <see cref="WholeChunksFrom"/> on the arena takes chunks for itself. What does not fit a chunk well gets memory of its own. Threads: one
-/// allocates; <see cref="AllocatedBytes"/> may be read by any. Whoever holds the memtable decides when it is freed; the finalizer is for
-/// owners that were lost.
+/// Chunks start small, so that an idle engine costs little, and double up to the pool's piece size. From <see cref="WholeChunksFrom"/> on,
+/// the arena rents whole chunks. A large entry gets its own allocation. Only one thread allocates; any thread may read
+/// <see cref="AllocatedBytes"/>. The memtable's last reference frees the arena, and the finalizer covers leaked owners.
 /// </remarks>
 internal sealed unsafe class Arena(NativeChunkPool pool) : IDisposable
 {
@@ -24,10 +23,10 @@ internal sealed unsafe class Arena(NativeChunkPool pool) : IDisposable
     /// <summary>Native memory held, in bytes.</summary>
     public long AllocatedBytes => Volatile.Read(ref _allocatedBytes);
 
-    /// <summary>What was asked for, without the unused end of the last chunk. The writer's.</summary>
+    /// <summary>The allocated bytes without the unused end of the last chunk. Only the writer may read this.</summary>
     public long UsedBytes => _allocatedBytes - (_end - _at);
 
-    /// <summary>Memory of that many bytes, aligned to eight; not cleared.</summary>
+    /// <summary>Allocates uninitialized memory, aligned to eight bytes.</summary>
     public byte* Allocate(int bytes)
     {
         Invariant.Check(!_freed);
@@ -54,7 +53,7 @@ internal sealed unsafe class Arena(NativeChunkPool pool) : IDisposable
             return result;
         }
 
-        // A chunk starts on one.
+        // A new chunk is always aligned.
         return AllocateSlow(bytes);
     }
 

@@ -1,11 +1,11 @@
 namespace ShardForge.Storage.Lsm.Memtables;
 
-/// <summary>A memtable: the youngest entries, sorted, in native memory, with their range tombstones.</summary>
+/// <summary>A memtable: the most recent writes, sorted in native memory, with their range tombstones.</summary>
 /// <remarks>
-/// Parts: <see cref="NativeChunkPool"/> → <see cref="Arena"/> → <see cref="SkipBlock"/> → <see cref="SkipList"/> →
-/// <see cref="MemtableCursor"/>; <see cref="MemtableTombstones"/>. Threads: one writer (the engine's write latch), readers without a lock.
-/// Counted: the native memory goes with the last reference, so a reader that holds one can never meet freed memory. Sequence numbers only
-/// grow, so one that is not yet visible is skipped by readers.
+/// Built from <see cref="NativeChunkPool"/> → <see cref="Arena"/> → <see cref="SkipBlock"/> → <see cref="SkipList"/> →
+/// <see cref="MemtableCursor"/>, and <see cref="MemtableTombstones"/>. There is one writer, under the engine's write latch. Readers take no
+/// lock and skip entries whose sequence numbers are not yet visible. The memtable is reference-counted and the last release frees its
+/// memory, so a reader that holds a reference never sees freed memory.
 /// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "Counted: the last release frees the arena.")]
 internal sealed unsafe class Memtable
@@ -16,8 +16,8 @@ internal sealed unsafe class Memtable
     private int _references = 1;
     private long _entryCount;
 
-    /// <param name="pool">Where the memory comes from.</param>
-    /// <param name="logNumber">The write-ahead log that holds the same writes; 0: none.</param>
+    /// <param name="pool">The source of native memory.</param>
+    /// <param name="logNumber">The number of the write-ahead log that holds the same writes, or 0 if there is none.</param>
     public Memtable(NativeChunkPool pool, ulong logNumber)
     {
         _arena = new Arena(pool);
@@ -30,10 +30,10 @@ internal sealed unsafe class Memtable
     /// <summary>Memory held, in bytes.</summary>
     public long Bytes => _arena.AllocatedBytes + _tombstones.Bytes;
 
-    /// <summary>Bytes its entries and range tombstones take; for the writer.</summary>
+    /// <summary>The bytes used by entries and range tombstones. Only the writer may read this.</summary>
     public long UsedBytes => _arena.UsedBytes + _tombstones.Bytes;
 
-    /// <summary>Operations in it, range tombstones included.</summary>
+    /// <summary>The number of operations applied, including range tombstones.</summary>
     public long EntryCount => Volatile.Read(ref _entryCount);
 
     public bool IsEmpty => EntryCount == 0;
@@ -45,11 +45,13 @@ internal sealed unsafe class Memtable
 
     public RangeTombstoneSet Tombstones => _tombstones.Get();
 
-    /// <summary>The same as one piece, for walking its fragments.</summary>
+    /// <summary>Builds one unchained set of all range tombstones, for iterating over them.</summary>
     public RangeTombstoneSet GetWholeTombstones() => _tombstones.GetWhole();
 
-    /// <summary>Applies the operations of an encoded batch; the first gets <paramref name="sequence"/>, the next the one above.</summary>
-    /// <returns>How many there were.</returns>
+    /// <summary>
+    /// Applies an encoded batch. The operations get consecutive sequence numbers starting at <paramref name="sequence"/>.
+    /// </summary>
+    /// <returns>The number of operations.</returns>
     public int Apply(ReadOnlySpan<byte> encoded, ulong sequence)
     {
         Invariant.Check(sequence > LastSequence);
@@ -78,7 +80,9 @@ internal sealed unsafe class Memtable
         return count;
     }
 
-    /// <summary>The first entry at or after (key, trailer); it lives as long as the caller's reference.</summary>
+    /// <summary>
+    /// Finds the first entry at or after (key, trailer). The spans are valid while the caller holds a reference to the memtable.
+    /// </summary>
     public bool TrySeek(
         ReadOnlySpan<byte> key, ulong trailer, out ReadOnlySpan<byte> foundKey, out ulong foundTrailer, out ReadOnlySpan<byte> value)
     {
@@ -96,7 +100,7 @@ internal sealed unsafe class Memtable
         return true;
     }
 
-    /// <summary>A cursor over the entries; the caller holds a reference as long as it uses it.</summary>
+    /// <summary>Creates a cursor over the entries. The caller must hold a reference to the memtable while it uses the cursor.</summary>
     public MemtableCursor NewCursor() => new(_entries);
 
     public bool TryAddReference()

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage.Lsm.Memtables;
 
-/// <summary>Walks a memtable. Entries that are added meanwhile may or may not be met; their sequence numbers tell.</summary>
+/// <summary>A cursor over a memtable. The cursor may or may not see concurrent inserts, so callers filter by sequence number.</summary>
 internal sealed unsafe class MemtableCursor(SkipList entries) : EntryCursor
 {
     private SkipPosition _position;

@@ -1,16 +1,18 @@
 namespace ShardForge.Storage.Lsm.Memtables;
 
 /// <summary>
-/// The range tombstones of a memtable. One writer; readers get a fragmented set that is built when it is asked for and kept until the next
-/// write.
+/// The range tombstones of a memtable. There is one writer. Readers get a fragmented set, which is built on demand and cached until the
+/// next write.
 /// </summary>
 /// <remarks>
-/// The set is a chain of pieces, each larger than the one in front of it: a read after a write builds a piece of what is new, together with
-/// the pieces that are no larger, so each tombstone is built into a piece a logarithmic number of times.
+/// The set is a chain of pieces that grow toward the older end. The first read after a write merges the new tombstones with all pieces that
+/// are no larger, so each tombstone is rebuilt only a logarithmic number of times.
 /// </remarks>
 internal sealed class MemtableTombstones
 {
-    /// <summary>What one takes beside its two keys: their headers, its place in the list, and in the sets that are built of it.</summary>
+    /// <summary>
+    /// The estimated memory of a tombstone besides its two keys: array headers, its list slot, and its share of the built sets.
+    /// </summary>
     private const int OverheadBytes = 192;
 
     private readonly Lock _gate = new();
@@ -20,10 +22,10 @@ internal sealed class MemtableTombstones
     private int _count, _builtCount;
     private long _bytes;
 
-    /// <summary>How many there are; 0 is the usual case and costs a reader one load.</summary>
+    /// <summary>The number of range tombstones. In the usual case of 0, a reader pays for only this load.</summary>
     public int Count => Volatile.Read(ref _count);
 
-    /// <summary>About how much memory they take.</summary>
+    /// <summary>The approximate memory used by the tombstones.</summary>
     public long Bytes => Volatile.Read(ref _bytes);
 
     public void Add(RangeTombstone tombstone)
@@ -37,7 +39,7 @@ internal sealed class MemtableTombstones
         }
     }
 
-    /// <summary>For lookups.</summary>
+    /// <summary>Returns the chained set for lookups.</summary>
     public RangeTombstoneSet Get()
     {
         if (Count == 0)
@@ -53,7 +55,7 @@ internal sealed class MemtableTombstones
         }
     }
 
-    /// <summary>As one piece, for walking its fragments.</summary>
+    /// <summary>Builds one unchained set, for iterating over the tombstones.</summary>
     public RangeTombstoneSet GetWhole()
     {
         lock (_gate)

@@ -3,15 +3,14 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Memtables;
 
-/// <summary>Recycles the large chunks of arenas: the first touch of a fresh page costs microseconds, a used one nothing.</summary>
-/// <remarks>Chunks are of the size of a huge page and lie on one, where the system has them: a fault a chunk, and one entry of the
-/// processor's address cache. Small arenas share chunks in pieces, so that a node with many shards does not hold a begun chunk for each of
-/// them.
-/// <para>The first touch of a huge page may take milliseconds, and a write shall not: for arenas that grow, a thread of the pool's touches
-/// the next chunks. It gets only time that nobody else wants; where it is late, the arena gets a chunk on small pages. The thread ends when
-/// it had nothing to do for a while.</para>
-/// Bounded by <c>chunksMax</c> unused chunks. Safe for concurrent use. After dispose it still takes chunks and pieces back, and frees
-/// them.</remarks>
+/// <summary>A pool of the large memory chunks of arenas. Reuse avoids page faults, which cost microseconds for each fresh page.</summary>
+/// <remarks>
+/// A chunk is one huge page where the OS supports that, and so costs one page fault and one TLB entry. Small arenas share a chunk in
+/// pieces, so that a node with many shards does not hold a mostly empty chunk for each.
+/// <para>Faulting in a huge page can take milliseconds, too long for a write. A lowest-priority thread therefore pre-faults the next chunks
+/// for growing arenas; if it is late, the arena gets a chunk of small pages. The thread exits after an idle period.</para>
+/// The pool keeps at most <c>chunksMax</c> unused chunks. Thread-safe. After disposal, returned chunks and pieces are freed.
+/// </remarks>
 internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
 {
     public const int ChunkBytes = HugePages.Bytes;
@@ -26,7 +25,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
     private readonly int _readyMin = Math.Min(2, chunksMax);
     private readonly Stack<nint> _free = new();
 
-    // Chunks in pieces of which some are free: a bit each.
+    // Partly rented chunks, each with a bit mask of its free pieces.
     private readonly Dictionary<nint, byte> _freePieces = [];
     private readonly object _gate = new();
     private Thread? _thread;
@@ -34,7 +33,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
 
     ~NativeChunkPool() => FreeAll();
 
-    /// <summary>A chunk for an arena that grows by chunks.</summary>
+    /// <summary>Rents a whole chunk.</summary>
     public byte* Rent()
     {
         lock (_gate)
@@ -48,7 +47,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
         return HugePages.Allocate(isHuge: false);
     }
 
-    /// <summary>An arena will soon grow by chunks.</summary>
+    /// <summary>Announces that an arena will soon need whole chunks, so that they can be pre-faulted.</summary>
     public void Expect()
     {
         lock (_gate)
@@ -69,7 +68,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
         HugePages.Free(chunk);
     }
 
-    /// <summary>Part of a chunk, <see cref="PieceBytes"/> long.</summary>
+    /// <summary>Rents a part of a chunk, <see cref="PieceBytes"/> long.</summary>
     public byte* RentPiece()
     {
         lock (_gate)
@@ -125,7 +124,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
         return (byte*)chunk + (piece * PieceBytes);
     }
 
-    /// <summary>Frees the chunks that wait to be used again.</summary>
+    /// <summary>Frees all unused chunks.</summary>
     public void ReleaseUnused()
     {
         lock (_gate)
@@ -154,7 +153,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
         }
         catch (OutOfMemoryException)
         {
-            // The system gives no thread: the next call tries again, and who needs a chunk meanwhile allocates it.
+            // The OS refused a thread. The next call tries again; until then, callers allocate their own chunks.
         }
     }
 
@@ -169,7 +168,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
                     Monitor.Wait(_gate, s_threadIdle);
                 if (!_isWanted || _disposed)
                 {
-                    // Whoever wants something from now on starts another one.
+                    // The next request starts a new thread.
                     _thread = null;
                     return;
                 }
@@ -189,7 +188,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
             }
             catch (OutOfMemoryException)
             {
-                // Whoever needs one is told.
+                // Give up pre-faulting. A caller that needs a chunk gets the exception from its own allocation.
                 lock (_gate)
                     _isWanted = false;
             }

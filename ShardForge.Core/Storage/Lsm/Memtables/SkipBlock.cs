@@ -6,17 +6,19 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Memtables;
 
-/// <summary>The layout of a <see cref="SkipList"/>'s blocks and entries, and the search in one block.</summary>
-/// <remarks><code>
+/// <summary>The memory layout of a <see cref="SkipList"/>'s blocks and entries, and the search within one block.</summary>
+/// <remarks>
+/// <code>
 /// entry  | trailer 8 | key bytes 4 | value bytes 4 | key | value |                                            never changes
 /// block  | version 4 | count 4 | skip 4 | level 4 | next block 8 | high 8 | zero 32 | word 8 × 28 | entry 8 × 28 | child 8 × 28, above level 0 |
 ///   version  odd while the writer changes the block
 ///   skip     bytes that all keys routed to the block have in common
-///   high     the first entry behind the block; null in the last of a level
-///   word     eight bytes of the entry's key from skip on, big-endian, zero-filled, with the sign bit turned: they compare as signed numbers
+///   high     the first entry after the block; null in the last of a level
+///   word     eight bytes of the entry's key from skip on, big-endian, zero-filled, with the sign bit flipped: they compare as signed numbers
 ///   entry    level 0: the entries, in order; above: entry i is the first of child i (null: the very first child, below everything)
 /// </code>
-/// A leaf is eight whole cache lines, fetched at once. Unused words are the highest there is, unused pointers null.</remarks>
+/// A leaf is exactly eight cache lines, which are prefetched together. Unused words hold the maximum value, and unused pointers are null.
+/// </remarks>
 internal static unsafe class SkipBlock
 {
     public const int Capacity = 28, LeafBytes = 512, InnerBytes = 768, Alignment = 64;
@@ -67,8 +69,8 @@ internal static unsafe class SkipBlock
     }
 
     /// <summary>
-    /// The word of a key in a block with that skip. A key that is shorter (a reader may be in the wrong block for a moment) gets the
-    /// lowest.
+    /// Returns a key's word: the eight bytes after the block's common prefix. A key shorter than that prefix (a reader may briefly be in
+    /// the wrong block) gets the lowest word.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static long Word(ReadOnlySpan<byte> key, int skip)
@@ -79,7 +81,7 @@ internal static unsafe class SkipBlock
         return (long)((BitConverter.IsLittleEndian ? BinaryPrimitives.ReverseEndianness(raw) : raw) ^ SignBit);
     }
 
-    /// <summary>How many of a block's entries are before (key, trailer).</summary>
+    /// <summary>Returns the number of the block's entries that sort before (key, trailer).</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static int CountBefore(byte* block, ReadOnlySpan<byte> key, ulong trailer)
     {
@@ -99,7 +101,7 @@ internal static unsafe class SkipBlock
         return first >= end ? first : CountAmongAlike(block, first, end, key, trailer);
     }
 
-    /// <summary>Compares an entry with (key, trailer). Null is before everything.</summary>
+    /// <summary>Compares an entry with (key, trailer). A null entry sorts before everything.</summary>
     public static int Compare(byte* entry, ReadOnlySpan<byte> key, ulong trailer)
     {
         if (entry == null)
@@ -124,8 +126,8 @@ internal static unsafe class SkipBlock
     }
 
     /// <summary>
-    /// Words from <paramref name="first"/> to <paramref name="end"/> are the key's: only whole keys tell. A reader's or a newer version's
-    /// place is mostly before them all.
+    /// Resolves a tie by comparing full keys, for the entries from <paramref name="first"/> to <paramref name="end"/> whose words equal the
+    /// key's. Tries the first one first, because lookups and new versions usually sort before them all.
     /// </summary>
     [MethodImpl(MethodImplOptions.NoInlining)]
     private static int CountAmongAlike(byte* block, int first, int end, ReadOnlySpan<byte> key, ulong trailer)

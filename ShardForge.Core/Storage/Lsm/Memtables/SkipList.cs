@@ -2,48 +2,53 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Storage.Lsm.Memtables;
 
-/// <summary>Sorted entries in an arena: one writer, any number of readers that take no lock. Nothing is ever removed.</summary>
-/// <remarks><code>
+/// <summary>
+/// The sorted index of a memtable: an insert-only skip list in an arena, with one writer and any number of lock-free readers.
+/// </summary>
+/// <remarks>
+/// <code>
 /// level 2  | a ................ n .............. |                     a block holds up to 28 entries of its level (SkipBlock)
 /// level 1  | a ... d ... h ... | n ... r ... v . |                     level 0 has all, each level above the first of each block below
 /// level 0  | a b c | d e f g | h k ... | n o p q | r s ... | v w ... |
 /// </code>
-/// A skip list whose levels lie in blocks, and whose towers grow when a block is full and splits, not by coin (Munro, Papadakis, Sedgewick,
-/// "Deterministic skip lists", 1992; Golovin, "The B-skip-list", 2010). One node per entry means a cache miss per step: 10 to 15 in a list
-/// of 64 MB. Here the levels above the lowest stay in the second-level cache, a search misses the one leaf that it ends in, whose lines are
-/// fetched together, and an insert touches no other entry.
-/// <para><b>Words.</b> A block's entries are told apart by eight bytes of their keys, all at once. Which eight: the block knows the entry
-/// that it starts with and the one behind it (both never change but by a split), so whatever is routed to it has the bytes that those two
-/// have in common, and the word starts behind them. Blocks at the two ends have no such neighbour; they go by what all keys of the list
-/// have in common. A key that has less makes that shorter, and the few blocks at the ends get new words, from the bottom up.</para>
-/// <para><b>Readers</b> (Leis et al., "Optimistic lock coupling", 2019). 1. Read the block's version; if it is odd, look again. 2. Find the
-/// child, check the version: unchanged, so it was the right one. 3. Read the child's version, check the parent's once more: so the child
-/// was the right one when its version was read. 4. On with the child. What does not match starts over. Pointers that a reader meets are
-/// null or valid at any moment, so a wrong turn costs time only.</para>
-/// <para><b>The writer</b> makes the versions of all blocks that it changes odd before, and even after. A split fills the new block
-/// first.</para>
-/// Lifetime: the memtable that owns the arena is held by whoever reads.</remarks>
+/// Each level is stored in blocks, and a tower grows when a full block splits rather than at random (Munro, Papadakis, Sedgewick,
+/// "Deterministic skip lists", 1992; Golovin, "The B-skip-list", 2010). A classic skip list takes a cache miss per step, 10 to 15 in a list
+/// of 64 MB. Here the upper levels stay in the L2 cache, a search misses only on its leaf, whose lines are fetched together, and an insert
+/// touches no other entry.
+/// <para><b>Words (abbreviated keys).</b> A block compares eight bytes of all its keys at once with SIMD. Every key routed to a block
+/// shares the common prefix of the block's first entry and the first entry after it, which change only in a split, so the word starts after
+/// that prefix. The first and last block of a level use the common prefix of the whole list. A key that shortens this prefix makes those
+/// few blocks recompute their words, from the bottom up.</para>
+/// <para><b>Readers</b> use optimistic lock coupling (Leis et al., 2019). 1. Read the block's version, and wait while it is odd. 2. Find
+/// the child, then check that the version is unchanged. 3. Read the child's version, then check the parent's again, which proves that the
+/// child was still the right one. 4. Continue with the child. Any mismatch restarts the search. Every pointer that a reader can see is null
+/// or valid, so a wrong turn costs only time.</para>
+/// <para><b>The writer</b> makes a block's version odd before changing it and even afterwards. A split fills the new block first.</para>
+/// A reader must hold a reference to the memtable that owns the arena.
+/// </remarks>
 internal sealed unsafe class SkipList(Arena arena)
 {
     private const int LevelsMax = 16;
 
-    /// <summary>Words are made anew, at a split, when that moves them on by this much: each entry's key must be fetched for it.</summary>
+    /// <summary>
+    /// A split recomputes a block's words only if the common prefix grows by at least this many bytes, because that reads every key.
+    /// </summary>
     private const int SkipGainMin = 4;
 
     private readonly Arena _arena = arena;
     private nint _root;
-    private nint _reference;    // some entry: all keys of the list have its first bytes, as many as the root skips
+    private nint _reference;    // any entry: its key supplies the prefix that all keys of the list share
 
-    // The writer's.
+    // Used only by the writer.
     private readonly nint[] _path = new nint[LevelsMax];
     private readonly int[] _pathAt = new int[LevelsMax];
     private byte* _firstLeaf, _lastLeaf;
     private byte* _foundLeaf, _runLeaf;    // where the last search ended; the same if the search before ended there too, else null
-    private int _skip;    // of the root and the blocks at both ends of each level
+    private int _skip;    // common prefix length of the root and of the blocks at both ends of each level
 
     public bool IsEmpty => Volatile.Read(ref _root) == 0;
 
-    /// <summary>Adds an entry; (key, trailer) is not there yet.</summary>
+    /// <summary>Inserts an entry. The pair (key, trailer) must not exist yet.</summary>
     public void Insert(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value)
     {
         byte* entry = _arena.Allocate(checked(SkipBlock.EntryHeaderBytes + key.Length + value.Length));
@@ -83,7 +88,7 @@ internal sealed unsafe class SkipList(Arena arena)
         }
     }
 
-    /// <summary>The first entry at or after (key, trailer); null: none.</summary>
+    /// <summary>Returns the first entry at or after (key, trailer), or null.</summary>
     public byte* FindAtOrAfter(ReadOnlySpan<byte> key, ulong trailer)
     {
         SkipPosition position = default;
@@ -91,7 +96,7 @@ internal sealed unsafe class SkipList(Arena arena)
         return position.Entry;
     }
 
-    /// <summary>To the first entry at or after (key, trailer).</summary>
+    /// <summary>Moves to the first entry at or after (key, trailer).</summary>
     public void Seek(ref SkipPosition position, ReadOnlySpan<byte> key, ulong trailer)
     {
         while (true)
@@ -116,7 +121,7 @@ internal sealed unsafe class SkipList(Arena arena)
         }
     }
 
-    /// <summary>To the last entry before (key, trailer).</summary>
+    /// <summary>Moves to the last entry before (key, trailer).</summary>
     public void SeekBefore(ref SkipPosition position, ReadOnlySpan<byte> key, ulong trailer)
     {
         while (true)
@@ -135,7 +140,7 @@ internal sealed unsafe class SkipList(Arena arena)
                     continue;
             }
 
-            // A leaf is searched for what is behind its first entry, so only the very first one can have nothing before.
+            // The search picks a leaf whose first entry is before the key, so only the very first leaf can have no such entry.
             int at = SkipBlock.CountBefore(leaf, key, trailer) - 1;
             byte* entry = at < 0 ? null : (byte*)SkipBlock.Entries(leaf)[at];
             if (!IsUnchanged(leaf, version))
@@ -173,7 +178,7 @@ internal sealed unsafe class SkipList(Arena arena)
 
     public void MoveNext(ref SkipPosition position)
     {
-        // The leaf has changed since: look for the place again. Nothing is removed, so what comes next is at or before what came next then.
+        // If the leaf has changed, seek again from the current entry. Entries are never removed, so none is missed.
         if (!TryTake(ref position, position.Leaf, position.Version, position.Index + 1))
             Seek(ref position, SkipBlock.Key(position.Entry), SkipBlock.Trailer(position.Entry) - 1);
     }
@@ -193,7 +198,9 @@ internal sealed unsafe class SkipList(Arena arena)
         SeekBefore(ref position, SkipBlock.Key(position.Entry), SkipBlock.Trailer(position.Entry));
     }
 
-    /// <summary>The entry at an index of a leaf, or the first one of the next. False: a block was changed meanwhile.</summary>
+    /// <summary>
+    /// Moves to the entry at an index of a leaf, or to the first entry of the next leaf. Returns false if a block changed concurrently.
+    /// </summary>
     private static bool TryTake(ref SkipPosition position, byte* leaf, int version, int at)
     {
         const int Ahead = 4;
@@ -241,7 +248,7 @@ internal sealed unsafe class SkipList(Arena arena)
             return Descent.Interrupted;
         if (skip > 0)
         {
-            // Without the bytes that all keys have in common its words would say nothing.
+            // Words are meaningless for a key that lacks the prefix common to all keys.
             ReadOnlySpan<byte> common = SkipBlock.Key((byte*)Volatile.Read(ref _reference))[..skip];
             if (!key.StartsWith(common))
                 return key.SequenceCompareTo(common) < 0 ? Descent.BeforeAll : Descent.AfterAll;
@@ -264,7 +271,7 @@ internal sealed unsafe class SkipList(Arena arena)
         return Descent.Ended;
     }
 
-    /// <summary>The first or last leaf; null: the list is empty.</summary>
+    /// <summary>Returns the first or last leaf, or null if the list is empty.</summary>
     private byte* FindEnd(bool last, out int version)
     {
         while (true)
@@ -293,8 +300,7 @@ internal sealed unsafe class SkipList(Arena arena)
     }
 
     /// <summary>
-    /// The version of a block, once it is even. The writer changes a block for a fraction of a microsecond, unless its thread is taken off
-    /// the processor.
+    /// Returns a block's version, spinning while it is odd. The writer holds a block for under a microsecond unless it is preempted.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static int ReadVersion(byte* block)
@@ -347,13 +353,18 @@ internal sealed unsafe class SkipList(Arena arena)
         Volatile.Write(ref _root, (nint)leaf);
     }
 
-    /// <summary>Sorted keys in the middle of the list go to one leaf many times. A full one is searched: its split needs the way.</summary>
+    /// <summary>
+    /// Whether the key belongs in the leaf of the previous inserts, as in a sorted run in the middle of the list. False if that leaf is
+    /// full, because a split needs the search path.
+    /// </summary>
     private bool IsInRun(ReadOnlySpan<byte> key, ulong trailer) =>
         _runLeaf != null && SkipBlock.Count(_runLeaf) < SkipBlock.Capacity
         && SkipBlock.Compare((byte*)SkipBlock.Entries(_runLeaf)[0], key, trailer) < 0
         && (SkipBlock.High(_runLeaf) == 0 || SkipBlock.Compare((byte*)SkipBlock.High(_runLeaf), key, trailer) > 0);
 
-    /// <summary>The writer's search: notes the way. An entry at the start of a block goes to the end of the one before.</summary>
+    /// <summary>
+    /// The writer's search, which records the path for a split. An entry that falls between two blocks goes to the end of the earlier one.
+    /// </summary>
     private byte* FindLeaf(byte* root, ReadOnlySpan<byte> key, ulong trailer)
     {
         byte* block = root;
@@ -376,7 +387,9 @@ internal sealed unsafe class SkipList(Arena arena)
         return block;
     }
 
-    /// <summary>Puts an entry into a block that has room; in this order no pointer below the count is ever null.</summary>
+    /// <summary>
+    /// Inserts an entry into a block that has room. The order of the stores ensures that no pointer below the count is ever null.
+    /// </summary>
     private static void Place(byte* block, int at, byte* entry, byte* child)
     {
         int count = SkipBlock.Count(block);
@@ -402,7 +415,7 @@ internal sealed unsafe class SkipList(Arena arena)
         SkipBlock.Count(block) = count + 1;
     }
 
-    /// <summary>Splits a full leaf, and above it what has no room for one more, and places an entry.</summary>
+    /// <summary>Inserts an entry by splitting a full leaf, and any full blocks above it.</summary>
     private void Split(byte* leaf, int at, byte* entry)
     {
         byte* block = leaf, child = null;
@@ -414,7 +427,7 @@ internal sealed unsafe class SkipList(Arena arena)
             if (block == _lastLeaf)
                 _lastLeaf = right;
 
-            // One level up: the new block, by its first entry.
+            // Insert the new block into the level above, keyed by its first entry.
             entry = (byte*)SkipBlock.Entries(right)[0];
             child = right;
             level++;
@@ -438,20 +451,20 @@ internal sealed unsafe class SkipList(Arena arena)
             }
         }
 
-        // The parent has its new version already: whoever came through the old one and waits here starts over.
+        // The parent already has its new version, so a reader that came through the old one and waits here restarts.
         Unlock(leaf);
         for (int split = 1; split < level; split++)
             Unlock((byte*)_path[split]);
     }
 
-    /// <summary>Moves the upper half of a full block into a new one on its right, and places an entry in one of them.</summary>
+    /// <summary>Moves the upper half of a full block into a new right sibling, and inserts an entry into one of the two.</summary>
     private byte* SplitBlock(byte* block, int at, byte* entry, byte* child)
     {
         int level = SkipBlock.Level(block);
         byte* right = NewBlock(level, SkipBlock.Skip(block));
         byte* oldHigh = (byte*)SkipBlock.High(block);
 
-        // At the very end there will only be more of the same: the old block stays full.
+        // An append at the end of the list suggests ascending inserts, so leave the old block full.
         int kept = at == SkipBlock.Capacity && oldHigh == null ? SkipBlock.Capacity : SkipBlock.Capacity / 2;
         int moved = SkipBlock.Capacity - kept;
         new Span<long>(SkipBlock.Words(block) + kept, moved).CopyTo(new Span<long>(SkipBlock.Words(right), moved));
@@ -499,7 +512,7 @@ internal sealed unsafe class SkipList(Arena arena)
     }
 
     /// <summary>
-    /// The keys have less in common from now on. The root comes last: readers check against its skip before they go down.
+    /// Shortens the prefix common to all keys. The root is updated last, because readers check its prefix before they descend.
     /// </summary>
     private void Shorten(int skip)
     {
@@ -529,10 +542,10 @@ internal sealed unsafe class SkipList(Arena arena)
         Unlock(block);
     }
 
-    /// <summary>How a reader's way down ended.</summary>
+    /// <summary>The result of a reader's descent to a leaf.</summary>
     private enum Descent
     {
-        /// <summary>In a leaf.</summary>
+        /// <summary>The reader reached a leaf.</summary>
         Ended,
 
         /// <summary>The key is before all keys of the list.</summary>
@@ -541,21 +554,21 @@ internal sealed unsafe class SkipList(Arena arena)
         /// <summary>The key is after all keys of the list, or there are none.</summary>
         AfterAll,
 
-        /// <summary>The writer came in between: start over.</summary>
+        /// <summary>The writer changed a block concurrently, and the reader must restart.</summary>
         Interrupted,
     }
 }
 
-/// <summary>Where a reader is in a <see cref="SkipList"/>. Default: nowhere.</summary>
+/// <summary>A reader's position in a <see cref="SkipList"/>. The default value has no entry.</summary>
 internal readonly unsafe struct SkipPosition(byte* leaf, int version, int index, byte* entry)
 {
     public byte* Leaf => leaf;
 
-    /// <summary>Of the leaf, when the index was right.</summary>
+    /// <summary>The leaf's version at the time when the index was valid.</summary>
     public int Version => version;
 
     public int Index => index;
 
-    /// <summary>Null: no entry is there.</summary>
+    /// <summary>The current entry, or null.</summary>
     public byte* Entry => entry;
 }

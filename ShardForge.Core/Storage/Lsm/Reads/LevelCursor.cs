@@ -2,7 +2,7 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>Walks a run of tables, one after the other. Reusable for another run; the caller holds the version.</summary>
+/// <summary>A cursor that concatenates the SSTables of one sorted run. Reusable for another run. The caller holds the version.</summary>
 internal sealed class LevelCursor(bool fillCache) : TableCursor(fillCache)
 {
     private TableRun? _tables;
@@ -11,7 +11,7 @@ internal sealed class LevelCursor(bool fillCache) : TableCursor(fillCache)
     public LevelCursor(TableRun tables, bool fillCache)
         : this(fillCache) => _tables = tables;
 
-    /// <summary>Takes a run; stands nowhere.</summary>
+    /// <summary>Switches to another run, with no current entry.</summary>
     public void Open(TableRun tables)
     {
         Dispose();

@@ -2,16 +2,18 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>The user's iterator: of each key the newest entry at a sequence number, if that is a value.</summary>
+/// <summary>
+/// The iterator that users get: for each key, returns the newest entry visible at a sequence number, unless that entry is deleted.
+/// </summary>
 /// <remarks>
-/// Forward it stands on the merge's entry; what is older of the same key is skipped at the next move. Backward a key's entries come oldest
-/// first, so the merge runs on to the key before, and key and value are copied. Holds the read state: memory and files stay until it is
-/// disposed, whatever becomes of the engine. One thread. The step forward and the look at an entry are short cuts around
-/// <see cref="RangeIterator"/>, with the same rules.
+/// Moving forward, the iterator exposes the merging cursor's current entry and skips the key's older entries on the next move. Moving
+/// backward, a key's entries arrive oldest first, so the cursor must run on to the previous key, and key and value are copied. The iterator
+/// pins its read state, and so its memory and files, until it is disposed, even after the engine closes. Not thread-safe. <c>MoveNext</c>,
+/// <c>Key</c> and <c>Value</c> have fast paths that follow the same rules as <see cref="RangeIterator"/>.
 /// </remarks>
 internal sealed class LsmIterator : RangeIterator, IReadsAhead
 {
-    /// <summary>After so many entries that are not wanted, a seek is cheaper.</summary>
+    /// <summary>After skipping this many entries, a seek is cheaper than more steps.</summary>
     private const int SkipsBeforeSeek = 16;
 
     private readonly LsmEnvironment _environment;
@@ -26,12 +28,12 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
     private readonly MergeCursor _merge;
     private bool _copied;
 
-    /// <param name="environment">Of the engine whose entries it reads.</param>
-    /// <param name="pool">Where its cursors come from.</param>
-    /// <param name="range">What is iterated over.</param>
-    /// <param name="state">Taken over: released by dispose.</param>
-    /// <param name="sequence">What is seen.</param>
-    /// <param name="fillsCache">Whether the blocks that it reads come into the cache.</param>
+    /// <param name="environment">The engine's shared state.</param>
+    /// <param name="pool">The pool of reusable cursors.</param>
+    /// <param name="range">The keys to iterate over.</param>
+    /// <param name="state">The read state. The iterator takes over the reference.</param>
+    /// <param name="sequence">The highest visible sequence number.</param>
+    /// <param name="fillsCache">Whether the blocks read are added to the block cache.</param>
     public LsmIterator(
         LsmEnvironment environment, ScanCursorPool pool, KeyRange range, ReadState state, ulong sequence, bool fillsCache = true)
         : base(range)
@@ -68,7 +70,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
         _cursors.SaveKey(merge.Key);
         merge.MoveNext();
 
-        // Mostly the next entry is a value of another key.
+        // Fast path: usually the next entry is a visible value of a different key.
         ReadOnlySpan<byte> key = merge.Key;
         bool isPlain = merge.IsValid && _tombstones.Length == 0 && EntryTrailer.Sequence(merge.Trailer) <= _sequence
             && EntryTrailer.Kind(merge.Trailer) == EntryKind.Put && !ShortBytes.AreEqual(key, _cursors.SavedKey);
@@ -85,7 +87,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
         return hasMoved ? _cursors.Ahead : null;
     }
 
-    // The end of a range is mostly far away, and differs within the first eight bytes.
+    // The end of the range is usually far away, so the first eight bytes decide.
     private bool IsBefore(ReadOnlySpan<byte> key, byte[] end) =>
         KeyWord.Of(key) is var word && word != _endWord ? word < _endWord : key.SequenceCompareTo(end) < 0;
 
@@ -123,7 +125,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
     {
         if (_copied)
         {
-            // The merge ran backward: turn around behind all entries of the key.
+            // The cursor was moving backward. Reverse it by seeking past all entries of the current key.
             _merge.Seek(_cursors.SavedKey, EntryTrailer.Oldest);
             return FindForward(skipsKey: false);
         }
@@ -151,7 +153,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
         _state.Release();
     }
 
-    /// <param name="skipsKey">Entries of the saved key are not wanted.</param>
+    /// <param name="skipsKey">Whether to skip the remaining entries of the saved key.</param>
     private bool FindForward(bool skipsKey)
     {
         _copied = false;
@@ -188,7 +190,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
             }
             else if (++skips >= SkipsBeforeSeek)
             {
-                // Written again and again since: what is seen of it lies behind all that.
+                // The key was overwritten many times since the snapshot, so seek directly to the visible entry.
                 skips = 0;
                 skipsKey = false;
                 _cursors.SaveKey(key);
@@ -241,8 +243,10 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
         return found;
     }
 
-    /// <summary>What is seen of the saved key, looked for from the other side, for a key that was written many times. The merge goes on
-    /// backward before the key.</summary>
+    /// <summary>
+    /// For a key with many entries, finds the visible one with a forward seek, then repositions the cursor to continue backward before the
+    /// key.
+    /// </summary>
     private bool TryTakeNewest()
     {
         _merge.Seek(_cursors.SavedKey, EntryTrailer.Visible(_sequence));

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>A sequence number that readers hold: merges keep what it sees.</summary>
+/// <summary>A snapshot, which is a registered sequence number. Flushes and compactions keep the entries visible at that number.</summary>
 internal sealed class LsmSnapshot(SnapshotList owner, ulong sequence) : IStorageSnapshot
 {
     private int _disposed;
@@ -18,13 +18,16 @@ internal sealed class LsmSnapshot(SnapshotList owner, ulong sequence) : IStorage
     }
 }
 
-/// <summary>The snapshots of an engine that are open. Safe for concurrent use.</summary>
+/// <summary>The open snapshots of an engine. Thread-safe.</summary>
 internal sealed class SnapshotList
 {
     private readonly Lock _gate = new();
     private readonly SortedDictionary<ulong, int> _open = [];
 
-    /// <summary>Opens a snapshot; the sequence number is read inside, so that no merge can come between.</summary>
+    /// <summary>
+    /// Opens a snapshot. The sequence number is read under the lock, so that no compaction can list the snapshots between the read and the
+    /// registration.
+    /// </summary>
     public LsmSnapshot Add(Func<ulong> visibleSequence)
     {
         lock (_gate)
@@ -61,7 +64,9 @@ internal sealed class SnapshotList
         }
     }
 
-    /// <summary>Their sequence numbers, ascending. A snapshot that is opened later sees all that was visible before the call.</summary>
+    /// <summary>
+    /// Returns the snapshots' sequence numbers, ascending. A snapshot opened later sees everything that was visible before this call.
+    /// </summary>
     public ulong[] ToArray()
     {
         lock (_gate)

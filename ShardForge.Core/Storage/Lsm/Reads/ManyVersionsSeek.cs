@@ -6,14 +6,19 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>A <see cref="VersionSeek"/> for each of several keys, place by place from young to old. Inside an epoch.</summary>
-/// <remarks><code>
+/// <summary>
+/// A batched <see cref="VersionSeek"/> for several keys, applied to each memtable and sorted run from newest to oldest. The caller is in a
+/// read epoch.
+/// </summary>
+/// <remarks>
+/// <code>
 /// one key       filter ─ wait ─ index ─ wait ─ tags of the block ─ wait ─ entry
 /// many keys     all filters ─ all indexes ─ all tags ─ all entries
 /// </code>
-/// A read of a cached block is mostly waits for memory. Each step here is done for all keys, and has fetched what the next one needs, so
-/// the waits overlap (Chen et al., "Improving hash join performance through prefetching", 2004: group prefetching). A place that lies
-/// beside all of the keys costs one look.</remarks>
+/// Reading a cached block mostly waits on CPU cache misses. Each step runs for all keys and prefetches what the next step needs, so the
+/// waits overlap (group prefetching; Chen et al., "Improving hash join performance through prefetching", 2004). A run outside the range of
+/// the keys costs one check.
+/// </remarks>
 internal ref struct ManyVersionsSeek
 {
     private const int NeighbourBlocksMax = 4;
@@ -22,9 +27,12 @@ internal ref struct ManyVersionsSeek
     private readonly ByteList _keys, _values;
     private readonly Span<int> _found;
     private readonly ReadOnlySpan<byte> _lowest, _highest;
-    private uint _open;     // a bit for each key that no place has settled yet
+    private uint _open;     // a bit for each key that is still unresolved
 
-    /// <summary><paramref name="seek"/> writes to <paramref name="values"/>; <paramref name="found"/> says absent of all keys.</summary>
+    /// <summary>
+    /// Starts a batch. <paramref name="seek"/> must write to <paramref name="values"/>, and <paramref name="found"/> must mark all keys as
+    /// absent.
+    /// </summary>
     public ManyVersionsSeek(VersionSeek seek, ByteList keys, ByteList values, Span<int> found)
     {
         Invariant.Check(keys.Count is > 0 and <= IManyVersions.KeysMax);
@@ -43,7 +51,7 @@ internal ref struct ManyVersionsSeek
 
     public void Search(Memtable memtable)
     {
-        // Nothing lies between the lowest key and this entry. One key needs no such look.
+        // One seek to the lowest key rules out all keys before the entry that it finds. A single key does not need this.
         ReadOnlySpan<byte> first = default;
         if (BitOperations.PopCount(_open) > 1 && !memtable.TrySeek(_lowest, _seek.Trailer, out first, out _, out _))
             return;
@@ -88,7 +96,7 @@ internal ref struct ManyVersionsSeek
             Settle(i, HasRoom ? _seek.In(run[places[i].Table].Reader, places[i].Block, _keys[i], places[i].Hash) : VersionRead.NeedsMerge);
     }
 
-    // Rows in the order of their creation, say. Their few blocks are in the cache, so tags tell as much as the filter would.
+    // Fast path for keys in a few adjacent cached blocks, such as rows in insertion order. The block tags then replace the Bloom filter.
     [SkipLocalsInit]
     private bool TrySearchNeighbours(TableRun run)
     {
@@ -127,7 +135,7 @@ internal ref struct ManyVersionsSeek
         _open &= ~(1u << key);
     }
 
-    /// <summary>The places of the bits that are set, ascending.</summary>
+    /// <summary>Enumerates the positions of the set bits, ascending.</summary>
     private struct Bits(uint bits)
     {
         private uint _left = bits;

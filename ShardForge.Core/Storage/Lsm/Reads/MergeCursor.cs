@@ -3,11 +3,12 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>Merges cursors into one order: a binary heap of them, smallest on top going forward, largest going backward.</summary>
+/// <summary>
+/// A merging iterator: a binary heap of cursors, with the smallest entry on top when moving forward and the largest when moving backward.
+/// </summary>
 /// <remarks>
-/// No two cursors have the same (key, trailer). Owns the cursors. One thread. A step compares the top with the better one of its children,
-/// by the first eight bytes where those decide; only when the top is no longer the best does the heap move, and with a single cursor left
-/// nothing is compared.
+/// No two cursors may have the same (key, trailer). Owns the cursors. Not thread-safe. A step compares the top cursor with its children, by
+/// the first eight key bytes where possible, and reorders the heap only if the top has changed. With one cursor left, nothing is compared.
 /// </remarks>
 internal sealed class MergeCursor : EntryCursor
 {
@@ -23,7 +24,7 @@ internal sealed class MergeCursor : EntryCursor
     }
 
     /// <summary>
-    /// Takes other cursors: the first <paramref name="count"/> of an array that the caller keeps as it is. Those from before are not
+    /// Switches to the first <paramref name="count"/> cursors of an array, which the caller must not modify. The previous cursors are not
     /// disposed.
     /// </summary>
     public void Open(EntryCursor[] cursors, int count)
@@ -81,7 +82,7 @@ internal sealed class MergeCursor : EntryCursor
             FixTop(top);
     }
 
-    /// <summary>In the cursor on top, up to the key on which the next best one stands.</summary>
+    /// <summary>Reads ahead in the top cursor, up to the current key of the next cursor.</summary>
     public override bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end)
     {
         Invariant.Check(!_backward);
@@ -138,7 +139,7 @@ internal sealed class MergeCursor : EntryCursor
         }
         else
         {
-            // Out of the heap until the next seek.
+            // The exhausted cursor leaves the heap until the next seek.
             (_heap[0], _heap[_count]) = (_heap[_count], top);
         }
 
@@ -187,7 +188,7 @@ internal sealed class MergeCursor : EntryCursor
             index = child;
         }
 
-        // Mostly the top stays, and a store into the array checks its type.
+        // Usually the top stays in place, so skip the store and its array covariance check.
         if (index != from)
             _heap[index] = moved;
     }

@@ -4,8 +4,10 @@ using ShardForge.Storage.Lsm.Compaction;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>Reads: an epoch (or a reference on the read state, for what lasts longer), then the state, then the sequence number, then the
-/// search.</summary>
+/// <summary>
+/// Serves an engine's reads. Each read enters an epoch (a long-lived one takes a reference instead), gets the read state, then reads the
+/// sequence number, and then searches.
+/// </summary>
 internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents, CompactionScheduler compactions)
 {
     private readonly LsmCounters _counters = environment.Counters;
@@ -54,7 +56,7 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
             found.Fill(IManyVersions.Unknown);
     }
 
-    /// <summary>Reads many keys: one read state and one sequence number for all, and blocks met in key order.</summary>
+    /// <summary>Reads many keys from one read state at one sequence number, in key order for block locality.</summary>
     public ValueTask<byte[]?[]> GetManyAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, IStorageSnapshot? snapshot, CancellationToken cancellationToken)
     {
@@ -120,13 +122,15 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         return true;
     }
 
-    /// <summary>Read after the state was acquired: see <see cref="ReadState"/>.</summary>
+    /// <summary>
+    /// Returns the sequence number to read at. Must be called after the read state is acquired; see <see cref="ReadState"/>.
+    /// </summary>
     private ulong SequenceOf(IStorageSnapshot? snapshot)
     {
         if (snapshot is null)
             return Volatile.Read(ref contents.VisibleSequence);
         if (snapshot is not LsmSnapshot own || own.Owner != _snapshots)
-            throw new ArgumentException("The snapshot is another engine's.", nameof(snapshot));
+            throw new ArgumentException("The snapshot belongs to another engine.", nameof(snapshot));
         ObjectDisposedException.ThrowIf(own.IsDisposed, typeof(IStorageSnapshot));
         return own.Sequence;
     }

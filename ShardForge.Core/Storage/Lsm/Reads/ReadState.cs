@@ -8,20 +8,20 @@ using ShardForge.Storage.Lsm.Table;
 namespace ShardForge.Storage.Lsm.Reads;
 
 /// <summary>
-/// All places that a read looks in, at one moment: the memtable that is written, those that wait for their flush, the version.
+/// Everything that a read searches, as of one moment: the active memtable, the immutable memtables and the version's SSTables (RocksDB's
+/// SuperVersion).
 /// </summary>
 /// <remarks>
-/// Immutable; it holds what it names, so whoever holds it reads memory and files that stay: inside an epoch in which it was the engine's
-/// (point reads), or with a reference (iterators). A reader takes the state first and the sequence number that it reads at after that: a
-/// state is complete for every sequence number that was visible when it was taken, and one taken later may already have lost what an older
-/// number needs.
-/// <para>Places are searched from young to old, and the first entry found for a key is the newest.</para>
+/// The state is immutable and pins its memtables and files. Point reads use it inside an epoch in which it was current; iterators hold a
+/// reference. A reader must get the state first and its sequence number second, because a newer state may already have lost, in a
+/// compaction, entries that an older sequence number needs.
+/// <para>Memtables and sorted runs are searched from newest to oldest, so the first entry found for a key is the newest.</para>
 /// </remarks>
 internal sealed class ReadState : IRetired
 {
     private const int StackRunsMax = 16;
 
-    private readonly Memtable[] _memtables;    // newest first; the first one is written
+    private readonly Memtable[] _memtables;    // newest first; the first one is active
     private readonly LsmVersion _version;
     private readonly TableRun[] _runs;         // newest first
     private readonly int _suffixBytes;
@@ -91,7 +91,7 @@ internal sealed class ReadState : IRetired
         _version.Release();
     }
 
-    /// <summary>The newest value of a key at a sequence number. Inside an epoch.</summary>
+    /// <summary>Reads the newest value of a key that is visible at a sequence number. The caller is in a read epoch.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, ulong sequence, IBufferWriter<byte> value)
     {
         ulong seek = EntryTrailer.Visible(sequence);
@@ -130,8 +130,8 @@ internal sealed class ReadState : IRetired
     }
 
     /// <summary>
-    /// The first entry at or after a key that is of its group, at a sequence number. Stops at the first place that has one (R26). Inside an
-    /// epoch.
+    /// Finds the first version at or after a key that is visible at a sequence number. Stops at the first memtable or run that has one
+    /// (R26). The caller is in a read epoch.
     /// </summary>
     [SkipLocalsInit]
     public VersionRead TryGetVersion(ReadOnlySpan<byte> key, ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
@@ -139,7 +139,7 @@ internal sealed class ReadState : IRetired
         if (HasTombstones)
             return VersionRead.NeedsMerge;
 
-        // Each filter costs a miss of the processor's cache: they come side by side, while the memtables are searched.
+        // Each Bloom filter probe is a CPU cache miss, so prefetch them all while the memtables are searched.
         ulong hash = _runs.Length == 0 ? 0 : BloomFilter.Hash(key, _suffixBytes);
         Span<int> tables = _runs.Length <= StackRunsMax ? stackalloc int[StackRunsMax] : new int[_runs.Length];
         for (int i = 0; i < _runs.Length; i++)
@@ -157,7 +157,7 @@ internal sealed class ReadState : IRetired
             if (tables[i] == _runs[i].Count)
                 continue;
 
-            // A key that has come so far is mostly in the oldest run: its block is fetched while the filter is on its way.
+            // A key not found so far is usually in the oldest run, so prefetch its block without waiting for the filter.
             TableReader table = _runs[i][tables[i]].Reader;
             int block = i == _runs.Length - 1 ? table.FindBlock(key, seek.Trailer) : -1;
             if (block >= 0)
@@ -169,7 +169,7 @@ internal sealed class ReadState : IRetired
         return read;
     }
 
-    /// <summary>See <see cref="IManyVersions"/>. Inside an epoch.</summary>
+    /// <summary>Implements <see cref="IManyVersions"/>. The caller is in a read epoch.</summary>
     public void GetVersions(ByteList keys, ulong sequence, ByteList values, Span<int> found)
     {
         bool needsMerge = HasTombstones;
@@ -184,7 +184,7 @@ internal sealed class ReadState : IRetired
             many.Search(run);
     }
 
-    /// <summary>A cursor over everything; the caller holds the state as long as it uses it.</summary>
+    /// <summary>Opens a merging cursor over all memtables and SSTables. The caller must hold the state while it uses the cursor.</summary>
     public MergeCursor OpenCursors(ScanCursors cursors)
     {
         foreach (Memtable memtable in _memtables)
@@ -198,7 +198,7 @@ internal sealed class ReadState : IRetired
         return cursors.Open();
     }
 
-    /// <summary>Cursors over tables: one for each of level 0, one for each other level.</summary>
+    /// <summary>Adds one cursor for each level 0 SSTable and one for each other level.</summary>
     public static void AddTableCursors(List<EntryCursor> cursors, TableFile[][] levels, bool fillCache)
     {
         foreach (TableFile table in levels[0])
@@ -210,7 +210,7 @@ internal sealed class ReadState : IRetired
         }
     }
 
-    /// <summary>Range tombstones of all places, each set on its own; none in the usual case.</summary>
+    /// <summary>Returns the non-empty range tombstone sets of the memtables and the version. Usually there are none.</summary>
     public RangeTombstoneSet[] TombstoneSets()
     {
         if (!HasTombstones)

@@ -1,13 +1,15 @@
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>Cursors of iterators that were disposed, for the next ones; one a place, and threads are spread over the places.</summary>
+/// <summary>
+/// A small pool that reuses the cursors of disposed iterators. Each slot holds one set, and a thread picks its slot by thread number.
+/// </summary>
 internal sealed class ScanCursorPool
 {
     private readonly ScanCursors?[] _unused = new ScanCursors?[8];
 
     public ScanCursors Rent() => Interlocked.Exchange(ref _unused[Place], null) ?? new ScanCursors();
 
-    /// <summary>Takes the cursors of an iterator back, closed.</summary>
+    /// <summary>Returns a closed set of cursors to the pool.</summary>
     public void Return(ScanCursors cursors) => Volatile.Write(ref _unused[Place], cursors);
 
     private int Place => ReadEpoch.ThreadNumber % _unused.Length;

@@ -3,14 +3,16 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>What an iterator works with, kept for the next one: cursors with their buffers, a merge, a key and a value.</summary>
-/// <remarks>Belongs to one iterator at a time; the iterator itself is new for each scan, so that one that was disposed can never move
-/// another's.</remarks>
+/// <summary>The reusable working memory of an iterator: its cursors, the merging cursor, and buffers for one key and one value.</summary>
+/// <remarks>
+/// Belongs to one iterator at a time. The iterator object itself is new for each scan, so that a disposed iterator can never move another's
+/// cursors.
+/// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage(
     "Design", "CA1001", Justification = "Closed by each iterator, which leaves nothing to dispose.")]
 internal sealed class ScanCursors
 {
-    /// <summary>A value that grew over this is dropped with its scan.</summary>
+    /// <summary>A value buffer that grew beyond this size is not kept for the next scan.</summary>
     private const int ValueBytesMax = 1024 * 1024;
 
     private readonly List<LevelCursor> _runs = [];
@@ -19,7 +21,7 @@ internal sealed class ScanCursors
     private byte[] _key = new byte[64], _value = [];
     private int _count, _runCount, _keyBytes, _valueBytes;
 
-    /// <summary>Whether blocks that are read come into the cache.</summary>
+    /// <summary>Whether the blocks read are added to the block cache.</summary>
     public bool FillsCache { get; set; } = true;
 
     public EntriesAhead Ahead => field ??= new();
@@ -45,14 +47,14 @@ internal sealed class ScanCursors
         Add(cursor);
     }
 
-    /// <summary>The merge of what was added.</summary>
+    /// <summary>Returns the merging cursor over the cursors added so far.</summary>
     public MergeCursor Open()
     {
         _merge.Open(_cursors, _count);
         return _merge;
     }
 
-    /// <summary>Lets go of blocks, tables and memtables; may be used again.</summary>
+    /// <summary>Releases the blocks, SSTables and memtables, leaving this object ready for reuse.</summary>
     public void Close()
     {
         _merge.Dispose();

@@ -5,13 +5,13 @@ using ShardForge.Storage.Lsm.Manifest;
 namespace ShardForge.Storage.Lsm.Reads;
 
 /// <summary>
-/// Disjoint tables in key order: a level below the first, or one table of that. Finds the table of a key by numbers side by side.
-/// Immutable.
+/// An immutable sorted run for reads: one level, or a single level 0 SSTable. Finds a key's SSTable by searching a dense array of
+/// abbreviated end keys.
 /// </summary>
 internal sealed class TableRun
 {
     private readonly TableFile[] _tables;
-    private readonly ulong[] _endWords;        // of each table's end, the eight bytes behind what all ends start with
+    private readonly ulong[] _endWords;        // eight bytes of each SSTable's end key, after the prefix common to all
     private readonly int _prefixBytes;
 
     public TableRun(TableFile[] tables)
@@ -27,7 +27,7 @@ internal sealed class TableRun
 
     public TableFile this[int at] => _tables[at];
 
-    /// <summary>All runs of a version, from young to old.</summary>
+    /// <summary>Returns all runs of a version, from newest to oldest.</summary>
     public static TableRun[] Of(LsmVersion version)
     {
         List<TableRun> runs = [];
@@ -42,7 +42,7 @@ internal sealed class TableRun
         return runs.ToArray();
     }
 
-    /// <summary>The first table that ends after a key; the count: none.</summary>
+    /// <summary>Returns the index of the first SSTable that ends after a key, or the count if none does.</summary>
     public unsafe int FindEndingAfter(ReadOnlySpan<byte> key)
     {
         int low = 0;
@@ -55,13 +55,13 @@ internal sealed class TableRun
                 low = KeyWord.LowerBound(words, 0, _tables.Length, KeyWord.Of(key[_prefixBytes..]));
         }
 
-        // Equal words decide nothing. There are few: tables are large.
+        // Resolve ties between abbreviated keys with the full keys. Ties are rare, because SSTables are large.
         while (low < _tables.Length && key.SequenceCompareTo(_tables[low].End) >= 0)
             low++;
         return low;
     }
 
-    /// <summary>The table whose bounds a key is in; null: none.</summary>
+    /// <summary>Returns the SSTable whose key range contains a key, or null.</summary>
     public TableFile? FindTable(ReadOnlySpan<byte> key)
     {
         int at = FindEndingAfter(key);

@@ -4,20 +4,24 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Reads;
 
-/// <summary>What the point read of a version found.</summary>
+/// <summary>The result of a versioned point lookup in one memtable or SSTable.</summary>
 internal enum VersionRead
 {
     NotHere,
     Found,
 
-    /// <summary>A delete, a range tombstone or a snapshot is in the way: only a merge of all places can tell.</summary>
+    /// <summary>
+    /// A tombstone, a range tombstone or an entry newer than the snapshot is in the way. The caller must fall back to a merging iterator.
+    /// </summary>
     NeedsMerge,
 }
 
-/// <summary>Looks in one place for the first entry at or after a key that is of its group. Inside an epoch.</summary>
-/// <param name="sequence">What is seen.</param>
-/// <param name="suffix">Gets that of the entry; as long as the engine's suffixes are.</param>
-/// <param name="value">Gets that of the entry.</param>
+/// <summary>
+/// A versioned point lookup: searches one memtable or SSTable for the first version at or after a key. The caller is in a read epoch.
+/// </summary>
+/// <param name="sequence">The highest visible sequence number.</param>
+/// <param name="suffix">Receives the version suffix of the entry found. Its length is the engine's suffix length.</param>
+/// <param name="value">Receives the value of the entry found.</param>
 internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
 {
     private readonly Span<byte> _suffix = suffix;
@@ -34,7 +38,7 @@ internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBuf
         {
             if (EntryTrailer.Sequence(trailer) > sequence)
             {
-                // Another version, written after the snapshot: on to what the snapshot sees of it, or to the next one.
+                // This entry was written after the snapshot. Seek to a visible entry of the same version, or to the next version.
                 from = found;
                 continue;
             }
@@ -49,7 +53,7 @@ internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBuf
         return VersionRead.NotHere;
     }
 
-    /// <summary><paramref name="block"/>: what <see cref="TableReader.FindBlock"/> says of the key.</summary>
+    /// <summary>Searches an SSTable. <paramref name="block"/> is the result of <see cref="TableReader.FindBlock"/> for the key.</summary>
     public VersionRead In(TableReader table, int block, ReadOnlySpan<byte> key, ulong hash)
     {
         TableHit hit = default;
@@ -58,7 +62,7 @@ internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBuf
             if (!table.TrySeek(block, key, hash, Trailer, nextBlock: true, ref hit) || !hit.Found.IsInGroup(key, SuffixBytes))
                 return VersionRead.NotHere;
 
-            // A version that the snapshot does not see lies in between, or a delete: rare enough for the merge.
+            // An entry newer than the snapshot, or a tombstone, is rare enough to leave to the general path.
             if (EntryTrailer.Sequence(hit.Found.Trailer) > sequence || EntryTrailer.Kind(hit.Found.Trailer) != EntryKind.Put)
                 return VersionRead.NeedsMerge;
             hit.Found.CopySuffix(_suffix);

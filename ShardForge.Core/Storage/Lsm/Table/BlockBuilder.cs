@@ -4,9 +4,10 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Lsm.Table;
 
 /// <summary>
-/// Builds one block: sorted entries, prefix-compressed. Data, index, range-tombstone and property blocks are all of this form.
+/// Builds one SSTable block of sorted, prefix-compressed entries. Data, index, range-tombstone and property blocks all have this format.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// block    | entry ... | trailers | restarts | hash index | tail 16 |                       little-endian
 /// entry    | shared varint | own varint | value bytes varint | own key bytes | value |
 ///   shared   bytes taken over from the key of the restart before: all that they have in common, a search relies on it; 0 at every restart (each restart
@@ -17,17 +18,18 @@ namespace ShardForge.Storage.Lsm.Table;
 /// tail     | trailer base 8 | entryCount 4 | restart interval 1 | trailer width 1 | hash log 1 | flags 1 |
 ///   flags    1: restart offsets have 4 bytes; others 0
 /// </code>
-/// Versions of the format: 2 (this one); the table's footer carries the number. Version 2 writes no hash index, since one does not
-/// compress: see BlockTags; it reads over one. One thread.</remarks>
+/// Versions of the format: 2 (this one); the SSTable's footer carries the number. Version 2 writes no hash index, because it does not
+/// compress (see <c>BlockTags</c>), and skips one when reading. Not thread-safe.
+/// </remarks>
 internal sealed class BlockBuilder(int restartInterval) : IDisposable
 {
     public const int TailBytes = 16;
     public const byte NoHash = 255, WideOffsets = 1;
 
-    /// <summary>One huge value, or a large index, does not keep its memory until the last block.</summary>
+    /// <summary>Larger buffers are freed on reset, so that one huge value or a large index does not hold its memory for good.</summary>
     private const int KeptBytesMax = 64 * 1024;
 
-    // The index of a table has an entry for each of its blocks, so all of it can become large.
+    // The buffers are native because an index block has an entry for each data block and can become large.
     private readonly NativeList<int> _restarts = new(16);
     private readonly NativeList<ulong> _trailers = new(64);
     private readonly NativeList<byte> _buffer = new(8 * 1024);
@@ -39,7 +41,7 @@ internal sealed class BlockBuilder(int restartInterval) : IDisposable
 
     public bool IsEmpty => _trailers.Count == 0;
 
-    /// <summary>About how long the block would be if it were finished now.</summary>
+    /// <summary>The approximate size of the block if it were finished now.</summary>
     public int EstimatedBytes => _buffer.Count + (2 * _restarts.Count) + TailBytes;
 
     public ReadOnlySpan<byte> LastKey => _lastKey.AsSpan(0, _lastKeyBytes);
@@ -74,7 +76,7 @@ internal sealed class BlockBuilder(int restartInterval) : IDisposable
         _lastKeyBytes = key.Length;
     }
 
-    /// <summary>The whole block; lives until <see cref="Reset()"/>.</summary>
+    /// <summary>Completes the block. The result is valid until <see cref="Reset()"/>.</summary>
     public ReadOnlySpan<byte> Finish()
     {
         ulong trailerBase = IsEmpty ? 0 : _trailerMin;
@@ -85,7 +87,7 @@ internal sealed class BlockBuilder(int restartInterval) : IDisposable
         int at = 0;
         foreach (ulong trailer in _trailers.Span)
         {
-            // Eight bytes are written and the next ones overwrite what is too much; the reserve covers the last.
+            // Always write eight bytes; the next trailer overwrites the excess, and the reserved space covers the last one.
             BinaryPrimitives.WriteUInt64LittleEndian(target[at..], trailer - trailerBase);
             at += width;
         }
@@ -110,7 +112,7 @@ internal sealed class BlockBuilder(int restartInterval) : IDisposable
         return _buffer.Span;
     }
 
-    /// <summary>Empties it, for blocks with another interval.</summary>
+    /// <summary>Empties the builder and changes its restart interval.</summary>
     public void Reset(int restartInterval)
     {
         _restartInterval = restartInterval;

@@ -2,22 +2,24 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Blocks of all engines of a node, uncompressed, in native memory under one byte budget.</summary>
-/// <remarks><code>
-/// cell (8 bytes per block of an open table):  0 nothing │ pointer to a CachedBlock │ 2 × stamp + 1: was evicted when the shard had evicted so many
+/// <summary>The block cache: uncompressed SSTable blocks of all engines of a node, in native memory under one byte budget.</summary>
+/// <remarks>
+/// <code>
+/// cell (8 bytes per block of an open table):  0 nothing │ pointer to a CachedBlock │ 2 × stamp + 1: evicted (stamp: the shard's eviction count)
 /// </code>
-/// There is no table to look in: each open table has a cell per block, so a hit is one load. Replacement is S3-FIFO (Yang et al., "FIFO
-/// queues are all you need for cache eviction", SOSP 2023): a block comes into the small queue, a tenth of the budget, and goes from there
-/// unless it was used meanwhile; one that comes back soon after its eviction starts in the main queue. So a scan passes through the small
-/// queue and leaves the rest alone. Hits take no latch.
-/// <para>Parts: <see cref="BlockCacheShard"/> (queues, latch), <see cref="CachedBlock"/>, <see cref="BlockMemory"/>. What is pinned is not
-/// freed, and while too much is pinned the budget is exceeded by that much. Indexes and filters of open tables are counted too and leave
-/// less for blocks.</para></remarks>
+/// There is no hash table: each open SSTable has one cell per block, so a hit is a single load and takes no latch. Eviction is S3-FIFO
+/// (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023). A new block enters the small queue, a tenth of the budget,
+/// and is evicted from there unless it was used again. A block that returns soon after its eviction enters the main queue. A scan therefore
+/// passes through the small queue without disturbing hot blocks.
+/// <para>Built from <see cref="BlockCacheShard"/> (queues and latch), <see cref="CachedBlock"/> and <see cref="BlockMemory"/>. Pinned
+/// blocks are never freed, so they can push the cache over its budget. The indexes and Bloom filters of open SSTables count against the
+/// budget too.</para>
+/// </remarks>
 internal sealed unsafe class BlockCache : IRetired, IDisposable
 {
     private const long ShardBytesMin = 512 * 1024;
 
-    /// <summary>Of the budget: for blocks that wait for readers to leave, and for holes in slabs.</summary>
+    /// <summary>1/N of the budget is reserved for evicted blocks that readers may still see, and for fragmentation in slabs.</summary>
     private const int SlackShare = 16;
     private readonly BlockMemory _memory;
     private readonly BlockCacheShard[] _shards;
@@ -52,10 +54,12 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
         }
     }
 
-    /// <summary>What the blocks have from the system, holes between them included.</summary>
+    /// <summary>The memory that the cache holds from the OS, including fragmentation.</summary>
     public long HeldBytes => _memory.HeldBytes;
 
-    /// <summary>The block of a cell, if it is there. It stays until the end of the caller's epoch; longer with a pin.</summary>
+    /// <summary>
+    /// Returns the block in a cell, or null on a miss. The block is valid until the caller leaves its epoch, unless the caller pins it.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static CachedBlock* Find(nint* cell)
     {
@@ -68,7 +72,7 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
     }
 
     /// <summary>
-    /// Memory for a block that is read in; recycled where possible. Content and the rest of the header are the caller's to fill.
+    /// Allocates memory for a block that is about to be read. The caller fills in the content and the rest of the header.
     /// </summary>
     public CachedBlock* Allocate(int contentBytes, int tagRoom)
     {
@@ -78,14 +82,16 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
         return block;
     }
 
-    /// <summary>Gives back a block that never came into a cell.</summary>
+    /// <summary>Frees a block that was never inserted.</summary>
     public void Free(CachedBlock* block) => _memory.Free(block);
 
-    /// <summary>Puts a block into its cell. Inside an epoch.</summary>
-    /// <param name="cell">Of its table.</param>
-    /// <param name="block">Taken over.</param>
-    /// <param name="isLoose">The cache has no room for it at all, or too much waits for a reader to leave: it stays the caller's.</param>
-    /// <returns>The cell's block; another one if that came in meanwhile, and then this one is gone.</returns>
+    /// <summary>Inserts a block into its cell. The caller is in a read epoch.</summary>
+    /// <param name="cell">The block's cell in its SSTable.</param>
+    /// <param name="block">The block, which the cache takes over.</param>
+    /// <param name="isLoose">True if the block was not cached and still belongs to the caller: it exceeds the budget, or too many evicted
+    /// blocks wait for a reader.</param>
+    /// <returns>The block to use. If another thread filled the cell first, this is that thread's block and the given one has been
+    /// freed.</returns>
     public CachedBlock* Insert(nint* cell, CachedBlock* block, out bool isLoose)
     {
         CachedBlock* inserted = Shard(cell).Insert(cell, block, out isLoose);
@@ -94,14 +100,14 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
         return inserted;
     }
 
-    /// <summary>Lets go of a pin, also after dispose.</summary>
+    /// <summary>Releases a pin. Allowed after disposal.</summary>
     public void Unpin(CachedBlock* block)
     {
         if (block->Unpin())
             _memory.Free(block);
     }
 
-    /// <summary>Takes the blocks of a table that is closed out of their cells.</summary>
+    /// <summary>Removes all cached blocks of an SSTable that is being closed.</summary>
     public void RemoveAll(nint* cells, int count)
     {
         for (int index = 0; index < count; index++)
@@ -111,7 +117,7 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
         }
     }
 
-    /// <summary>Counts memory that stays while a table is open; negative when it is closed.</summary>
+    /// <summary>Charges the budget for memory that an open SSTable holds. Closing the SSTable passes the negative amount.</summary>
     public void AddFixed(long bytes)
     {
         long total = Interlocked.Add(ref _fixedBytes, bytes);
@@ -121,7 +127,7 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
             shard.SetBudget(PerShard(forBlocks));
     }
 
-    /// <summary>Frees what nobody holds as soon as no reader is left; what is pinned goes with its last pin.</summary>
+    /// <summary>Frees the unpinned blocks once no reader can see them. A pinned block is freed with its last pin.</summary>
     public void Dispose()
     {
         ReadEpoch.Retire(this);
@@ -137,15 +143,15 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
         _memory.Close();
     }
 
-    /// <summary>Blocks lie scattered over the slabs, and so do their holes: all of one slab go, so that its page can.</summary>
+    /// <summary>Reduces fragmentation by evicting all blocks of the emptiest slab, so that its page can be freed.</summary>
     private void EvictEmptiestSlab()
     {
         if (!_memory.TryCloseEmptiest(out BlockSlab slab))
             return;
         for (int at = 0; at < slab.Count; at++)
         {
-            // Read without the latch that guards it; the shard looks again before it touches the cell, which may be another block's by now,
-            // or nobody's.
+            // This read is unsynchronized. The shard checks again under its latch, because the cell may by now be empty or hold another
+            // block.
             nint* cell = CachedBlock.VolatileCell(slab[at]);
             if (cell != null)
                 Shard(cell).Evict(cell, slab[at]);

@@ -1,21 +1,24 @@
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>One part of the block cache: its two queues, and the blocks that wait for readers to leave.</summary>
+/// <summary>
+/// One shard of the block cache: its two S3-FIFO queues, and the limbo list of evicted blocks that readers may still see.
+/// </summary>
 /// <remarks>
-/// Threads: the latch guards all of it, and the cells of its blocks; it is held for a move between lists, never over I/O. Blocks are linked
-/// through their headers.
+/// The latch guards all state, including the cells of the shard's blocks, and is never held during I/O. The lists are linked through the
+/// block headers.
 /// <code>
 /// cell ◀─▶ small or main queue ──evicted──▶ limbo (open batch → closed batches with a stamp) ──safe──▶ BlockMemory
-/// </code></remarks>
+/// </code>
+/// </remarks>
 internal sealed unsafe class BlockCacheShard
 {
     /// <summary>
-    /// What is unlinked under one stamp: the barrier behind it is shared by so much. Two or three batches wait at a time, and are over the
-    /// budget.
+    /// Evicted blocks are freed in batches of this size, to amortize the process-wide barrier. Two or three batches usually wait at a time,
+    /// outside the shard's budget.
     /// </summary>
     private const int BatchBytesMax = 128 * 1024, BatchShare = 32;
 
-    /// <summary>So many batches wait at most: while a reader stays longer, blocks that are read in are not kept.</summary>
+    /// <summary>The most batches that may wait. While a slow reader holds them back, newly read blocks are not cached.</summary>
     private const int BatchesMax = 4;
 
     private const int SmallShare = 10;
@@ -64,7 +67,7 @@ internal sealed unsafe class BlockCacheShard
         }
     }
 
-    /// <summary>Takes a block out because its table goes.</summary>
+    /// <summary>Removes a block because its SSTable is being closed.</summary>
     public void Remove(nint* cell)
     {
         lock (_gate)
@@ -75,7 +78,7 @@ internal sealed unsafe class BlockCacheShard
         }
     }
 
-    /// <summary>Takes a block out, if it is in that cell.</summary>
+    /// <summary>Evicts a block if it is still in the given cell.</summary>
     public void Evict(nint* cell, CachedBlock* block)
     {
         lock (_gate)
@@ -94,8 +97,8 @@ internal sealed unsafe class BlockCacheShard
         }
     }
 
-    /// <summary>Frees what nobody holds; what is pinned goes with its last pin. No reader is left.</summary>
-    /// <param name="clearsCells">False for a finalizer: then the cells' tables may be gone already.</param>
+    /// <summary>Frees all unpinned blocks; a pinned block is freed with its last pin. No reader may be active.</summary>
+    /// <param name="clearsCells">False when called from a finalizer, where the SSTables' cells may already be freed.</param>
     public void Close(bool clearsCells)
     {
         lock (_gate)
@@ -126,7 +129,8 @@ internal sealed unsafe class BlockCacheShard
 
     private void EvictLocked()
     {
-        // Every step takes a use away, moves on, or skips what is pinned: after so many all that is left is pinned, and the budget waits.
+        // Each step uses up a hit, promotes a block or skips a pinned one. After this many steps only pinned blocks are left, and the shard
+        // stays over budget.
         long steps = (long)(CachedBlock.UsesMax + 2) * (_small.Count + _main.Count);
         for (; _usedBytes > _budgetBytes && steps > 0; steps--)
         {
@@ -152,7 +156,7 @@ internal sealed unsafe class BlockCacheShard
         }
     }
 
-    /// <summary>Leaves a mark: it starts in the main queue if it comes back soon.</summary>
+    /// <summary>Evicts a block and leaves a ghost entry in its cell, so that it enters the main queue if it returns soon.</summary>
     private void EvictLocked(CachedBlock* block)
     {
         _evicted++;
@@ -188,7 +192,7 @@ internal sealed unsafe class BlockCacheShard
 
     private void DrainLocked()
     {
-        // The batch before had the time that this one took to fill: mostly it is safe at the first look.
+        // Wait for a second batch: by the time it has filled, the first is usually safe to free.
         if (_limbo.Count < 2)
             return;
         long safe = ReadEpoch.SafeStamp();
@@ -200,7 +204,7 @@ internal sealed unsafe class BlockCacheShard
         }
     }
 
-    /// <summary>Of a chain that no reader can reach: frees what is not pinned.</summary>
+    /// <summary>Frees the unpinned blocks of a chain that no reader can reach.</summary>
     private void AbandonLocked(CachedBlock* block)
     {
         while (block != null)
@@ -226,7 +230,7 @@ internal sealed unsafe class BlockCacheShard
 
     private ref List Of(BlockQueue queue) => ref queue == BlockQueue.Small ? ref _small : ref _main;
 
-    /// <summary>A queue: in at the head, out at the tail.</summary>
+    /// <summary>An intrusive FIFO queue: blocks enter at the head and leave at the tail.</summary>
     private struct List
     {
         public CachedBlock* Head, Tail;

@@ -7,16 +7,18 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Lsm.Table;
 
 /// <summary>
-/// Walks a block, building each key in its own buffer. Reusable for one block after another; the caller keeps the block pinned.
+/// A cursor within one block, which decodes each prefix-compressed key into its own buffer. Reusable. The caller keeps the block pinned.
 /// </summary>
-/// <remarks>One thread. Backwards it walks again from the restart before: a block is short. The buffer starts with the bytes of the
-/// restart's key that the last entry shared, and those are all that the next one can share.</remarks>
+/// <remarks>
+/// Not thread-safe. A backward step rescans from the preceding restart point, which is cheap because intervals are short. The buffer starts
+/// with the bytes that the last entry shared with its restart key, and the next entry can share no more than those.
+/// </remarks>
 internal sealed unsafe class BlockCursor
 {
     private const int AheadBytes = 384;
 
     private BlockView _block;
-    private byte[] _buffer;             // pinned, and has room for a vector behind the key
+    private byte[] _buffer;             // pinned, and has room for a vector after the key
     private byte* _key;
     private int _room, _keyBytes, _sharedMax, _untilRestart, _entry, _valueBytes;
     private byte* _value;
@@ -29,7 +31,7 @@ internal sealed unsafe class BlockCursor
 
     public bool IsValid => (uint)_entry < (uint)_block.EntryCount;
 
-    /// <summary>Until the next move.</summary>
+    /// <summary>The address of the current key, valid until the next move.</summary>
     public byte* KeyAt => _key;
 
     public int KeyBytes => _keyBytes;
@@ -44,7 +46,7 @@ internal sealed unsafe class BlockCursor
 
     public ulong Trailer => _block.Trailer(_entry);
 
-    /// <summary>Takes a block; stands nowhere.</summary>
+    /// <summary>Switches to a block, with no current entry.</summary>
     public void Open(in BlockView block)
     {
         _block = block;
@@ -52,7 +54,7 @@ internal sealed unsafe class BlockCursor
         Invariant.Poison(_buffer);
     }
 
-    /// <summary>Lets go of the block.</summary>
+    /// <summary>Forgets the block.</summary>
     public void Close()
     {
         _block = default;
@@ -84,7 +86,7 @@ internal sealed unsafe class BlockCursor
         }
     }
 
-    /// <summary>To the first entry at or after (key, trailer) of a cached block that has tags: without walking there.</summary>
+    /// <summary>Moves to the first entry at or after (key, trailer), using a cached block's tags instead of a linear scan.</summary>
     public void Seek(CachedBlock* block, ReadOnlySpan<byte> key, ulong trailer)
     {
         int entry = BlockTags.FindAtOrAfter(block, _block, key, trailer), interval = _block.RestartInterval;
@@ -106,7 +108,7 @@ internal sealed unsafe class BlockCursor
         SeekEntry((IsValid ? _entry : _block.EntryCount) - 1);
     }
 
-    /// <returns>False: that was the last one.</returns>
+    /// <returns>False if there is no next entry.</returns>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public bool MoveNext()
     {
@@ -114,7 +116,7 @@ internal sealed unsafe class BlockCursor
             return false;
         byte* next = _value + _valueBytes;
 
-        // Each entry says where the next one is, so the processor cannot run ahead by itself. A prefetch of any address is harmless.
+        // Each entry's address depends on the one before, which defeats hardware prefetching. Prefetching past the block is harmless.
         if (Sse.IsSupported)
         {
             Sse.PrefetchNonTemporal(next + AheadBytes);
@@ -136,7 +138,7 @@ internal sealed unsafe class BlockCursor
             _block.DecodeEntry(ref next, out int shared, out int own, out int valueBytes);
             bool isRestart = _untilRestart == 0;
 
-            // A step meets what is malformed again, and tells.
+            // Just stop at a malformed entry; the next ordinary step reports it.
             if (EntryTrailer.Kind(trailer) != EntryKind.Put || EntryTrailer.Sequence(trailer) > sequence
                 || shared > (isRestart ? 0 : _sharedMax) || (long)shared + own > keysEnd - key)
             {
@@ -164,7 +166,7 @@ internal sealed unsafe class BlockCursor
 
     public void MovePrevious() => SeekEntry(_entry - 1);
 
-    /// <summary>Reads and writes up to sixteen bytes more.</summary>
+    /// <summary>Copies in whole vectors, so it may read and write up to 16 extra bytes.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static void CopyVectors(byte* source, byte* target, int bytes)
     {
@@ -218,7 +220,7 @@ internal sealed unsafe class BlockCursor
         if (keyBytes > _room)
             Grow(keyBytes);
 
-        // Sixteen bytes may be read, whatever is wanted: the block's tail follows its entries.
+        // Reading 16 bytes is always safe, because the block's 16-byte tail follows its entries.
         if (own <= Vector128<byte>.Count)
             Vector128.Load(at).Store(_key + shared);
         else

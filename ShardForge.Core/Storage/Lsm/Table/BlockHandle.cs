@@ -2,7 +2,9 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Where a block is in its table: offset, and length without the five bytes of its trailer. On disk two varints.</summary>
+/// <summary>
+/// The location of a block in its SSTable: the offset, and the length without the five-byte trailer. Stored as two varints.
+/// </summary>
 internal readonly record struct BlockHandle(long Offset, int Bytes)
 {
     public const int EncodedBytesMax = Varint.Bytes64Max + Varint.Bytes32Max;

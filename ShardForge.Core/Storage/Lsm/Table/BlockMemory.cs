@@ -3,28 +3,32 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Native memory for cached blocks: slabs of one huge page, each for blocks of one size.</summary>
-/// <remarks><code>
+/// <summary>A slab allocator for cached blocks. Each slab is one huge page of native memory and holds blocks of one size class.</summary>
+/// <remarks>
+/// <code>
 /// slab | header 64 | block | block | ... |        aligned to its size, so that a block's address leads to its slab
 /// </code>
-/// The first touch of a fresh page costs more than reading a block from the system's cache; on a huge page it is shared by hundreds of
-/// blocks, and a freed block's place is used again. What is little (a small cache, the first blocks of a size) or large is allocated one by
-/// one. A slab goes when its last block goes, but for one of each size.
-/// <para><b>Holes.</b> When the blocks that come have another size than those that go, slabs are left with few blocks in each. Once they
-/// hold more than the limit, the emptiest are closed, one after the other: such a one gets no more blocks, its owner evicts those that it
-/// has (<see cref="TryCloseEmptiest"/>), and it goes with the last of them.</para>
-/// Safe for concurrent use.</remarks>
+/// A page fault costs more than reading a block from the OS page cache. A huge page shares one fault among hundreds of blocks, and freed
+/// slots are reused. Large blocks, the first blocks of a size class and all blocks of a small cache are allocated individually. A slab is
+/// freed with its last block, except for one slab per size class.
+/// <para><b>Fragmentation.</b> When block sizes shift, slabs are left mostly empty. Once the slabs exceed the limit, the emptiest are
+/// closed one at a time (<see cref="TryCloseEmptiest"/>): a closed slab gets no new blocks, the cache evicts those it has, and it is freed
+/// with the last one.</para>
+/// Thread-safe.
+/// </remarks>
 internal sealed unsafe class BlockMemory
 {
-    /// <summary>Below this budget slabs would be too few to be shared by blocks of several sizes.</summary>
+    /// <summary>Below this budget there would be too few slabs to serve several size classes.</summary>
     public const long SlabsFromBytes = 32 * 1024 * 1024;
 
-    /// <summary>Sizes are rounded up to this, so that blocks that are nearly alike share slabs.</summary>
+    /// <summary>Sizes are rounded up to a multiple of this, so that blocks of similar size share slabs.</summary>
     private const int SizeStep = 256;
     private const int SizesMax = 72;
     private const int SlabBytes = HugePages.Bytes;
 
-    /// <summary>Of each size, so that odd ones (the last block of a table) need no slab.</summary>
+    /// <summary>
+    /// The number of blocks per size class that are allocated individually, so that rare sizes (an SSTable's last block) need no slab.
+    /// </summary>
     private const int SinglesMax = 64;
 
     private readonly Lock _gate = new();
@@ -41,19 +45,19 @@ internal sealed unsafe class BlockMemory
         _limitBytes = budgetBytes;
     }
 
-    /// <summary>What is taken from the system, holes included.</summary>
+    /// <summary>The memory held from the OS, including fragmentation.</summary>
     public long HeldBytes => Volatile.Read(ref _heldBytes);
 
-    /// <summary>From where on slabs are closed.</summary>
+    /// <summary>The amount of held memory above which slabs are closed.</summary>
     public long LimitBytes
     {
         set => Volatile.Write(ref _limitBytes, value);
     }
 
-    /// <summary>The emptiest slab should be closed.</summary>
+    /// <summary>Whether the allocator is over its limit, so that the emptiest slab should be closed.</summary>
     public bool IsCrowded => Volatile.Read(ref _isCrowded);
 
-    /// <summary>Memory of at least so many bytes; its header says how many it has.</summary>
+    /// <summary>Allocates at least the given number of bytes. The block's header records the actual size.</summary>
     public CachedBlock* Allocate(int bytes)
     {
         int rounded = checked(bytes + SizeStep - 1) / SizeStep * SizeStep, size = rounded / SizeStep;
@@ -84,12 +88,9 @@ internal sealed unsafe class BlockMemory
         NativeMemory.AlignedFree(block);
     }
 
-    /// <summary>
-    /// Takes the slab with the fewest blocks out of those that get more. Its blocks are the caller's to evict, and then it is to be let go
-    /// with <see cref="Leave"/>.
-    /// </summary>
-    /// <param name="slab">Its blocks: all places that were ever given out; what has a cell is, or was, in the cache.</param>
-    /// <returns>False: no slab has holes that are worth it.</returns>
+    /// <summary>Closes the emptiest slab to new allocations. The caller evicts its blocks and then calls <see cref="Leave"/>.</summary>
+    /// <param name="slab">Every slot of the slab that was ever allocated. A slot with a cell is, or recently was, in the cache.</param>
+    /// <returns>False if no slab has enough free space to be worth closing.</returns>
     public bool TryCloseEmptiest(out BlockSlab slab)
     {
         slab = default;
@@ -107,7 +108,7 @@ internal sealed unsafe class BlockMemory
 
             if (emptiest == null || emptiest->Used > emptiest->Capacity / 8 * 7)
             {
-                // Until the next new slab: there are no holes that are worth it.
+                // No slab is worth closing. Do not check again until a new slab is allocated.
                 _isCrowded = false;
                 return false;
             }
@@ -117,14 +118,14 @@ internal sealed unsafe class BlockMemory
             _closingBytes += SlabBytes;
             _isCrowded = _heldBytes - _closingBytes > _limitBytes;
 
-            // As if it had one more: it stays while its blocks are looked at.
+            // An extra use count keeps the slab alive while the caller visits its blocks.
             emptiest->Used++;
             slab = new BlockSlab((byte*)emptiest + Slab.HeaderBytes, emptiest->Size * SizeStep, emptiest->Carved);
             return true;
         }
     }
 
-    /// <summary>Ends what <see cref="TryCloseEmptiest"/> began.</summary>
+    /// <summary>Releases the slab returned by <see cref="TryCloseEmptiest"/>.</summary>
     public void Leave(in BlockSlab closed)
     {
         lock (_gate)
@@ -135,7 +136,7 @@ internal sealed unsafe class BlockMemory
         }
     }
 
-    /// <summary>No slab is kept for later any more.</summary>
+    /// <summary>Frees the empty slabs, and stops keeping spare ones.</summary>
     public void Close()
     {
         lock (_gate)
@@ -239,7 +240,7 @@ internal sealed unsafe class BlockMemory
         HugePages.Free((byte*)slab);
     }
 
-    /// <summary>The header of a slab. Carved: places that were given out at least once; behind them the page is untouched.</summary>
+    /// <summary>A slab's header. <c>Carved</c> counts the slots allocated at least once; the memory after them is untouched.</summary>
     [StructLayout(LayoutKind.Sequential)]
     private struct Slab
     {
@@ -251,7 +252,7 @@ internal sealed unsafe class BlockMemory
     }
 }
 
-/// <summary>The places of a slab that was closed.</summary>
+/// <summary>The slots of a closed slab.</summary>
 internal readonly unsafe struct BlockSlab(byte* first, int blockBytes, int count)
 {
     public int Count => count;

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>A hold on a block that outlasts an epoch. Released exactly once by whoever got it.</summary>
+/// <summary>A pin that keeps a cached block alive beyond a read epoch. Its holder must release it exactly once.</summary>
 internal readonly unsafe struct BlockPin(BlockCache cache, CachedBlock* block)
 {
     public CachedBlock* Block => block;

@@ -3,13 +3,13 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Reads stored blocks of one table file: the bytes, their checksum, their decompression.</summary>
+/// <summary>Reads blocks from an SSTable file, verifies their checksums and decompresses them.</summary>
 internal static unsafe class BlockReader
 {
     /// <summary>
-    /// Reads a block into memory of its own (<see cref="NativeMemory"/>): filters, properties, indexes, and whatever passes by the cache.
+    /// Reads a block into its own <see cref="NativeMemory"/> allocation, outside the cache. Used for Bloom filters, properties and indexes.
     /// </summary>
-    /// <exception cref="CorruptionException">The bytes are not what was written.</exception>
+    /// <exception cref="CorruptionException">The block is corrupt.</exception>
     public static byte* Read(IFile file, ulong tableId, BlockHandle handle, out int bytes)
     {
         using ReadBuffer buffer = new();
@@ -28,11 +28,11 @@ internal static unsafe class BlockReader
         }
     }
 
-    /// <summary>Checks a stored block.</summary>
-    /// <param name="file">For errors.</param>
-    /// <param name="tableId">Its table.</param>
-    /// <param name="handle">Where it is.</param>
-    /// <param name="stored">Its bytes with its trailer; shorter where the file ends.</param>
+    /// <summary>Verifies a stored block's length, checksum and compression type.</summary>
+    /// <param name="file">The file, for error messages.</param>
+    /// <param name="tableId">The SSTable's id, which seeds the checksum.</param>
+    /// <param name="handle">The block's location.</param>
+    /// <param name="stored">The block's bytes including the trailer, or fewer if the file ended early.</param>
     public static StoredBlock Check(IFile file, ulong tableId, BlockHandle handle, ReadOnlySpan<byte> stored)
     {
         int storedBytes = handle.Bytes + TableFormat.BlockTrailerBytes;
@@ -54,21 +54,21 @@ internal static unsafe class BlockReader
                 return new(file.Path, handle.Offset, content[lengthBytes..], (int)length, isCompressed: true);
             default:
                 throw new ConfigurationException(
-                    "DataDirectory", $"The block at {handle.Offset:N0} of {file.Path} is compressed in way {stored[handle.Bytes]}, which "
+                    "DataDirectory", $"The block at {handle.Offset:N0} of {file.Path} has compression type {stored[handle.Bytes]}, which "
                     + "this version of the library does not know.");
         }
     }
 }
 
-/// <summary>A block as it is stored, its checksum found right. Borrows the bytes of a <see cref="ReadBuffer"/>.</summary>
+/// <summary>A stored block with a verified checksum, possibly still compressed. Borrows the bytes of a <see cref="ReadBuffer"/>.</summary>
 internal readonly ref struct StoredBlock(string path, long offset, ReadOnlySpan<byte> content, int contentBytes, bool isCompressed)
 {
     private readonly ReadOnlySpan<byte> _content = content;
 
-    /// <summary>Bytes it has when decoded.</summary>
+    /// <summary>The uncompressed size.</summary>
     public int ContentBytes => contentBytes;
 
-    /// <param name="target">Of <see cref="ContentBytes"/>.</param>
+    /// <param name="target">A buffer of exactly <see cref="ContentBytes"/> bytes.</param>
     public void Decode(Span<byte> target)
     {
         if (!isCompressed)
@@ -78,6 +78,6 @@ internal readonly ref struct StoredBlock(string path, long offset, ReadOnlySpan<
         }
 
         if (!Lz4Decoder.TryDecode(_content, target))
-            throw new CorruptionException(path, offset, $"a compressed block does not give its {contentBytes:N0} bytes.");
+            throw new CorruptionException(path, offset, $"a compressed block does not decode to its {contentBytes:N0} bytes.");
     }
 }

@@ -2,21 +2,21 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Finds one entry of a block without building keys on the way: the point read.</summary>
+/// <summary>A point lookup within one block that compares prefix-compressed keys without reconstructing them.</summary>
 /// <remarks>
-/// Entries of a restart interval share bytes with the restart's key, which is smaller than the wanted one (or the first of the block) and
-/// has <c>matched</c> bytes in common with it. An entry that shares <c>shared</c> bytes with the restart:
-/// 1. shared &gt; matched: it differs from the wanted key where the restart does, so it is smaller too.
-/// 2. shared &lt; matched: it left the wanted key's bytes, upwards (entries ascend), so it is larger: this is the one.
-/// 3. equal: only its own bytes need comparing.
-/// A found entry's key is <see cref="SharedKey"/> and <see cref="OwnKey"/>.
+/// The entries of a restart interval share a prefix with the restart key. That key is smaller than the target (or is the block's first) and
+/// has <c>matched</c> bytes in common with it. For an entry that shares <c>shared</c> bytes with the restart key:
+/// 1. If shared &gt; matched, the entry differs from the target where the restart key does, so it is smaller too.
+/// 2. If shared &lt; matched, the entry diverges upward from the target (entries ascend), so it is larger and is the result.
+/// 3. If they are equal, only the entry's own bytes need comparing.
+/// The key found is <see cref="SharedKey"/> followed by <see cref="OwnKey"/>.
 /// </remarks>
 internal unsafe ref struct BlockSearch
 {
     private byte* _restartKey, _own;
     private int _shared, _ownBytes, _valueBytes, _entry;
 
-    /// <summary>The found key's first bytes.</summary>
+    /// <summary>The prefix that the found key shares with its restart key.</summary>
     public readonly ReadOnlySpan<byte> SharedKey => new(_restartKey, _shared);
 
     /// <summary>The rest of the found key.</summary>
@@ -28,10 +28,10 @@ internal unsafe ref struct BlockSearch
 
     public ulong Trailer { get; private set; }
 
-    /// <summary>Whether the found key is the wanted one.</summary>
+    /// <summary>Whether the found key equals the target.</summary>
     public bool IsKey { get; private set; }
 
-    /// <summary>To the first entry at or after (key, trailer). False: all are before it.</summary>
+    /// <summary>Moves to the first entry at or after (key, trailer). Returns false if there is none.</summary>
     public bool Find(in BlockView block, ReadOnlySpan<byte> key, ulong trailer)
     {
         int count = block.EntryCount;
@@ -83,11 +83,11 @@ internal unsafe ref struct BlockSearch
         return false;
     }
 
-    /// <summary>Stands on an entry if it is of the key's group.</summary>
+    /// <summary>Moves to a given entry, and returns whether it is a version of the key.</summary>
     /// <param name="block">The block.</param>
-    /// <param name="entry">Its number.</param>
-    /// <param name="at">Where it is.</param>
-    /// <param name="restart">Where its restart is.</param>
+    /// <param name="entry">The entry's index.</param>
+    /// <param name="at">The entry's address.</param>
+    /// <param name="restart">The address of the entry's restart point.</param>
     /// <param name="key">The wanted key.</param>
     /// <param name="suffixBytes">See <see cref="KeyGroup"/>.</param>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
@@ -104,8 +104,8 @@ internal unsafe ref struct BlockSearch
     }
 
     /// <summary>
-    /// From the first entry of the key's group, which it stands on, to the first at or after (key, trailer). False: the group has none in
-    /// this block.
+    /// Advances from the first entry of the key's group to the first entry at or after (key, trailer). Returns false if the group has none
+    /// in this block.
     /// </summary>
     public bool ToAtOrAfter(in BlockView block, ReadOnlySpan<byte> key, ulong trailer, int suffixBytes)
     {
@@ -140,7 +140,7 @@ internal unsafe ref struct BlockSearch
             : key[_shared..groupBytes].SequenceEqual(new(_own, groupBytes - _shared)) && SharedKey.SequenceEqual(key[.._shared]);
     }
 
-    /// <summary>The found key's last bytes.</summary>
+    /// <summary>Copies the found key's version suffix.</summary>
     public readonly void CopySuffix(Span<byte> suffix)
     {
         int fromShared = Math.Max(0, suffix.Length - _ownBytes);

@@ -6,32 +6,36 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>What a block in memory is searched by: of each entry a tag, its place, and a few bytes of its key.</summary>
-/// <remarks><code>
+/// <summary>
+/// An in-memory search index for a cached block, with a hash tag, an offset and an abbreviated key (word) for each entry.
+/// </summary>
+/// <remarks>
+/// <code>
 /// tag     bits 16..31 of the hash of the entry's key group (the hash that filters use): a point read goes to its entry at once
 /// offset  of the entry in the content
-/// word    four bytes of the key, big-endian, zero-filled, behind the bytes that all keys of the block have: a seek finds its entry among them
+/// word    four bytes of the key, big-endian, zero-filled, after the prefix common to the block's keys: a seek finds its entry among them
 /// </code>
-/// Made from the block when it is used a second time, so that what is read once does not pay, and nothing of it is on disk: a hash does not
-/// compress. Compared many at a time; what matches is a candidate only, its entry's key is compared. A block has none if it is larger than
-/// 64 KiB, has more entries than there is room for, or a key that is too long.
-/// <para>What is done per block is compiled well from the start: vectors are slow in code that is not, and cold caches come when all code
-/// is cold.</para>
-/// <para>States: not built → being built by one thread (others search without) → built, or absent for good.</para></remarks>
+/// The index is built on a block's second use, so a block that is read once does not pay for it. Nothing is stored on disk, because hashes
+/// do not compress. Tags are compared with SIMD, and each match is verified against the entry's key. A block gets no index if it exceeds 64
+/// KiB, has more entries than the reserved room, or has a very long key.
+/// <para>The per-block methods skip tiered compilation: vector code is slow until optimized, and the cache is cold just when the code
+/// is.</para>
+/// <para>States: not built → being built by one thread (others search without it) → built, or permanently absent.</para>
+/// </remarks>
 internal static unsafe class BlockTags
 {
-    /// <summary>Bytes that an entry takes here.</summary>
+    /// <summary>The size of the index per entry.</summary>
     public const int EntryBytes = 8;
 
     private const byte NotBuilt = 0, BeingBuilt = 1, Built = 2, Absent = 3;
     private const int EntriesMax = 4096, KeyBytesMax = 512;
 
-    /// <summary>Entries that are shorter on average get none: it would take too much of the cache.</summary>
+    /// <summary>SSTables with shorter entries on average get no index, which would take too much of the cache.</summary>
     private const int BytesPerEntryMin = 24;
 
     /// <summary>
-    /// Room for the blocks of a table with so many entries, blocks, and bytes of keys and values: for a quarter more than its usual block
-    /// has, a multiple of what is compared at once.
+    /// Returns the number of index entries to reserve for each block of an SSTable: a quarter more than its average block has, rounded up
+    /// to the SIMD width.
     /// </summary>
     public static int RoomFor(long entries, long blocks, long bytes)
     {
@@ -41,8 +45,10 @@ internal static unsafe class BlockTags
         return RoomAbove(usual + (usual / 4));
     }
 
-    /// <summary>The room of a block that has more entries than is usual in its table, as those of an index have between rows.</summary>
-    /// <returns>0: it needs no other.</returns>
+    /// <summary>
+    /// Returns the room needed by a block with unusually many entries, such as a block of short SQL index entries among rows.
+    /// </summary>
+    /// <returns>The larger room, or 0 if the block should keep its current room.</returns>
     public static int LargerRoomFor(CachedBlock* block) =>
         block->TagRoom > 0 && block->EntryCount > block->TagRoom && block->EntryCount <= EntriesMax
         && block->ContentBytes / block->EntryCount >= 2 * EntryBytes ? RoomAbove(block->EntryCount - 1) : 0;
@@ -59,7 +65,7 @@ internal static unsafe class BlockTags
         Volatile.Write(ref block->TagState, TryFill(block, view, suffixBytes) ? Built : Absent);
     }
 
-    /// <summary>To the first entry of the key's group that is at or after (key, trailer). False: the block has none.</summary>
+    /// <summary>Finds the first entry of the key's group at or after (key, trailer). Returns false if the block has none.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static bool Find(
         CachedBlock* block, in BlockView view, ReadOnlySpan<byte> key, ulong hash, ulong trailer, int suffixBytes, ref BlockSearch search)
@@ -86,7 +92,9 @@ internal static unsafe class BlockTags
         return false;
     }
 
-    /// <summary>Has fetched what <see cref="Find"/> reads of its first candidate: the entry, its restart and its trailer.</summary>
+    /// <summary>
+    /// Prefetches what <see cref="Find"/> will read for its first candidate: the entry, its restart point and its trailer.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static void PrefetchEntry(CachedBlock* block, ulong hash)
     {
@@ -95,7 +103,9 @@ internal static unsafe class BlockTags
             PrefetchAround(block, entry, entry - (entry % block->RestartInterval));
     }
 
-    /// <summary>The first entry at or after (key, trailer); the count: none. Tags are built.</summary>
+    /// <summary>
+    /// Returns the index of the first entry at or after (key, trailer), or the entry count if there is none. The tags must be built.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static int FindAtOrAfter(CachedBlock* block, in BlockView view, ReadOnlySpan<byte> key, ulong trailer)
     {
@@ -103,7 +113,7 @@ internal static unsafe class BlockTags
         Prefetch.Lines(Offsets(block), (2 * block->TagRoom) + (4 * count));
         if (common > 0)
         {
-            // The first entry, not by way of the restarts at the far end of the block.
+            // Read the first entry directly, to avoid a cache miss on the restart array at the end of the block.
             byte* first = view.Start;
             view.DecodeEntry(ref first, out _, out int firstBytes, out _);
             ReadOnlySpan<byte> prefix = new ReadOnlySpan<byte>(first, firstBytes)[..common];
@@ -123,7 +133,7 @@ internal static unsafe class BlockTags
                 break;
         }
 
-        // Behind the last entry are the highest words: an equal one may be one of them.
+        // The slots after the last entry are padded with the maximum word, so keep the result within the entries.
         low = Math.Min(low, count);
         if (low < count)
             PrefetchAround(block, low, low - (low % view.RestartInterval));
@@ -141,10 +151,10 @@ internal static unsafe class BlockTags
         return low;
     }
 
-    /// <summary>Where an entry is.</summary>
+    /// <summary>Returns the address of an entry.</summary>
     public static byte* Entry(CachedBlock* block, in BlockView view, int entry) => view.Start + Offsets(block)[entry];
 
-    // The entry with a usual value, its restart and its trailer lie apart, and none tells where the next is.
+    // The entry, its restart point and its trailer are in different cache lines, so prefetch them together.
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static void PrefetchAround(CachedBlock* block, int entry, int restart)
     {
@@ -199,7 +209,7 @@ internal static unsafe class BlockTags
             at += own + valueBytes;
         }
 
-        // What is compared beyond the last entry is not looked at, but it shall not be what was there before.
+        // Pad the unused slots, which the vector comparisons also read.
         for (int entry = view.EntryCount; entry < block->TagRoom; entry++)
         {
             tags[entry] = 0;
@@ -209,7 +219,7 @@ internal static unsafe class BlockTags
         return true;
     }
 
-    /// <summary>What the first and the last key have in common, all of the block have.</summary>
+    /// <summary>Computes the prefix common to all keys of the block, which is that of its first and last key.</summary>
     private static bool TryFindCommon(CachedBlock* block, in BlockView view, Span<byte> key)
     {
         int restart = view.RestartCount - 1;

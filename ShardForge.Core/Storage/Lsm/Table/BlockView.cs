@@ -5,11 +5,12 @@ using System.Runtime.InteropServices;
 namespace ShardForge.Storage.Lsm.Table;
 
 /// <summary>
-/// A block in memory, its tail decoded and checked. Format: <see cref="BlockBuilder"/>. Borrows the bytes; whoever made it keeps them
-/// pinned.
+/// A view of a block in memory, with its tail decoded and validated. <see cref="BlockBuilder"/> describes the format. Borrows the bytes,
+/// which the caller keeps pinned.
 /// </summary>
-/// <remarks>The checksum was right, so bytes that do not fit were written wrong; every length is checked all the same before it is
-/// followed.</remarks>
+/// <remarks>
+/// The checksum has passed, so malformed bytes were written that way. Every length is still checked before it is followed.
+/// </remarks>
 internal readonly unsafe struct BlockView
 {
     private readonly byte* _start;
@@ -43,7 +44,7 @@ internal readonly unsafe struct BlockView
     /// <summary>Where the entries end.</summary>
     public byte* End => _trailers;
 
-    /// <summary>False: the bytes are not a block.</summary>
+    /// <summary>Creates a view. Returns false if the block's tail is malformed.</summary>
     public static bool TryOpen(byte* block, int bytes, out BlockView view)
     {
         view = default;
@@ -66,11 +67,11 @@ internal readonly unsafe struct BlockView
         return true;
     }
 
-    /// <summary>The same entries with all trailers higher by so much: those of a table that was taken in from outside.</summary>
+    /// <summary>Returns a view with a constant added to every trailer, which gives an ingested SSTable its sequence number.</summary>
     public BlockView WithTrailersAbove(ulong trailer) =>
         new(_start, _trailers, _trailerBase + trailer, _trailerWidth, _wideOffsets, EntryCount, RestartInterval);
 
-    /// <summary>A block whose header <see cref="Describe"/> has filled.</summary>
+    /// <summary>Creates a view of a cached block whose header <see cref="Describe"/> has filled in.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static BlockView Of(CachedBlock* block)
     {
@@ -80,7 +81,7 @@ internal readonly unsafe struct BlockView
             block->RestartInterval);
     }
 
-    /// <summary>Writes what a view needs into a block's header.</summary>
+    /// <summary>Stores the decoded tail in a cached block's header.</summary>
     public void Describe(CachedBlock* block)
     {
         block->TrailersAt = (int)(_trailers - _start);
@@ -106,12 +107,12 @@ internal readonly unsafe struct BlockView
     {
         if (_trailerWidth == 0)
             return _trailerBase;
-        // Eight bytes are there in any case: the tail follows.
+        // Reading eight bytes is always safe, because the block's tail follows.
         ulong value = Unsafe.ReadUnaligned<ulong>(_trailers + ((long)entry * _trailerWidth));
         return _trailerBase + (value & (ulong.MaxValue >> (64 - (8 * _trailerWidth))));
     }
 
-    /// <summary>Key of the entry at a restart.</summary>
+    /// <summary>Returns the key at a restart point.</summary>
     public ReadOnlySpan<byte> RestartKey(int index)
     {
         byte* at = Restart(index);
@@ -119,7 +120,7 @@ internal readonly unsafe struct BlockView
         return new(at, own);
     }
 
-    /// <summary>Value of the entry at a restart.</summary>
+    /// <summary>Returns the value at a restart point.</summary>
     public ReadOnlySpan<byte> RestartValue(int index)
     {
         byte* at = Restart(index);
@@ -127,7 +128,9 @@ internal readonly unsafe struct BlockView
         return new(at + own, valueBytes);
     }
 
-    /// <summary>Reads an entry's lengths; <paramref name="at"/> comes out at its own key bytes, which the value follows.</summary>
+    /// <summary>
+    /// Decodes an entry's three lengths, and advances <paramref name="at"/> to its unshared key bytes, which the value follows.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void DecodeEntry(ref byte* at, out int shared, out int own, out int valueBytes)
     {
@@ -140,7 +143,7 @@ internal readonly unsafe struct BlockView
         }
         else
         {
-            // By a copy: the caller's pointer stays in a register only if no call gets its address.
+            // Work on a copy: the JIT keeps the caller's pointer in a register only if its address is never passed to a call.
             byte* rest = at;
             shared = ReadVarint(ref rest);
             own = ReadVarint(ref rest);
@@ -152,7 +155,7 @@ internal readonly unsafe struct BlockView
             ThrowMalformed();
     }
 
-    /// <summary>The last restart whose key is before (key, trailer); 0 where there is none.</summary>
+    /// <summary>Returns the last restart point before (key, trailer), or 0 if there is none.</summary>
     public int FindRestart(ReadOnlySpan<byte> key, ulong trailer)
     {
         int low = 0, high = RestartCount - 1;
@@ -172,7 +175,7 @@ internal readonly unsafe struct BlockView
     }
 
     [DoesNotReturn]
-    public static void ThrowMalformed() => throw new InvalidDataException("The block's checksum is right and its content is not a block.");
+    public static void ThrowMalformed() => throw new InvalidDataException("The block has a valid checksum, but its content is malformed.");
 
     private int ReadVarint(ref byte* at)
     {

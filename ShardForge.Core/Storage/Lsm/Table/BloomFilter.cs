@@ -4,14 +4,16 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>A bloom filter of whole cache lines: all probes of one key are in one line of 64 bytes.</summary>
-/// <remarks><code>
+/// <summary>A blocked Bloom filter: all probes for one key fall in a single 64-byte cache line.</summary>
+/// <remarks>
+/// <code>
 /// filter | line 64 | line 64 | ... | line count 4 | probes 1 | kind 1 | zero 2 |        kind 1: this one
 /// hash     XxHash3, seed 0, of the key without its version suffix; its high 32 bits choose the line, its low 32 the bits
 /// probe    bit = top 9 bits of the low half; then the half is multiplied by 9e3779b9
 /// </code>
-/// After Putze, Sanders, Singler, "Cache-, hash- and space-efficient bloom filters" (2007), and RocksDB's FastLocalBloom. At 10 bits a key
-/// about one key in a hundred passes wrongly.</remarks>
+/// The design follows Putze, Sanders, Singler, "Cache-, hash- and space-efficient bloom filters" (2007), and RocksDB's FastLocalBloom. At
+/// 10 bits per key the false-positive rate is about 1%.
+/// </remarks>
 internal static unsafe class BloomFilter
 {
     private const int LineBytes = 64, TailBytes = 8;
@@ -20,12 +22,12 @@ internal static unsafe class BloomFilter
 
     public static ulong Hash(ReadOnlySpan<byte> key, int suffixBytes) => XxHash3.HashToUInt64(KeyGroup.Of(key, suffixBytes));
 
-    /// <summary>How long the filter of so many keys is.</summary>
+    /// <summary>Returns the size of the filter for a number of keys.</summary>
     public static int BytesFor(int keys, int bitsPerKey) => (Lines(keys, bitsPerKey) * LineBytes) + TailBytes;
 
-    /// <param name="hashes">Of the keys.</param>
+    /// <param name="hashes">The hashes of the keys.</param>
     /// <param name="bitsPerKey">At least 1.</param>
-    /// <param name="filter">Of <see cref="BytesFor"/>.</param>
+    /// <param name="filter">Receives the filter. Its length must be <see cref="BytesFor"/>.</param>
     public static void Build(ReadOnlySpan<ulong> hashes, int bitsPerKey, Span<byte> filter)
     {
         int lines = Lines(hashes.Length, bitsPerKey), probes = Math.Clamp((int)(bitsPerKey * 0.6), 1, 16);
@@ -45,7 +47,7 @@ internal static unsafe class BloomFilter
         CheckHasAll(hashes, filter);
     }
 
-    /// <summary>A key that the filter does not have is lost to every point read.</summary>
+    /// <summary>Asserts that there are no false negatives, which would hide keys from point reads.</summary>
     [System.Diagnostics.Conditional("SHARDFORGE_INVARIANTS")]
     private static void CheckHasAll(ReadOnlySpan<ulong> hashes, ReadOnlySpan<byte> filter)
     {
@@ -57,7 +59,7 @@ internal static unsafe class BloomFilter
         }
     }
 
-    /// <summary>False: the bytes are not a filter of this kind.</summary>
+    /// <summary>Whether the bytes are a valid filter of this kind.</summary>
     public static bool IsWellFormed(ReadOnlySpan<byte> filter)
     {
         if (filter.Length < LineBytes + TailBytes)
@@ -68,10 +70,10 @@ internal static unsafe class BloomFilter
             tail[4] is > 0 and <= 16 && tail[5] == CacheLineKind;
     }
 
-    /// <summary>The line that <see cref="MayContain"/> reads.</summary>
+    /// <summary>Returns the cache line that <see cref="MayContain"/> reads.</summary>
     public static byte* LineOf(byte* filter, int bytes, ulong hash) => filter + ((long)Line(hash, bytes / LineBytes) * LineBytes);
 
-    /// <summary>False: no key with this hash was added. The filter is well formed.</summary>
+    /// <summary>Returns false if no key with this hash was added. The filter must be well formed.</summary>
     public static bool MayContain(byte* filter, int bytes, ulong hash)
     {
         byte* tail = filter + bytes - TailBytes;

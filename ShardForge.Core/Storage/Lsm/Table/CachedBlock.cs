@@ -3,15 +3,18 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>A data block in native memory: this header, room for the tags of a point read, then the content.</summary>
-/// <remarks><code>
+/// <summary>The header of a data block in native memory. Room for the search index (tags) and then the content follow it.</summary>
+/// <remarks>
+/// <code>
 /// header 64 | tags 2 × n | offsets 2 × n | words 4 × n | content |        on cache lines; n = tag room
 /// </code>
-/// The header has the block's tail decoded, so that a search starts in one line. Tags, offsets, words: <see cref="BlockTags"/>.
-/// <para><b>Life.</b> Read in, put into a cell of its table (<see cref="BlockCache.Insert"/>), unlinked from it, and reused after a grace
-/// period (<see cref="ReadEpoch"/>) unless somebody pinned it: then by the last unpin. A reader uses it inside its epoch or with a pin.
-/// Links, queue and cell belong to the shard's latch; the pins are atomic; <see cref="Uses"/> is a hint that readers raise without
-/// order.</para></remarks>
+/// The header holds the block's decoded tail, so that a search starts from one cache line. <see cref="BlockTags"/> describes tags, offsets
+/// and words.
+/// <para><b>Lifetime.</b> A block is read, inserted into its SSTable's cell (<see cref="BlockCache.Insert"/>), later unlinked, and freed
+/// after a grace period (<see cref="ReadEpoch"/>) or, if pinned, by the last unpin. A reader must be in an epoch or hold a pin. The shard's
+/// latch guards the links, queue and cell. The pin count is atomic. <see cref="Uses"/> is a hint that readers update without
+/// synchronization.</para>
+/// </remarks>
 [StructLayout(LayoutKind.Explicit, Size = Bytes)]
 internal unsafe struct CachedBlock
 {
@@ -25,7 +28,7 @@ internal unsafe struct CachedBlock
     [FieldOffset(8)]
     public CachedBlock* Next;
 
-    /// <summary>Where its table refers to it; null: nowhere.</summary>
+    /// <summary>The SSTable's cell that points to this block, or null if the block is not in the cache.</summary>
     [FieldOffset(16)]
     public nint* Cell;
 
@@ -41,7 +44,7 @@ internal unsafe struct CachedBlock
     [FieldOffset(40)]
     public int EntryCount;
 
-    /// <summary>Where the entries end, from the content's start.</summary>
+    /// <summary>The offset in the content at which the entries end and the trailers begin.</summary>
     [FieldOffset(44)]
     public int TrailersAt;
 
@@ -63,37 +66,37 @@ internal unsafe struct CachedBlock
     [FieldOffset(57)]
     public BlockQueue Queue;
 
-    /// <summary>How often it was used since the queue last saw it, up to <see cref="UsesMax"/>.</summary>
+    /// <summary>The number of hits since eviction last examined the block, up to <see cref="UsesMax"/>.</summary>
     [FieldOffset(58)]
     public byte Uses;
 
-    /// <summary>It has memory of its own, and no place in a slab.</summary>
+    /// <summary>Whether the block was allocated individually rather than from a slab.</summary>
     [FieldOffset(59)]
     public bool IsSingle;
 
     [FieldOffset(60)]
     public byte TagState;
 
-    /// <summary>First bytes that all keys have; valid with the tags.</summary>
+    /// <summary>The length of the prefix common to all keys. Valid once the tags are built.</summary>
     [FieldOffset(62)]
     public ushort CommonBytes;
 
     public bool IsPinned => Volatile.Read(ref _pins) > 0;
 
-    /// <summary>Its cell, for who does not have its shard's latch.</summary>
+    /// <summary>Reads the block's cell without holding the shard's latch.</summary>
     public static nint* VolatileCell(CachedBlock* block) => (nint*)Volatile.Read(ref *(nint*)&block->Cell);
 
     public static byte* Tags(CachedBlock* block) => (byte*)block + Bytes;
 
     public static byte* Content(CachedBlock* block) => (byte*)block + Bytes + (BlockTags.EntryBytes * block->TagRoom);
 
-    /// <summary>How much room a block needs in all.</summary>
+    /// <summary>Returns the total size of a block: header, tags and content.</summary>
     public static int BytesFor(int contentBytes, int tagRoom) => checked(Bytes + (BlockTags.EntryBytes * tagRoom) + contentBytes);
 
-    /// <summary>Inside an epoch in which it was reachable, or by who has it alone.</summary>
+    /// <summary>Pins the block. The caller must be in an epoch in which the block was reachable, or be its only owner.</summary>
     public void Pin() => Interlocked.Increment(ref _pins);
 
-    /// <returns>True: the caller frees it, nobody else has it.</returns>
+    /// <returns>True if this was the last pin of an abandoned block, which the caller must now free.</returns>
     public bool Unpin()
     {
         int left = Interlocked.Decrement(ref _pins);
@@ -101,27 +104,27 @@ internal unsafe struct CachedBlock
         return left == Orphan;
     }
 
-    /// <summary>After it was unlinked and no reader can reach it.</summary>
-    /// <returns>True: the caller frees it; false: the last unpin does.</returns>
+    /// <summary>Gives up the cache's ownership, after the block was unlinked and no reader can reach it.</summary>
+    /// <returns>True if the caller must free the block; false if the last unpin will.</returns>
     public bool Abandon() => Interlocked.Add(ref _pins, Orphan) == Orphan;
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void Touch()
     {
-        // Stored only while it changes: a hot block's line is then only read.
+        // Skip the store once the count is saturated, so that a hot block's cache line is only read.
         if (Uses < UsesMax)
             Uses++;
     }
 }
 
-/// <summary>Where a block waits for its eviction.</summary>
+/// <summary>The S3-FIFO queue that a cached block is in.</summary>
 internal enum BlockQueue : byte
 {
     None,
 
-    /// <summary>Came in lately; goes soon unless it is used again.</summary>
+    /// <summary>The probationary queue of new blocks, which are evicted soon unless they are used again.</summary>
     Small,
 
-    /// <summary>Was used again.</summary>
+    /// <summary>The queue of blocks that were used again.</summary>
     Main,
 }

@@ -3,15 +3,19 @@ using System.Runtime.Intrinsics;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Reads the LZ4 block format, which <see cref="Lz4Encoder"/> describes. It is own code for the same reason: blocks are read from
-/// the disk most when a process is young.</summary>
-/// <remarks>Copies go by whole vectors where both sides have room for one more, and what is too much is overwritten by the next sequence.
-/// Whatever the bytes are, nothing outside of the two spans is touched.</remarks>
+/// <summary>
+/// Decodes the LZ4 block format, which <see cref="Lz4Encoder"/> describes. Like the encoder, it replaces the library's code because that is
+/// slow until the JIT optimizes it, and a new process reads the most blocks from disk.
+/// </summary>
+/// <remarks>
+/// Copies use whole vectors where both buffers have room, and the next sequence overwrites the excess. No input can cause an access outside
+/// the two spans.
+/// </remarks>
 internal static unsafe class Lz4Decoder
 {
     private const int MatchMin = 4, NibbleMax = 15, Step = 16;
 
-    /// <returns>False: the bytes are no block, or one of another length than the target.</returns>
+    /// <returns>False if the input is malformed or does not decode to exactly the target's length.</returns>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static bool TryDecode(ReadOnlySpan<byte> encoded, Span<byte> target)
     {
@@ -54,7 +58,7 @@ internal static unsafe class Lz4Decoder
         }
     }
 
-    // Bytes that end inside the number give one that is too large for any target.
+    // If the input ends inside the number, return a length that is too large for any target.
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static long ReadMore(ref byte* from, byte* end)
     {

@@ -5,27 +5,28 @@ using K4os.Compression.LZ4;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Compresses a block of a table into the LZ4 block format, which <see cref="LZ4Codec"/> reads.</summary>
+/// <summary>Compresses an SSTable block into the standard LZ4 block format, which <see cref="LZ4Codec"/> can read.</summary>
 /// <remarks><code>
 /// sequence | literal count 4 bits, match length - 4 in 4 bits | more of the count | literals | distance 2 | more of the length |
-///   more   behind a 15: bytes that are added to it, up to the first one below 255
+///   more   after a 15: bytes that are added to it, up to the first one below 255
 /// </code>
 /// The last sequence has only literals, five at least, and no match begins in the last twelve bytes.
 /// <para>The search is greedy, with one candidate for each hash. The library's own encoder is made of many small methods, and is several
-/// times slower until the runtime has optimised them: under a bulk load that takes the first ten seconds of a process.</para></remarks>
+/// times slower until the runtime has optimised them: under a bulk load that takes the first ten seconds of a process.</para>
+/// </remarks>
 internal static unsafe class Lz4Encoder
 {
     private const int MatchMin = 4, LastLiteralsMin = 5, MatchlessTailBytes = 12, NibbleMax = 15, HashBits = 12;
 
-    // After every 2^4 places without a match the search takes steps of one more byte.
+    // The search step grows by one byte after every 2^4 positions without a match.
     private const int MissesPerStepBits = 4;
 
-    /// <param name="block">Not empty.</param>
-    /// <param name="target">At least <see cref="LZ4Codec.MaximumOutputSize"/> long.</param>
+    /// <param name="block">The block, which must not be empty.</param>
+    /// <param name="target">A buffer of at least <see cref="LZ4Codec.MaximumOutputSize"/> bytes.</param>
     /// <returns>Bytes written.</returns>
     public static int Encode(ReadOnlySpan<byte> block, Span<byte> target)
     {
-        // Places are kept in 16 bits. A longer block is one large value.
+        // The hash table holds 16-bit positions. A longer block (usually one large value) goes to the library's encoder.
         int bytes = block.Length > ushort.MaxValue ? LZ4Codec.Encode(block, target) : EncodeShort(block, target);
         Invariant.Check(DecodesTo(target[..bytes], block));
         return bytes;
@@ -34,7 +35,7 @@ internal static unsafe class Lz4Encoder
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static int EncodeShort(ReadOnlySpan<byte> block, Span<byte> target)
     {
-        Span<ushort> places = stackalloc ushort[1 << HashBits];     // zeros: every candidate is before the present place
+        Span<ushort> places = stackalloc ushort[1 << HashBits];     // zeros: every candidate is before the current position
         int written = 0, literalsAt = 0, searchEnd = block.Length - MatchlessTailBytes;
         fixed (byte* source = block)
         {
@@ -68,7 +69,7 @@ internal static unsafe class Lz4Encoder
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static ulong Word(byte* at) => BinaryPrimitives.ReadUInt64LittleEndian(new ReadOnlySpan<byte>(at, sizeof(ulong)));
 
-    // Of the first four bytes.
+    // Hashes the first four bytes.
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static int Hash(ulong word) => (int)(((uint)word * 0x9E3779B1) >> (32 - HashBits));
 

@@ -2,26 +2,28 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Holds stored bytes while they are checked and decoded. With read-ahead, what lies behind a block is read with it.</summary>
-/// <remarks>One thread. Read-ahead starts with the second block that follows the one before, and doubles up to <see cref="AheadBytesMax"/>:
-/// a scan of what is not cached then makes few calls, and a seek none too many.</remarks>
+/// <summary>A buffer for stored blocks while they are verified and decompressed, with adaptive read-ahead.</summary>
+/// <remarks>
+/// Not thread-safe. Read-ahead starts at the second sequential block and doubles up to <see cref="AheadBytesMax"/>, so an uncached scan
+/// makes few system calls and a single seek reads nothing extra.
+/// </remarks>
 internal sealed class ReadBuffer : IDisposable
 {
     private const int AheadBytesFirst = 16 * 1024, AheadBytesMax = 256 * 1024;
 
-    /// <summary>One large value does not keep its memory with every thread that ever read one.</summary>
+    /// <summary>A larger buffer is freed after use, so that each thread that once read a large value does not keep the memory.</summary>
     private const int KeptBytesMax = 2 * AheadBytesMax;
 
     private readonly NativeList<byte> _buffer = new(4 * 1024);
-    private IFile? _file;       // whose bytes these are
+    private IFile? _file;       // the file that the buffered bytes come from
     private long _from, _nextOffset = -1;
     private int _bytes, _aheadBytes;
 
-    /// <summary>Reads a block, or has it already.</summary>
-    /// <param name="file">The table's file.</param>
-    /// <param name="tableId">The table.</param>
-    /// <param name="handle">Where the block is.</param>
-    /// <param name="endOffset">Up to where it may read ahead.</param>
+    /// <summary>Returns a verified block, from the buffer if it was read ahead and otherwise from the file.</summary>
+    /// <param name="file">The SSTable's file.</param>
+    /// <param name="tableId">The SSTable's id.</param>
+    /// <param name="handle">The block's location.</param>
+    /// <param name="endOffset">The offset at which read-ahead stops.</param>
     public StoredBlock Read(IFile file, ulong tableId, BlockHandle handle, long endOffset)
     {
         int storedBytes = handle.Bytes + TableFormat.BlockTrailerBytes;
@@ -42,17 +44,17 @@ internal sealed class ReadBuffer : IDisposable
         return BlockReader.Check(file, tableId, handle, _buffer.Reserve(0).Slice(at, Math.Min(storedBytes, _bytes - at)));
     }
 
-    /// <summary>Lets go of its memory; may be used again.</summary>
+    /// <summary>Frees the memory. The buffer can still be used again.</summary>
     public void Dispose()
     {
         _buffer.Clear(keptMax: 0);
         Forget();
     }
 
-    /// <summary>Memory that it has.</summary>
+    /// <summary>The size of the allocated buffer.</summary>
     internal int HeldBytes => _buffer.Reserve(0).Length;
 
-    /// <summary>Forgets what it has read, and keeps the memory, unless that is much.</summary>
+    /// <summary>Discards the buffered bytes, and keeps the memory unless it is large.</summary>
     public void Forget()
     {
         _buffer.Clear(KeptBytesMax);

@@ -3,25 +3,27 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Narrows the search among a table's separators down to a few neighbours, by arithmetic on the key.</summary>
-/// <remarks><code>
-/// word     of a key, the eight bytes behind what all separators of this node start with (KeyWord)
+/// <summary>A radix index that narrows the search among an SSTable's separators to a few neighbors, by arithmetic on the key.</summary>
+/// <remarks>
+/// <code>
+/// word     the eight bytes of a key after the prefix common to this node's separators (KeyWord)
 /// bucket   (word - first word) >> shift: evenly spread keys need a look at few words
 /// </code>
-/// Keys are seldom spread evenly: a few prefixes have most of them. So a crowded bucket is a node of its own, whose words begin behind
-/// the longer prefix that its separators share. Each separator keeps the word of its innermost node. Immutable.</remarks>
+/// Keys usually cluster under a few prefixes, so a crowded bucket becomes a child node whose words start after the longer prefix that its
+/// separators share. Each separator keeps the word of its innermost node. Immutable.
+/// </remarks>
 internal sealed unsafe class SeparatorBuckets
 {
     private const int BlocksPerBucket = 4, CrowdedFrom = 32, DepthMax = 8, NodeBytes = 160;
 
-    private readonly byte[] _prefix;            // behind that of the outer node
-    private readonly int _prefixBytes, _shift;  // with that of the outer node
+    private readonly byte[] _prefix;            // excludes the parent's prefix
+    private readonly int _prefixBytes, _shift;  // the length includes the parent's prefix
     private readonly ulong _first, _last;
     private readonly int[] _starts;             // the first separator of each bucket, and the end of the last one
     private readonly SeparatorBuckets?[]? _inner;
 
     /// <param name="separators">The index block.</param>
-    /// <param name="words">One for each separator; filled here.</param>
+    /// <param name="words">Receives one word (abbreviated key) for each separator.</param>
     public SeparatorBuckets(in BlockView separators, ulong* words) : this(separators, words, 0, separators.EntryCount, 0, 1)
     {
     }
@@ -35,7 +37,7 @@ internal sealed unsafe class SeparatorBuckets
             words[at] = KeyWord.Of(separators.RestartKey(at)[_prefixBytes..]);
         (_first, _last) = (words[from], words[end - 1]);
 
-        // Two at least: a shift by all 64 bits would be none.
+        // Use at least two buckets, because a shift by 64 bits would not shift at all.
         int buckets = (int)BitOperations.RoundUpToPowerOf2((uint)Math.Max(2, (end - from) / BlocksPerBucket));
         _shift = Math.Max(0, 64 - BitOperations.LeadingZeroCount(_last - _first) - BitOperations.Log2((uint)buckets));
         _starts = new int[BucketOf(_last) + 2];
@@ -57,11 +59,13 @@ internal sealed unsafe class SeparatorBuckets
         }
     }
 
-    /// <summary>About.</summary>
+    /// <summary>The approximate memory used by this node and its children.</summary>
     public long MemoryBytes { get; }
 
-    /// <summary>Separators before <c>From</c> are below the key, and those from <c>End</c> on above it.</summary>
-    /// <returns>With the key's word, as those between have theirs.</returns>
+    /// <summary>
+    /// Returns the range to search: separators before <c>From</c> are below the key, and those from <c>End</c> on are above it.
+    /// </summary>
+    /// <returns>The range, and the key's word, which is comparable with the words in that range.</returns>
     public (int From, int End, ulong Word) Narrow(ReadOnlySpan<byte> key)
     {
         for (SeparatorBuckets node = this; ;)

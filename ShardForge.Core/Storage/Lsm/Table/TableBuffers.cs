@@ -2,30 +2,28 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>
-/// What a table that is written needs in memory, used again for the next one. Native, since some of it is megabytes long.
-/// </summary>
-/// <remarks>One writer at a time.</remarks>
+/// <summary>The reusable buffers for writing an SSTable. They are in native memory, because some grow to megabytes.</summary>
+/// <remarks>Used by one writer at a time.</remarks>
 internal sealed class TableBuffers : IDisposable
 {
     public const int PendingKeptMax = 2 * TableWriter.PendingBytes;
 
     private const int HashesKeptMax = 64 * 1024;
 
-    /// <summary>Bytes for the file that are not written yet.</summary>
+    /// <summary>Output that has not been written to the file yet.</summary>
     public NativeList<byte> Pending { get; } = new(TableWriter.PendingBytes);
 
-    /// <summary>Of the groups of keys, for the filter.</summary>
+    /// <summary>The hashes of the key groups, for the Bloom filter.</summary>
     public NativeList<ulong> Hashes { get; } = new(512);
 
     public BlockBuilder Data { get; } = new(1);
 
-    /// <summary>For properties and range tombstones.</summary>
+    /// <summary>The builder for the range-tombstone and property blocks.</summary>
     public BlockBuilder Meta { get; } = new(1);
 
     public BlockBuilder Index { get; } = new(1);
 
-    /// <summary>A table begins.</summary>
+    /// <summary>Resets the buffers for a new SSTable.</summary>
     public TableBuffers Begin(int restartInterval)
     {
         Reset();
@@ -33,7 +31,7 @@ internal sealed class TableBuffers : IDisposable
         return this;
     }
 
-    /// <summary>Empties them; what became large goes.</summary>
+    /// <summary>Empties the buffers and frees those that have grown large.</summary>
     public void Reset()
     {
         Pending.Clear(PendingKeptMax);
@@ -53,9 +51,7 @@ internal sealed class TableBuffers : IDisposable
     }
 }
 
-/// <summary>
-/// The buffers that all engines of a node write their tables with: as many are kept as there are workers. Safe for concurrent use.
-/// </summary>
+/// <summary>A node-wide pool of SSTable write buffers, which keeps one set per worker. Thread-safe.</summary>
 internal sealed class TableBufferPool(int keptMax) : IDisposable
 {
     private readonly Lock _gate = new();

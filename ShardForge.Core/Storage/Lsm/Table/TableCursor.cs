@@ -1,6 +1,6 @@
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Walks a table, block by block; the block that it is in stays pinned. An heir goes on in other tables.</summary>
+/// <summary>A cursor over one SSTable, which keeps its current block pinned. A subclass can continue into adjacent SSTables.</summary>
 internal unsafe class TableCursor(bool fillCache) : EntryCursor
 {
     private readonly BlockCursor _data = new();
@@ -8,17 +8,17 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     private readonly ReadBuffer _buffer = new();
     private TableReader? _table;
     private BlockPin _pin;
-    private int _block = -1;    // pinned; -1: none
-    private int _prepared = -1; // the block of the seek that follows; -1: none
+    private int _block = -1;    // the pinned block, or -1
+    private int _prepared = -1; // the block found by PrepareSeek, or -1
 
-    /// <summary>Takes a table, of which the caller holds the version; stands nowhere.</summary>
+    /// <summary>Switches to an SSTable, with no current entry. The caller holds a version that contains it.</summary>
     public void Open(TableReader table)
     {
         Unpin();
         (_table, _prepared) = (table, -1);
     }
 
-    /// <summary>Whether the blocks that it reads from now on come into the cache.</summary>
+    /// <summary>Sets whether blocks read from now on are added to the block cache.</summary>
     public void FillCache(bool fills) => _fillsCache = fills;
 
     public override void SeekFirst() => ToFirstFrom(0);
@@ -53,7 +53,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     public override void SeekBefore(ReadOnlySpan<byte> key, ulong trailer)
     {
-        // The block that could hold (key, trailer) has the entry before it, or that is the last of the block before.
+        // The preceding entry is in the block that could hold (key, trailer), or is the last entry of the block before.
         int block = _table!.FindBlock(key, trailer);
         if (block == _table.BlockCount)
         {
@@ -95,7 +95,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
             ToLastFrom(_block - 1);
     }
 
-    /// <summary>Lets go of its block; stands nowhere.</summary>
+    /// <summary>Unpins the current block, leaving no current entry.</summary>
     protected void Close() => Unpin();
 
     public override void Dispose()
@@ -105,10 +105,10 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
         _table = null;
     }
 
-    /// <summary>Opens the table behind this one.</summary>
+    /// <summary>Opens the next SSTable, if there is one.</summary>
     protected virtual bool TryOpenNextTable() => false;
 
-    /// <summary>Opens the table before this one.</summary>
+    /// <summary>Opens the previous SSTable, if there is one.</summary>
     protected virtual bool TryOpenPreviousTable() => false;
 
     private int LastBlock => _table!.BlockCount - 1;
@@ -153,7 +153,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
         while (true);
     }
 
-    /// <returns>False: there is no such block; it stands nowhere.</returns>
+    /// <returns>False if there is no such block, which leaves no current entry.</returns>
     private bool OpenBlock(int block)
     {
         if ((uint)block >= (uint)_table!.BlockCount)

@@ -3,29 +3,31 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>How a block is stored.</summary>
+/// <summary>The compression type of a stored block. The numeric values are stored on disk.</summary>
 internal enum BlockCompression : byte
 {
     None = 0,
     Lz4 = 1,
 }
 
-/// <summary>The frame of a table file.</summary>
-/// <remarks><code>
+/// <summary>The SSTable file format, and the code for its header and footer.</summary>
+/// <remarks>
+/// <code>
 /// table   | header 16 | data block ... | filter | range tombstones | properties | index | footer 64 |      little-endian
 /// header  | magic 8 | format version 4 | CRC-32C 4 of the 12 before |
 /// stored  | content | compression 1 | CRC-32C 4 |                                       every block is stored like this
 ///   content  the block; with LZ4: varint length of the block, then one LZ4 block (no frame)
 ///   CRC      seeded with table id and offset, over content and compression: a block that lies in the wrong place fails it
-///   table id the file's number; of a table that was written outside of an engine any with the highest bit set: its entries have sequence 0, and
-///            get that under which the manifest names the table
+///   table id the file's number; an external SSTable has any id with the highest bit set. Its entries are stored with sequence 0 and
+///            are read with the sequence number that the manifest records for it
 /// footer  | index offset 8 | properties offset 8 | index bytes 4 | properties bytes 4 | table id 8 | zero 16 | format version 4 | CRC-32C 4 of the 52 before | magic 8 |
 /// index   a block: key = a separator at or above all of the data block and below the next one's, value = the block's handle (two varints)
 /// properties  a block of names and values (<see cref="TableProperties"/>), with the handles of filter and range tombstones
 /// range tombstones  a block: key = start, value = end (exclusive), trailer with the sequence number
 /// </code>
-/// Versions of the format: 2 (this one; in 1, never released, entries shared bytes with the entry before). Another one is refused with
-/// <see cref="ConfigurationException"/>.</remarks>
+/// Versions of the format: 2 (this one; version 1 was never released). Any other version is rejected with
+/// <see cref="ConfigurationException"/>.
+/// </remarks>
 internal static class TableFormat
 {
     public const ulong Magic = 0x315453535F464453;    // "SDF_SST1"
@@ -89,7 +91,7 @@ internal static class TableFormat
         string path, long offset, ReadOnlySpan<byte> frame, ulong magic, ReadOnlySpan<byte> version, uint stored, uint computed)
     {
         if (magic != Magic)
-            throw new CorruptionException(path, offset, $"no table starts or ends with {Convert.ToHexStringLower(frame[..8])}.");
+            throw new CorruptionException(path, offset, $"invalid SSTable magic number in the header or footer that begins {Convert.ToHexStringLower(frame[..8])}.");
         if (stored != computed)
             throw new CorruptionException(path, offset, $"CRC-32C stored {stored:x8}, computed {computed:x8}.");
         uint number = BinaryPrimitives.ReadUInt32LittleEndian(version);
@@ -99,5 +101,5 @@ internal static class TableFormat
     }
 }
 
-/// <summary>The end of a table: where its other parts are.</summary>
+/// <summary>An SSTable's footer: the locations of its index and properties, and its id.</summary>
 internal readonly record struct TableFooter(BlockHandle Index, BlockHandle Properties, ulong TableId);

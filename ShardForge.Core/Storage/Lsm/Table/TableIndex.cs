@@ -4,19 +4,22 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Lsm.Table;
 
 /// <summary>
-/// The index of an open table, laid out for finding a block in a few cache lines, with a cell per block for <see cref="BlockCache"/>.
+/// The in-memory index of an open SSTable, laid out so that finding a block touches few cache lines. Also holds each block's
+/// <see cref="BlockCache"/> cell.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// words 8 × n | cells 8 × n | offsets 8 × n | bytes 4 × n |       native memory, n blocks
 ///   words   eight bytes of each separator, those that SeparatorBuckets chooses
 /// </code>
-/// The index block stays too: where words are alike, whole separators are compared. Immutable but for the cells. The caller frees it when
-/// no reader is left.</remarks>
+/// The raw index block is kept too, for comparing full separators when words are equal. Immutable except for the cells. The owner frees the
+/// index when no reader is left.
+/// </remarks>
 internal sealed unsafe class TableIndex : IDisposable
 {
     private readonly byte* _block;
     private readonly BlockView _view;
-    private readonly SeparatorBuckets? _buckets;        // null: there are no blocks
+    private readonly SeparatorBuckets? _buckets;        // null if there are no blocks
     private readonly ulong* _words;
     private readonly nint* _cells;
     private readonly long* _offsets;
@@ -46,8 +49,8 @@ internal sealed unsafe class TableIndex : IDisposable
 
     public nint* Cells => _cells;
 
-    /// <summary>Takes over an index block.</summary>
-    /// <returns>Null: it is not one; then it is still the caller's.</returns>
+    /// <summary>Builds the index from an index block, and takes ownership of the block's memory.</summary>
+    /// <returns>The index, or null if the block is malformed, in which case the caller still owns it.</returns>
     public static TableIndex? TryCreate(byte* block, int bytes)
     {
         if (!BlockView.TryOpen(block, bytes, out BlockView view) || (view.EntryCount > 0 && view.RestartInterval != 1))
@@ -72,14 +75,14 @@ internal sealed unsafe class TableIndex : IDisposable
 
     public nint* Cell(int at) => _cells + at;
 
-    /// <summary>Key that is at or above all of a block, and below the next one's.</summary>
+    /// <summary>Returns a block's separator: a key at or above all its keys and below those of the next block.</summary>
     public ReadOnlySpan<byte> Separator(int at) => _view.RestartKey(at);
 
     public ulong SeparatorTrailer(int at) => _view.Trailer(at);
 
     /// <summary>
-    /// The first block whose separator is at or after (key, trailer): the only one that can have the entry, or end before it; the count:
-    /// none.
+    /// Returns the first block whose separator is at or after (key, trailer), which is the only block that can hold that entry, or the
+    /// block count if there is none.
     /// </summary>
     public int Find(ReadOnlySpan<byte> key, ulong trailer)
     {
@@ -91,7 +94,9 @@ internal sealed unsafe class TableIndex : IDisposable
         return found == end || _words[found] != word ? found : FindAmongEqual(found, end, word, key, trailer);
     }
 
-    /// <summary>The same where it is known to be from <paramref name="low"/> to <paramref name="high"/>, both included.</summary>
+    /// <summary>
+    /// Finds the block for (key, trailer) when it is known to lie from <paramref name="low"/> to <paramref name="high"/>, inclusive.
+    /// </summary>
     public int Find(ReadOnlySpan<byte> key, ulong trailer, int low, int high)
     {
         while (low < high)

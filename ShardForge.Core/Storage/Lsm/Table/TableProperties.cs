@@ -3,9 +3,8 @@ using System.Text;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>What a table says about itself: a block of names and numbers (eight bytes each, little-endian), and two handles.</summary>
-/// <remarks>Names are never given another meaning; a reader skips those it does not know. <c>shardforge.</c> is left out of the
-/// names.</remarks>
+/// <summary>An SSTable's properties block: named numbers (eight bytes each, little-endian) and two block handles.</summary>
+/// <remarks>A name never changes its meaning, and a reader skips unknown names. The names have no <c>shardforge.</c> prefix.</remarks>
 internal sealed record TableProperties
 {
     public long Entries { get; init; }
@@ -20,10 +19,10 @@ internal sealed record TableProperties
 
     public long ValueBytes { get; init; }
 
-    /// <summary>Bytes at the end of a key that the filter leaves out.</summary>
+    /// <summary>The length of the version suffix, which the Bloom filter does not hash.</summary>
     public int VersionSuffixBytes { get; init; }
 
-    /// <summary>Levels of the index; this version writes and reads 1.</summary>
+    /// <summary>The number of index levels. This release writes and reads only 1.</summary>
     public int IndexLevels { get; init; } = 1;
 
     public ulong SmallestSequence { get; init; }
@@ -36,7 +35,7 @@ internal sealed record TableProperties
 
     public void Write(BlockBuilder block)
     {
-        // In the order of their names: it is a block like any other.
+        // The names must be in sorted order, as in any block.
         WriteNumber(block, "data.blocks", (ulong)DataBlocks);
         WriteNumber(block, "deletes", (ulong)Deletes);
         WriteNumber(block, "entries", (ulong)Entries);

@@ -3,12 +3,13 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>An open table: its index and filter in native memory, its blocks through the cache.</summary>
-/// <remarks>Safe for concurrent use. Whoever reads is in an epoch or holds the version that names the table, so it is not disposed
-/// meanwhile.</remarks>
+/// <summary>An open SSTable. The index and Bloom filter stay in native memory, and data blocks are read through the block cache.</summary>
+/// <remarks>
+/// Thread-safe. Every reader is in an epoch or holds a version that contains the SSTable, so it cannot be disposed during a read.
+/// </remarks>
 internal sealed unsafe class TableReader : IDisposable
 {
-    /// <summary>For point reads that miss the cache; a cursor has its own.</summary>
+    /// <summary>The buffer for point reads that miss the cache. A cursor has its own.</summary>
     [ThreadStatic]
     private static ReadBuffer? s_threadBuffer;
 
@@ -38,19 +39,18 @@ internal sealed unsafe class TableReader : IDisposable
 
     public TableProperties Properties { get; private set; } = new();
 
-    /// <summary>Range tombstones as they were written (fragments, one per sequence number).</summary>
+    /// <summary>The SSTable's range tombstones, as the fragments that were written.</summary>
     public RangeTombstone[] Tombstones { get; private set; } = [];
 
-    /// <summary>Data blocks.</summary>
+    /// <summary>The number of data blocks.</summary>
     public int BlockCount => _index!.BlockCount;
 
-    /// <summary>Opens a table; <paramref name="file"/> is taken over, also by a failure.</summary>
-    /// <param name="file">The table.</param>
-    /// <param name="fileBytes">Its length.</param>
-    /// <param name="ingestedAt">Sequence number of the entries of a table that was written outside of an engine: in the file they have
-    /// 0.</param>
-    /// <param name="cache">For its blocks.</param>
-    /// <param name="counters">The engine's.</param>
+    /// <summary>Opens an SSTable. Takes ownership of <paramref name="file"/>, even on failure.</summary>
+    /// <param name="file">The SSTable's file.</param>
+    /// <param name="fileBytes">The file's length.</param>
+    /// <param name="ingestedAt">For an ingested SSTable, the sequence number of its entries, which are stored with 0.</param>
+    /// <param name="cache">The block cache.</param>
+    /// <param name="counters">The engine's counters.</param>
     public static TableReader Open(IFile file, long fileBytes, ulong ingestedAt, BlockCache cache, LsmCounters counters)
     {
         TableReader? table = null;
@@ -75,26 +75,26 @@ internal sealed unsafe class TableReader : IDisposable
         }
     }
 
-    /// <summary>Has the line fetched that <see cref="MayContain"/> reads.</summary>
+    /// <summary>Prefetches the cache line that <see cref="MayContain"/> reads.</summary>
     public void PrefetchFilter(ulong hash)
     {
         if (_filter != null)
             Prefetch.Line(BloomFilter.LineOf(_filter, _filterBytes, hash));
     }
 
-    /// <summary>False: no key of this hash is in the table.</summary>
+    /// <summary>Probes the Bloom filter. Returns false if the SSTable has no key with this hash.</summary>
     public bool MayContain(ulong hash) => _filter == null || BloomFilter.MayContain(_filter, _filterBytes, hash);
 
     /// <summary>
-    /// To the first entry of the key's group at or after (key, trailer), or some entry that is not of the group. Inside an epoch; the hit
-    /// lives as long.
+    /// Finds the first entry of the key's group at or after (key, trailer). The result may belong to another group, which the caller must
+    /// check. The caller is in a read epoch, and the hit is valid only within it.
     /// </summary>
-    /// <param name="block">What <see cref="FindBlock"/> says of it.</param>
-    /// <param name="key">What is wanted.</param>
-    /// <param name="hash">Of its group, as the filter has it.</param>
+    /// <param name="block">The result of <see cref="FindBlock"/> for the key.</param>
+    /// <param name="key">The key to find.</param>
+    /// <param name="hash">The Bloom filter hash of the key.</param>
     /// <param name="trailer">See <see cref="EntryTrailer.Visible"/>.</param>
-    /// <param name="nextBlock">Whether a later version will do, which may be in the next block.</param>
-    /// <param name="hit">Released by the caller, whatever comes out.</param>
+    /// <param name="nextBlock">Whether to continue in the next block, where an older version of the key may be.</param>
+    /// <param name="hit">Receives the entry. The caller must release it in every case.</param>
     public bool TrySeek(int block, ReadOnlySpan<byte> key, ulong hash, ulong trailer, bool nextBlock, ref TableHit hit)
     {
         TableIndex index = _index!;
@@ -116,10 +116,10 @@ internal sealed unsafe class TableReader : IDisposable
         }
     }
 
-    /// <summary>Pins a block for longer than an epoch; from the file where it is not in the cache.</summary>
-    /// <param name="number">Of the block.</param>
-    /// <param name="fillCache">Whether it comes into the cache.</param>
-    /// <param name="buffer">The caller's.</param>
+    /// <summary>Pins a block so that it outlives the epoch, reading it from the file on a cache miss.</summary>
+    /// <param name="number">The block's index.</param>
+    /// <param name="fillCache">Whether to add the block to the cache.</param>
+    /// <param name="buffer">The caller's read buffer.</param>
     public BlockPin Pin(int number, bool fillCache, ReadBuffer buffer)
     {
         nint* cell = _index!.Cell(number);
@@ -132,13 +132,13 @@ internal sealed unsafe class TableReader : IDisposable
             block = Read(number, fillCache, buffer, out isLoose);
         block->Pin();
 
-        // In no cell: it goes with this pin.
+        // The block is not in the cache, so releasing this pin frees it.
         if (isLoose)
             block->Abandon();
         return new BlockPin(_cache, block);
     }
 
-    /// <summary>Whether a block that the caller has pinned can be searched by its tags; built if it was used before.</summary>
+    /// <summary>Returns whether a pinned block can be searched by its tags, building them if the block has been used before.</summary>
     public bool TryBuildTags(CachedBlock* block)
     {
         if (block->Uses > 0)
@@ -146,14 +146,14 @@ internal sealed unsafe class TableReader : IDisposable
         return BlockTags.IsBuilt(block);
     }
 
-    /// <summary>Has the lines fetched that a search in a block starts with.</summary>
+    /// <summary>Prefetches the cache lines at which a search in a block starts.</summary>
     public void PrefetchBlock(int number)
     {
         using ReadEpoch epoch = ReadEpoch.Enter();
         TryPrefetchTags(number);
     }
 
-    /// <summary>The same inside an epoch. False: the block is not in the cache.</summary>
+    /// <summary>Prefetches a block's header and tags. Returns false if the block is not cached. The caller is in a read epoch.</summary>
     public bool TryPrefetchTags(int number)
     {
         CachedBlock* block = Peek(number);
@@ -162,7 +162,7 @@ internal sealed unsafe class TableReader : IDisposable
         return block != null;
     }
 
-    /// <summary>Has the lines fetched at which a point read in a block ends. Inside an epoch.</summary>
+    /// <summary>Prefetches the entry that a point read in a block will probably find. The caller is in a read epoch.</summary>
     public void PrefetchEntry(int number, ulong hash)
     {
         CachedBlock* block = Peek(number);
@@ -170,8 +170,11 @@ internal sealed unsafe class TableReader : IDisposable
             BlockTags.PrefetchEntry(block, hash);
     }
 
-    /// <summary>Has the ends of the block behind a pinned one fetched, as if the two were alike. Reads nothing of it.</summary>
-    /// <returns>How far it lies from that one; 0: it is not in the cache.</returns>
+    /// <summary>
+    /// Prefetches the start and the trailers of the block after a pinned one, assuming that both have the same layout. Does not dereference
+    /// that block.
+    /// </summary>
+    /// <returns>The address difference between the two blocks, or 0 if the next one is not cached.</returns>
     public nint PrefetchNext(int number, CachedBlock* block)
     {
         CachedBlock* next = Peek(number + 1);
@@ -184,13 +187,15 @@ internal sealed unsafe class TableReader : IDisposable
         return distance;
     }
 
-    /// <summary>True: all keys of a block lie before this one.</summary>
+    /// <summary>Returns true if the block's separator shows that all its keys are before the given key.</summary>
     public bool EndsBefore(int number, ReadOnlySpan<byte> key) => _index!.Separator(number).SequenceCompareTo(key) < 0;
 
-    /// <summary>The first block that can have an entry at or after (key, trailer); <see cref="BlockCount"/>: none.</summary>
+    /// <summary>
+    /// Returns the first block that can hold an entry at or after (key, trailer), or <see cref="BlockCount"/> if there is none.
+    /// </summary>
     public int FindBlock(ReadOnlySpan<byte> key, ulong trailer) => _index!.Find(key, trailer);
 
-    /// <summary>The same where it is known to be one of a few.</summary>
+    /// <summary>Finds the block for (key, trailer) when it is known to lie between two blocks, inclusive.</summary>
     public int FindBlockAmong(ReadOnlySpan<byte> key, ulong trailer, int first, int last) => _index!.Find(key, trailer, first, last);
 
     /// <summary>Reads every block of the file and checks it.</summary>
@@ -257,18 +262,18 @@ internal sealed unsafe class TableReader : IDisposable
             : hit.Found.Find(view, key, trailer);
     }
 
-    /// <summary>Null: it is not in the cache. Does not count as a use.</summary>
+    /// <summary>Returns a cached block, or null, without counting a hit.</summary>
     private CachedBlock* Peek(int number) =>
         number < BlockCount && Volatile.Read(ref *_index!.Cell(number)) is var value && (value & 1) == 0 ? (CachedBlock*)value : null;
 
-    /// <summary>Header, tags and offsets of a usual block, all at once.</summary>
+    /// <summary>Prefetches the header, tags and offsets of a typical block.</summary>
     private static void PrefetchHead(CachedBlock* block) => Prefetch.Lines(block, 384);
 
     /// <summary>Reads a block from the file.</summary>
-    /// <param name="number">Of the block.</param>
-    /// <param name="fillCache">Whether it comes into the cache; inside an epoch then.</param>
-    /// <param name="buffer">Used meanwhile.</param>
-    /// <param name="isLoose">It is in no cell: the caller frees it.</param>
+    /// <param name="number">The block's index.</param>
+    /// <param name="fillCache">Whether to add the block to the cache. If so, the caller must be in a read epoch.</param>
+    /// <param name="buffer">A scratch buffer.</param>
+    /// <param name="isLoose">True if the block is not in the cache, so the caller must free it.</param>
     private CachedBlock* Read(int number, bool fillCache, ReadBuffer buffer, out bool isLoose)
     {
         _counters.CountMiss();
@@ -277,7 +282,7 @@ internal sealed unsafe class TableReader : IDisposable
         StoredBlock stored = buffer.Read(_file, _tableId, handle, _dataEndOffset);
         CachedBlock* block = Decode(stored, handle, _tagRoom);
 
-        // How many entries it has shows only now.
+        // The entry count is known only after decoding. Decode again if the tags need more room.
         if (fillCache && BlockTags.LargerRoomFor(block) is > 0 and int room)
         {
             _cache.Free(block);
@@ -324,7 +329,7 @@ internal sealed unsafe class TableReader : IDisposable
             throw new ConfigurationException(
                 "DataDirectory", $"{Path} has an index of {Properties.IndexLevels} levels; this version of the library reads 1.");
 
-        // Tags go by what the filter hashes, and the filter says what that is.
+        // Tags use the Bloom filter's hash, so they need the suffix length that the filter was built with.
         _suffixBytes = Properties.VersionSuffixBytes;
         _tagRoom = BlockTags.RoomFor(Properties.Entries, Properties.DataBlocks, Properties.KeyBytes + Properties.ValueBytes);
         if (!Properties.Filter.IsNone)
@@ -332,14 +337,14 @@ internal sealed unsafe class TableReader : IDisposable
         if (!Properties.Tombstones.IsNone)
             Tombstones = LoadTombstones(Properties.Tombstones);
 
-        // Last: an open index says that all of it is there.
+        // Load the index last, because a non-null index marks the reader as fully opened.
         block = BlockReader.Read(_file, _tableId, footer.Index, out bytes);
         TableIndex? index = null;
         try
         {
             index = TableIndex.TryCreate(block, bytes)
                 ?? throw new CorruptionException(
-                    Path, footer.Index.Offset, "the index's checksum is right and its content is not an index.");
+                    Path, footer.Index.Offset, "the index has a valid checksum, but its content is malformed.");
         }
         finally
         {
@@ -377,7 +382,7 @@ internal sealed unsafe class TableReader : IDisposable
         NativeMemory.Free(block);
         if (!BloomFilter.IsWellFormed(new(_filter, _filterBytes)))
             throw new CorruptionException(
-                Path, Properties.Filter.Offset, "the filter's checksum is right and its content is not a filter.");
+                Path, Properties.Filter.Offset, "the Bloom filter has a valid checksum, but its content is malformed.");
     }
 
     private RangeTombstone[] LoadTombstones(BlockHandle handle)
@@ -402,7 +407,7 @@ internal sealed unsafe class TableReader : IDisposable
     private BlockView View(byte* block, int bytes, BlockHandle handle) =>
         BlockView.TryOpen(block, bytes, out BlockView view)
             ? view
-            : throw new CorruptionException(_file.Path, handle.Offset, "the checksum is right and the content is not a block.");
+            : throw new CorruptionException(_file.Path, handle.Offset, "the block has a valid checksum, but its content is malformed.");
 
     private void FreeMemory()
     {
@@ -420,14 +425,16 @@ internal sealed unsafe class TableReader : IDisposable
     }
 }
 
-/// <summary>What a seek in a table found; its bytes live until the end of the epoch and until <see cref="Release"/>.</summary>
+/// <summary>
+/// The result of a seek in an SSTable. Valid until the epoch ends or <see cref="Release"/> is called, whichever comes first.
+/// </summary>
 internal unsafe ref struct TableHit
 {
     public BlockSearch Found;
     private BlockCache? _cache;
     private CachedBlock* _block;
 
-    /// <summary>Takes a block over that is in no cell.</summary>
+    /// <summary>Takes ownership of a block that is not in the cache.</summary>
     public void Own(BlockCache cache, CachedBlock* block)
     {
         _cache = cache;

@@ -3,21 +3,22 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>Writes one table from entries in their order. Format: <see cref="TableFormat"/>.</summary>
+/// <summary>Writes one SSTable from entries in sorted order. <see cref="TableFormat"/> describes the format.</summary>
 /// <remarks>
-/// The file is written under its final name; nothing reads it before a version edit names it, and the next open removes it otherwise.
-/// One thread. Not disposed by a failure: the caller deletes the file.
+/// The file is written under its final name: nothing reads it until a manifest edit adds it, and otherwise the next open deletes it. Not
+/// thread-safe. After a failure the caller closes and deletes the file. Buffers that the writer created itself are freed by <c>Finish</c>,
+/// or else by the garbage collector.
 /// </remarks>
 internal sealed class TableWriter(
     IFile file, ulong number, LsmOptions options, int suffixBytes, Action<int> written, TableBuffers? buffers = null)
 {
-    /// <summary>First size of the buffer in front of the file.</summary>
+    /// <summary>The initial size of the output buffer.</summary>
     public const int PendingBytes = WriteBytes + (16 * 1024);
 
     private const int WriteBytes = 256 * 1024;
 
-    // own ones go with the end, or with the collector
-    // After so many blocks in a row that did not get shorter, compression is tried on one in so many only: it costs more than all the rest.
+    // After this many consecutive incompressible blocks, compression is tried on only one block in this many, because it is the largest
+    // cost of writing.
     private const int ProbeBlocks = 16;
 
     private long _plainBlocks;
@@ -29,7 +30,7 @@ internal sealed class TableWriter(
     private long _offset, _entries, _deletes, _tombstones, _blocks, _keyBytes, _valueBytes;
     private ulong _lastTrailer, _smallestSequence = ulong.MaxValue, _largestSequence;
 
-    /// <summary>About how long the file would be if it were finished now.</summary>
+    /// <summary>The approximate size of the file if it were finished now.</summary>
     public long EstimatedBytes => _offset + _buffers.Pending.Count + _buffers.Data.EstimatedBytes + _buffers.Index.EstimatedBytes
         + (_buffers.Hashes.Count * options.BloomBitsPerKey / 8);
 
@@ -69,9 +70,9 @@ internal sealed class TableWriter(
         NoteSequence(EntryTrailer.Sequence(trailer));
     }
 
-    /// <summary>Adds range tombstones, all of the table's at once, after the last entry.</summary>
-    /// <param name="tombstones">By start, of one start the newest first. They may overlap: what one reader needs lies under what another
-    /// one sees.</param>
+    /// <summary>Adds all of the SSTable's range tombstones. Call it once, after the last entry.</summary>
+    /// <param name="tombstones">The tombstones, by start key and then newest first. They may overlap, because different snapshots see
+    /// different ones.</param>
     public void AddTombstones(IReadOnlyList<RangeTombstone> tombstones)
     {
         Invariant.Check(_tombstones == 0);
@@ -86,7 +87,7 @@ internal sealed class TableWriter(
         }
     }
 
-    /// <summary>Writes what is left and makes the file durable.</summary>
+    /// <summary>Writes the filter, index and footer, and fsyncs the file.</summary>
     public TableSummary Finish()
     {
         Invariant.Check(!IsEmpty);
@@ -161,7 +162,7 @@ internal sealed class TableWriter(
         Span<byte> value = stackalloc byte[BlockHandle.EncodedBytesMax];
         int valueBytes = handle.Write(value);
 
-        // Same key on both sides: only the trailer separates. Else a short key that is at or above all of this block.
+        // If one key spans both blocks, only the trailer can separate them. Otherwise use a short separator key.
         if (nextTrailer != 0 && nextKey.SequenceEqual(LastKey))
             _buffers.Index.Add(LastKey, _lastTrailer, value[..valueBytes]);
         else
@@ -190,7 +191,7 @@ internal sealed class TableWriter(
             int lengthBytes = Varint.Write(target, (uint)block.Length);
             int encoded = Lz4Encoder.Encode(block, target[lengthBytes..compressedMax]);
 
-            // An eighth less, or reading it costs more than it saves.
+            // Keep the compressed form only if it saves an eighth; otherwise decompressing costs more than it saves.
             if (encoded > 0 && lengthBytes + encoded < block.Length - (block.Length / 8))
             {
                 bytes = lengthBytes + encoded;
@@ -207,7 +208,7 @@ internal sealed class TableWriter(
         return Seal(target, bytes, compression);
     }
 
-    /// <summary>Builds the filter where it is written from.</summary>
+    /// <summary>Builds the Bloom filter directly in the output buffer.</summary>
     private BlockHandle WriteFilter()
     {
         int bytes = BloomFilter.BytesFor(_buffers.Hashes.Count, options.BloomBitsPerKey);
@@ -216,7 +217,7 @@ internal sealed class TableWriter(
         return Seal(target, bytes, BlockCompression.None);
     }
 
-    /// <summary>Ends a block that stands at the beginning of the reserve.</summary>
+    /// <summary>Appends the compression type and checksum to a block in the output buffer, and commits the block.</summary>
     private BlockHandle Seal(Span<byte> target, int bytes, BlockCompression compression)
     {
         long offset = _offset + _buffers.Pending.Count;
@@ -245,7 +246,7 @@ internal sealed class TableWriter(
     }
 }
 
-/// <summary>What the manifest keeps of a finished table.</summary>
+/// <summary>The metadata that the manifest stores for an SSTable.</summary>
 internal sealed record TableSummary(
     long Bytes, byte[] Smallest, byte[] Largest, bool LargestIsExclusive, ulong SmallestSequence, ulong LargestSequence, long Entries,
     long Deletes, long Tombstones);

@@ -3,13 +3,13 @@ using System.Buffers;
 namespace ShardForge.Storage.Lsm.TimeToLive;
 
 /// <summary>
-/// The engine with a time to live: values are stored with their expiry, and are gone for readers from then on, for the disk after the next
-/// compaction.
+/// An LSM engine with a time to live (TTL). Each value is stored with its expiry time; readers skip expired values and compactions remove
+/// them.
 /// </summary>
 /// <remarks>
-/// Parts: <see cref="ExpiryClock"/> (what is stored, which moments count), <see cref="ExpiryFilter"/>, <see cref="ExpiringSnapshot"/>,
-/// <see cref="ExpiringIterator"/>. For an engine of its own only: replicas of one shard would expire values at different moments (R27). The
-/// directory's marker says that its values are stored like this, so an engine without time to live refuses it, and the other way round.
+/// Built from <see cref="ExpiryClock"/> (the stored format and the read times), <see cref="ExpiryFilter"/>, <see cref="ExpiringSnapshot"/>
+/// and <see cref="ExpiringIterator"/>. For standalone engines only, because replicas of one shard would expire values at different times
+/// (R27). The directory marker records the format, so an engine without a TTL refuses the directory, and vice versa.
 /// </remarks>
 internal sealed class ExpiringEngine : ITransactionalEngine, ILsmEngine
 {
@@ -77,7 +77,7 @@ internal sealed class ExpiringEngine : ITransactionalEngine, ILsmEngine
 
     public IStorageSnapshot CreateSnapshot()
     {
-        // The moment first: a compaction that begins in between judges by it already.
+        // Register the read time first, so that a compaction that starts before the snapshot is taken already respects it.
         long moment = _clock.Hold();
         try
         {
@@ -168,7 +168,7 @@ internal sealed class ExpiringEngine : ITransactionalEngine, ILsmEngine
         if (snapshot is null)
             return (null, _clock.Now);
         if (snapshot is not ExpiringSnapshot own || own.Owner != this)
-            throw new ArgumentException("The snapshot is another engine's.", nameof(snapshot));
+            throw new ArgumentException("The snapshot belongs to another engine.", nameof(snapshot));
         return (own.Inner, own.Moment);
     }
 }

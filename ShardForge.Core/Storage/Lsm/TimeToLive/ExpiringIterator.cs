@@ -1,7 +1,8 @@
 namespace ShardForge.Storage.Lsm.TimeToLive;
 
 /// <summary>
-/// An iterator that passes over what had expired at its moment. It needs no hold on that: the tables that it reads stay as they are.
+/// An iterator that skips values that had expired at its read time. The time need not be registered, because the iterator pins its
+/// SSTables.
 /// </summary>
 internal sealed class ExpiringIterator(IStorageIterator inner, long moment) : IStorageIterator
 {

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage.Lsm.TimeToLive;
 
-/// <summary>A snapshot of the engine with the moment that it looks at.</summary>
+/// <summary>An engine snapshot together with the time against which its reads check expiry.</summary>
 internal sealed class ExpiringSnapshot(ExpiringEngine owner, IStorageSnapshot inner, ExpiryClock clock, long moment) : IStorageSnapshot
 {
     private int _disposed;

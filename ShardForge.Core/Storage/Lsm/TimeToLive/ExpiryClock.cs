@@ -2,13 +2,14 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Storage.Lsm.TimeToLive;
 
-/// <summary>When values expire, and which moments are still looked at.</summary>
-/// <remarks><code>
+/// <summary>Computes expiry times, and tracks the read times of open snapshots.</summary>
+/// <remarks>
+/// <code>
 /// stored value | expiry 8, milliseconds since 1970, little-endian | the user's bytes |
 /// </code>
-/// A read judges by the moment that it looks at: now, or when its snapshot or iterator was made. A compaction drops what had expired at the
-/// oldest of these moments. Times are the wall clock's: one that is set back lets values live longer, never shorter than their
-/// snapshot.</remarks>
+/// A read checks expiry against the current time, or against the creation time of its snapshot or iterator. A compaction drops only values
+/// that had expired at the oldest registered read time. Times come from the wall clock, so setting the clock back makes values live longer.
+/// </remarks>
 internal sealed class ExpiryClock(TimeProvider timeProvider, TimeSpan timeToLive)
 {
     public const int HeaderBytes = sizeof(long);
@@ -18,7 +19,7 @@ internal sealed class ExpiryClock(TimeProvider timeProvider, TimeSpan timeToLive
 
     public long Now => timeProvider.GetUtcNow().ToUnixTimeMilliseconds();
 
-    /// <summary>What a compaction may judge by.</summary>
+    /// <summary>The earliest time that any snapshot reads at. A compaction may drop values that had expired by then.</summary>
     public long OldestMoment
     {
         get
@@ -36,12 +37,14 @@ internal sealed class ExpiryClock(TimeProvider timeProvider, TimeSpan timeToLive
 
     public static bool IsExpired(ReadOnlySpan<byte> stored, long moment) => BinaryPrimitives.ReadInt64LittleEndian(stored) <= moment;
 
-    /// <summary>Writes the expiry of a value that is put now; rounded up, so that it never lives too short.</summary>
+    /// <summary>Writes the expiry time of a value that is put now. The TTL is rounded up to whole milliseconds.</summary>
     public void WriteExpiry(Span<byte> target) =>
         BinaryPrimitives.WriteInt64LittleEndian(
             target, Now + (long)Math.Min(Math.Ceiling(timeToLive.TotalMilliseconds), long.MaxValue / 4));
 
-    /// <summary>A moment that stays looked at until <see cref="Release"/>. Taken before the engine's snapshot is.</summary>
+    /// <summary>
+    /// Registers the current time as a read time until <see cref="Release"/>. Call it before taking the engine's snapshot.
+    /// </summary>
     public long Hold()
     {
         lock (_gate)

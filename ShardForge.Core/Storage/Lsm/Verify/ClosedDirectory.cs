@@ -5,7 +5,7 @@ using ShardForge.Storage.Lsm.Wal;
 
 namespace ShardForge.Storage.Lsm.Verify;
 
-/// <summary>The directory of an engine that is not open: which of its files count, as far as that can be read. Holds its lock.</summary>
+/// <summary>Locks the directory of an engine that is not open, and determines its live files as far as its metadata can be read.</summary>
 internal sealed class ClosedDirectory : IDisposable
 {
     private readonly IDisposable _lock;
@@ -21,31 +21,33 @@ internal sealed class ClosedDirectory : IDisposable
 
     public string Path { get; }
 
-    /// <summary>Whether its values are stored with their expiry.</summary>
+    /// <summary>Whether the values are stored with expiry times (TTL).</summary>
     public bool HasExpiry { get; private set; }
 
-    /// <summary>What marker, CURRENT and manifest have that they should not.</summary>
+    /// <summary>The corruptions found in the marker, CURRENT and the manifest.</summary>
     public List<StorageDamage> Damage { get; } = [];
 
-    /// <summary>Null: no manifest could be read; then nobody knows which files count.</summary>
+    /// <summary>The manifest's state, or null if it is unreadable and the live files are therefore unknown.</summary>
     public ManifestState? Manifest { get; private set; }
 
-    /// <summary>Where files ended when they were closed; null: unknown.</summary>
+    /// <summary>The file lengths at the last clean close, or null if they are unknown.</summary>
     public CleanEnd? Clean { get; private set; }
 
-    /// <summary>The tables that count, by number; all that are there where no manifest says (their summary is null).</summary>
+    /// <summary>
+    /// The live SSTables, ordered by number. Without a manifest, all SSTables in the directory, each with a null summary.
+    /// </summary>
     public List<(int Level, ulong Number, TableSummary? Summary)> Tables { get; } = [];
 
-    /// <summary>The logs that count, ascending.</summary>
+    /// <summary>The numbers of the live logs, ascending.</summary>
     public List<ulong> Logs { get; } = [];
 
-    /// <exception cref="ConfigurationException">Missing, in use, of another engine or of a newer format.</exception>
+    /// <exception cref="ConfigurationException">The directory is missing, in use, of another engine or of a newer format.</exception>
     public static ClosedDirectory Open(IFileSystem files, string path)
     {
-        // Looked at before the lock, since taking that creates a file.
+        // Check before locking, because locking creates a file.
         if (!files.FileExists(System.IO.Path.Combine(path, EngineMarker.FileName)))
             throw new ConfigurationException(
-                "DataDirectory", $"{path} has no {EngineMarker.FileName} file, so it is no engine's directory. Nothing was changed.");
+                "DataDirectory", $"{path} has no {EngineMarker.FileName} file, so it is not an engine directory. Nothing was changed.");
         string lockPath = System.IO.Path.Combine(path, EngineMarker.LockFileName);
         IDisposable held = files.TryLock(lockPath)
             ?? throw new ConfigurationException(
@@ -79,7 +81,7 @@ internal sealed class ClosedDirectory : IDisposable
         else
             Try(() => current = CurrentFile.Read(Files, Path));
 
-        // Without CURRENT the newest manifest is the best guess: an older one is deleted once a newer one counts.
+        // Without CURRENT the newest manifest is the best guess, because an old one is deleted once a newer one is live.
         current ??= found.Where(static file => file.Kind == LsmFileKind.Manifest).Select(static file => (ulong?)file.Number).Max();
         if (current is { } number)
             Try(() => Manifest = ManifestState.Read(Files, Path, number));

@@ -3,7 +3,7 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Verify;
 
-/// <summary>Checks all files of a closed directory that count: marker, CURRENT and manifest, each table block by block, the logs.</summary>
+/// <summary>Verifies all live files of a closed directory: the marker, CURRENT, the manifest, every SSTable block and the logs.</summary>
 internal sealed class DirectoryCheck(IFileSystem files, string path, CancellationToken cancellationToken)
 {
     public StorageVerification Verify()

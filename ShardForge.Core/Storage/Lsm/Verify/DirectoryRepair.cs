@@ -4,12 +4,13 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Verify;
 
-/// <summary>Writes what is whole in a closed directory into a new one.</summary>
+/// <summary>Salvages the intact data of a closed directory into a new one.</summary>
 /// <remarks>
-/// 1. Each table is written anew from its whole blocks, entries with their sequence numbers. With a manifest a table keeps its level: it
-/// can only have become smaller.
-/// 2. Without one, the tables say their age by their sequence numbers only, and are merged into one run. 3. Manifest, CURRENT, marker. 4.
-/// The new directory is opened and gets what the logs hold.
+/// 1. Each SSTable is rewritten from its intact blocks, with the same sequence numbers. If the manifest is readable, the SSTable keeps its
+/// level, since its key range can only have shrunk.
+/// 2. Without a manifest, only the sequence numbers tell the entries' age, so all SSTables are merged into one sorted run.
+/// 3. The manifest, CURRENT and the marker are written.
+/// 4. The new directory is opened as an engine, and the logs are replayed into it.
 /// </remarks>
 internal sealed class DirectoryRepair(StorageEngineContext context, string target, CancellationToken cancellationToken)
 {
@@ -120,7 +121,7 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
         }
     }
 
-    /// <summary>On a thread of its own, so nothing on the pool waits.</summary>
+    /// <summary>Blocks until the work completes. The repair has a dedicated thread, so no thread-pool thread is blocked.</summary>
     private static void Wait(Func<ValueTask> work) => Blocking.Run(async () =>
     {
         await work().ConfigureAwait(false);

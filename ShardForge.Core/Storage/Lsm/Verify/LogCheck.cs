@@ -3,15 +3,15 @@ using ShardForge.Storage.Lsm.Wal;
 
 namespace ShardForge.Storage.Lsm.Verify;
 
-/// <summary>Reads the write-ahead logs of a closed directory up to the first damage, as an open would.</summary>
+/// <summary>Reads the write-ahead logs of a closed directory up to the first corruption, as recovery would.</summary>
 internal sealed class LogCheck(ClosedDirectory directory, List<StorageDamage> damage, CancellationToken cancellationToken)
 {
     public long Records { get; private set; }
 
     public long Operations { get; private set; }
 
-    /// <param name="lastSequence">Of the newest write that is in a table.</param>
-    /// <param name="batch">Gets each batch; null: nobody wants them.</param>
+    /// <param name="lastSequence">The highest sequence number in the SSTables.</param>
+    /// <param name="batch">Receives each batch; may be null.</param>
     public void Run(ulong lastSequence, Action<StorageBatch>? batch)
     {
         if (directory.Manifest is not null)
@@ -21,7 +21,8 @@ internal sealed class LogCheck(ClosedDirectory directory, List<StorageDamage> da
             return;
         }
 
-        // Nobody knows where the tables end; a log says itself where it begins, and what is in tables already is left out.
+        // Without a manifest the expected sequence number is unknown. Start each log at its own first record, and skip batches that are
+        // already in SSTables.
         foreach (ulong number in directory.Logs)
         {
             if (TryReadFirstSequence(number, out ulong first))

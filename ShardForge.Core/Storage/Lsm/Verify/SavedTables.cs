@@ -7,7 +7,7 @@ using ShardForge.Storage.Lsm.Table;
 namespace ShardForge.Storage.Lsm.Verify;
 
 /// <summary>
-/// Merges tables of which nobody knows the level into one run of the last level, by the sequence numbers of their entries.
+/// Merges salvaged SSTables whose levels are unknown into one sorted run in the last level, ordering their entries by sequence number.
 /// </summary>
 internal sealed class SavedTables(
     IFileSystem files, string directory, LsmOptions options, int suffixBytes, List<(int Level, ulong Number, TableSummary Summary)> tables,

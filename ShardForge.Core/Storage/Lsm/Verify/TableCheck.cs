@@ -4,19 +4,20 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Verify;
 
-/// <summary>Reads a table block by block, past what is damaged: reports every damage and hands out every whole entry, in order.</summary>
+/// <summary>
+/// Verifies an SSTable block by block. Reports every corruption, continues past it, and passes on every intact entry in order.
+/// </summary>
 /// <remarks>
-/// By the index if that can be read. If not, block after block from the beginning: blocks lie one behind the other, and the end of one is
-/// where its checksum is right. That needs the manifest, which says how many entries there are; behind a damaged block it has no place to
-/// go on from.
+/// Blocks are located through the index if it is readable. Otherwise the file is scanned from the start: blocks are contiguous, and one
+/// ends where its checksum matches. That scan needs the entry count from the manifest, and cannot continue after a corrupt block.
 /// </remarks>
 internal sealed unsafe class TableCheck(
     IFileSystem files, string path, ulong number, TableSummary? summary, List<StorageDamage> damage, CancellationToken cancellationToken)
 {
-    /// <summary>Longest block that is looked for without an index.</summary>
+    /// <summary>The largest block that a scan without an index can find.</summary>
     private const int BlockBytesMax = 8 * 1024 * 1024;
 
-    /// <summary>Gets an entry; it lives until the call returns.</summary>
+    /// <summary>Receives an entry, whose spans are valid only during the call.</summary>
     public delegate void EntrySink(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value);
 
     private readonly BlockCursor _cursor = new();
@@ -32,13 +33,13 @@ internal sealed unsafe class TableCheck(
 
     public long Bytes { get; private set; }
 
-    /// <summary>What the table's filter leaves out of keys, as its properties say.</summary>
+    /// <summary>The version suffix length from the SSTable's properties.</summary>
     public int VersionSuffixBytes { get; private set; }
 
-    /// <summary>Range tombstones, if their block is whole.</summary>
+    /// <summary>The range tombstones, if their block is intact.</summary>
     public List<RangeTombstone> Tombstones { get; } = [];
 
-    /// <summary>Whether nothing was wrong.</summary>
+    /// <summary>Whether no corruption was found.</summary>
     public bool IsIntact { get; private set; } = true;
 
     public void Run(EntrySink? sink)
@@ -122,7 +123,7 @@ internal sealed unsafe class TableCheck(
         {
             if (_hasLast && EntryTrailer.Compare(_lastKey.AsSpan(0, _lastKeyBytes), _lastTrailer, _cursor.Key, _cursor.Trailer) >= 0)
             {
-                Report(offset, "an entry is not behind the one before it.");
+                Report(offset, "the entries are not in ascending order.");
                 return;
             }
 
@@ -163,7 +164,7 @@ internal sealed unsafe class TableCheck(
             return Try(() =>
             {
                 if (!BlockView.TryOpen(block, bytes, out BlockView view))
-                    throw new CorruptionException(path, handle.Offset, "the checksum is right and the content is not a block.");
+                    throw new CorruptionException(path, handle.Offset, "the block has a valid checksum, but its content is malformed.");
                 read(view, bytes);
                 Blocks++;
             }, handle.Offset);
@@ -175,7 +176,7 @@ internal sealed unsafe class TableCheck(
         }
     }
 
-    /// <summary>Block after block, without an index.</summary>
+    /// <summary>Reads the blocks sequentially, without the index.</summary>
     private void Scan(IFile file, EntrySink? sink)
     {
         if (summary is null || sink is null)
@@ -187,7 +188,7 @@ internal sealed unsafe class TableCheck(
             int read = file.Read(window, offset);
             if (!TryFindBlock(window.AsSpan(0, read), offset, out int bytes))
             {
-                Report(offset, "without an index no whole block is found here; the rest of the table is lost.");
+                Report(offset, "without an index no intact block is found here; the rest of the table is lost.");
                 return;
             }
 
@@ -201,7 +202,7 @@ internal sealed unsafe class TableCheck(
         uint crc = TableFormat.BlockSeed(number, offset);
         for (int at = 0; at + TableFormat.BlockTrailerBytes <= window.Length; at++)
         {
-            // The byte behind the content is how it is compressed, and part of what is summed up.
+            // The byte after the content is the compression type, which the checksum includes.
             crc = Crc32C.Append(crc, window.Slice(at, 1));
             if (window[at] <= (byte)BlockCompression.Lz4 && BitConverter.ToUInt32(window[(at + 1)..]) == crc)
             {

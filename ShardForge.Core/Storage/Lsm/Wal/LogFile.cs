@@ -4,22 +4,24 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Lsm.Wal;
 
 /// <summary>
-/// One write-ahead log file that is written, through a map of it where the volume allows that. Format: <see cref="LogFormat"/>.
+/// One write-ahead log file open for writing, memory-mapped if the volume allows it. <see cref="LogFormat"/> describes the format.
 /// </summary>
-/// <remarks><code>
-/// created: zero-filled to its capacity, mapped → begun under a log's number → full: sealed, unmapped → its writes are in tables: begun again under another number
+/// <remarks>
+/// <code>
+/// created: zero-filled to its capacity, mapped → begun under a log's number → full: sealed, unmapped → flushed to SSTables: recycled under a new number
 /// </code>
-/// The file is filled with zeros before it is mapped, so no store into the map can meet a full disk: a disk without room refuses the
-/// creation. A record is in the operating system's memory once it is copied, so it survives the end of the process without a system call.
-/// What is left of a former life fails the checksum, which is seeded with the log's number.
-/// <para>Where a volume keeps no room for what is written over zeros, or a map does not agree with writes (<see cref="VolumeTraits"/>),
-/// there is no map: each record is one write, a full disk is that write's error, and nothing of it stays.</para>
-/// <para>Threads: <see cref="Begin"/> and <see cref="Append"/> under the engine's write latch; <see cref="Sync"/> by whoever flushes;
-/// <see cref="Prepare"/> and <see cref="Unmap"/> on the pool's thread, while nobody appends: before the begin and after the
-/// end.</para></remarks>
+/// The file is zero-filled before it is mapped, so a full disk fails its creation and never a store into the map. A copied record is in the
+/// OS page cache, and so survives a process crash without a system call. Stale records in a recycled file fail their checksum, which is
+/// seeded with the log number.
+/// <para>If overwriting can need new space on the volume, or maps are not coherent with writes (<see cref="VolumeTraits"/>), the file is
+/// not mapped. Each record is then written with system calls, and a full disk fails that append without leaving a valid record.</para>
+/// <para>Threads: <see cref="Begin"/> and <see cref="Append"/> run under the engine's write latch, and <see cref="Sync"/> on the thread
+/// that fsyncs. <see cref="Prepare"/> and <see cref="Unmap"/> run on the file pool's thread, before the first append and after the
+/// last.</para>
+/// </remarks>
 internal sealed unsafe class LogFile : IDisposable
 {
-    /// <summary>Kept free behind every batch, so that the last one of a file finds room for its witness.</summary>
+    /// <summary>Space reserved after every batch, so that a promise record always fits after the file's last batch.</summary>
     private static readonly int s_promiseBytes = LogFormat.RecordBytes(0);
 
     private const int WriteBytesMax = 1024, HeadBytes = 8;
@@ -32,12 +34,12 @@ internal sealed unsafe class LogFile : IDisposable
     private long _endOffset, _durableOffset;
     private bool _nameIsDurable;
 
-    /// <summary>Creates a file of zeros. Blocks for as long as they take to write.</summary>
-    /// <param name="files">Where.</param>
-    /// <param name="directory">The engine's.</param>
-    /// <param name="number">Of its name until it is begun.</param>
-    /// <param name="capacity">Its length in bytes.</param>
-    /// <param name="isMapped">Whether it is written through a map.</param>
+    /// <summary>Creates a zero-filled file. Blocks while the zeros are written.</summary>
+    /// <param name="files">The file system.</param>
+    /// <param name="directory">The engine's directory.</param>
+    /// <param name="number">The file's number until it is begun.</param>
+    /// <param name="capacity">The file's length in bytes.</param>
+    /// <param name="isMapped">Whether to write through a memory map.</param>
     public LogFile(IFileSystem files, string directory, ulong number, long capacity, bool isMapped)
     {
         _isMapped = isMapped;
@@ -60,7 +62,7 @@ internal sealed unsafe class LogFile : IDisposable
         }
         catch
         {
-            // A full disk shall not fill with halves.
+            // Do not leave a partial file on a full disk.
             _file.Dispose();
             files.Delete(_file.Path);
             throw;
@@ -73,22 +75,22 @@ internal sealed unsafe class LogFile : IDisposable
 
     public string Path => System.IO.Path.Combine(_directory, LogFormat.FileName(Number));
 
-    /// <summary>Where the next record goes.</summary>
+    /// <summary>The offset of the next record.</summary>
     public long EndOffset => Volatile.Read(ref _endOffset);
 
-    /// <summary>What survives a power cut.</summary>
+    /// <summary>The length that has been fsynced.</summary>
     public long DurableOffset => Volatile.Read(ref _durableOffset);
 
-    /// <summary>How long a file must be to hold a batch of that many bytes.</summary>
+    /// <summary>Returns the file length needed for one batch of the given size.</summary>
     public static long CapacityFor(int payloadBytes) => (long)LogFormat.HeaderBytes + LogFormat.RecordBytes(payloadBytes) + s_promiseBytes;
 
     public bool HasRoomForPromise => _endOffset + s_promiseBytes <= Capacity;
 
     public bool HasRoomFor(int payloadBytes) => _endOffset + LogFormat.RecordBytes(payloadBytes) + s_promiseBytes <= Capacity;
 
-    /// <summary>Maps it, and does what the appends should not have to.</summary>
-    /// <param name="isFlushed">The log is flushed as it is written: the zeros are, too, or the first flush would have to. Else every page
-    /// is touched.</param>
+    /// <summary>Maps the file and does slow work in advance, so that appends need not.</summary>
+    /// <param name="isFlushed">True if the log is being fsynced: the zeros are then fsynced now instead of with the first record. Otherwise
+    /// every page is pre-faulted.</param>
     public void Prepare(bool isFlushed)
     {
         if (_isMapped)
@@ -104,7 +106,7 @@ internal sealed unsafe class LogFile : IDisposable
     }
 
     /// <summary>
-    /// Takes the number, and with it the name, under which it is written from now on. What it held before is not needed any more.
+    /// Renames the file to a new log number and starts writing it from the beginning. Its previous content must be obsolete.
     /// </summary>
     public void Begin(ulong number)
     {
@@ -126,12 +128,12 @@ internal sealed unsafe class LogFile : IDisposable
         Volatile.Write(ref _endOffset, LogFormat.HeaderBytes);
     }
 
-    /// <summary>Appends a record; there is room for it.</summary>
-    /// <param name="kind">Its kind.</param>
-    /// <param name="sequence">Of its first operation.</param>
-    /// <param name="payload">What it says.</param>
-    /// <param name="byWrite">By a system call: for a record that is flushed at once, and alone.</param>
-    /// <returns>Its bytes.</returns>
+    /// <summary>Appends a record. The caller has checked that it fits.</summary>
+    /// <param name="kind">The record's kind.</param>
+    /// <param name="sequence">The sequence number of its first operation.</param>
+    /// <param name="payload">The encoded batch, or empty for a promise.</param>
+    /// <param name="byWrite">Prefers a write system call to the map, which is faster for a single record that is fsynced at once.</param>
+    /// <returns>The size of the record.</returns>
     public int Append(LogRecordKind kind, ulong sequence, ReadOnlySpan<byte> payload, bool byWrite)
     {
         int bytes = LogFormat.RecordBytes(payload.Length);
@@ -150,7 +152,8 @@ internal sealed unsafe class LogFile : IDisposable
             }
             catch
             {
-                // A part of it may be there, and be whole where the rest is zeros: what is refused must not come back.
+                // A partly written record could be valid if its missing bytes are zeros. Erase it, so that a rejected write cannot reappear
+                // in recovery.
                 new Span<byte>((byte*)_region.Address + _endOffset, bytes).Clear();
                 throw;
             }
@@ -165,8 +168,7 @@ internal sealed unsafe class LogFile : IDisposable
         return bytes;
     }
 
-    // Length and checksum come last, so that no part of a record that met a full disk is ever taken for a whole one: there may be no room
-    // to take it back.
+    // Write the length and checksum last, so that a record cut short by a full disk is never valid. There may be no space to erase it.
     private void AppendByWrite(LogRecordKind kind, ulong sequence, ReadOnlySpan<byte> payload, int bytes)
     {
         Invariant.Require(!_isMapped);
@@ -184,7 +186,7 @@ internal sealed unsafe class LogFile : IDisposable
         }
     }
 
-    /// <summary>Makes all that was appended durable. Blocks. A failure is final: the engine takes no more writes.</summary>
+    /// <summary>Fsyncs everything appended so far. Blocks. After a failure the engine accepts no more writes.</summary>
     public void Sync()
     {
         long end = EndOffset;
@@ -198,14 +200,14 @@ internal sealed unsafe class LogFile : IDisposable
         Volatile.Write(ref _durableOffset, end);
     }
 
-    /// <summary>Lets go of the map; what was appended stays, and can still be flushed.</summary>
+    /// <summary>Unmaps the file. The appended records remain and can still be fsynced.</summary>
     public void Unmap()
     {
         _region?.Dispose();
         _region = null;
     }
 
-    /// <summary>Cuts off what was never used. Only to save space: a reader finds the end without it.</summary>
+    /// <summary>Truncates the unused tail. This only saves space; recovery finds the end without it.</summary>
     public void Trim()
     {
         Unmap();

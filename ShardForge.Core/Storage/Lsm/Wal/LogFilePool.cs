@@ -2,21 +2,23 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Wal;
 
-/// <summary>Where log files come from and where they go: one or two are prepared ahead, obsolete ones are used again.</summary>
+/// <summary>Preallocates and recycles write-ahead log files. One or two files are prepared in advance.</summary>
 /// <remarks>
-/// Files start short, so that an idle engine costs little disk, and double up to a length that goes with the memtable's; only those of that
-/// length are kept, and when none was needed for a second, all but two go. A file that waits here has the number of its former life, whose
-/// writes are in tables, or one of its own with nothing but zeros: a recovery finds nothing in either.
-/// <para>Threads: <see cref="Take(ulong, long)"/> under the engine's write latch, without more I/O than it needs at once. Zeros are written
-/// and pages touched by the pool's own thread, which starts when there is something to do: the node's workers may be busy for seconds, and
-/// a flush shall not wait for zeros.</para>
+/// Files start small, so that an idle engine uses little disk, and double up to a size derived from the memtable size. Only full-size files
+/// are recycled, and after a second without demand all but two are deleted. A pooled file either has its old number, whose writes are
+/// already in SSTables, or contains only zeros, so recovery finds nothing in it.
+/// <para>Threads: <see cref="Take(ulong, long)"/> runs under the engine's write latch and does as little I/O as possible. The pool's own
+/// thread, started on demand, zero-fills and pre-faults files. The node's workers are not used, because they may be busy for seconds and a
+/// memtable flush must not wait for zero-filling.</para>
 /// </remarks>
 internal sealed class LogFilePool : IDisposable
 {
     private const long BytesMaxMax = 4 * 1024 * 1024, FirstBytes = 128 * 1024, PageBytes = 4096;
     private const int KeptMax = 16, KeptIdleMax = 2;
 
-    /// <summary>Long ones: a memtable may end just when the last file was begun.</summary>
+    /// <summary>
+    /// The number of full-size files prepared in advance. Two, because a memtable may fill just after a new file was begun.
+    /// </summary>
     private const int PreparedMax = 2;
 
     private static readonly TimeSpan s_idleAfter = TimeSpan.FromSeconds(1);
@@ -29,20 +31,20 @@ internal sealed class LogFilePool : IDisposable
     private readonly bool _isMapped;
     private readonly object _gate = new();
     private readonly Stack<LogFile> _kept = new();
-    private readonly List<LogFile> _full = [], _obsolete = [];    // to be unmapped; to be taken back
+    private readonly List<LogFile> _full = [], _obsolete = [];    // to be unmapped; to be recycled or deleted
     private Thread? _thread;
     private readonly Queue<LogFile> _prepared = new();
     private long _nextBytes;
-    private int _lull;    // counts the shrinks: what was prepared before one comes too late
-    private long _taken, _takenBefore;    // files; when the timer fired last
+    private int _lull;    // counts the shrinks; a file whose preparation began before one is discarded
+    private long _taken, _takenBefore;    // files taken so far, and as of the last timer tick
     private bool _isBusy, _isFlushed, _wantsFile, _stopping;
 
-    /// <param name="files">Where.</param>
-    /// <param name="directory">The engine's.</param>
-    /// <param name="newNumber">Gives numbers for files that are prepared.</param>
-    /// <param name="name">Of the thread.</param>
-    /// <param name="memtableBytes">Of a full one.</param>
-    /// <param name="timeProvider">Tells when files wait in vain.</param>
+    /// <param name="files">The file system.</param>
+    /// <param name="directory">The engine's directory.</param>
+    /// <param name="newNumber">Allocates numbers for prepared files.</param>
+    /// <param name="name">The engine's name, for the thread name.</param>
+    /// <param name="memtableBytes">The size of a full memtable.</param>
+    /// <param name="timeProvider">The clock for the idle timer.</param>
     public LogFilePool(
         IFileSystem files, string directory, Func<ulong> newNumber, string name, long memtableBytes, TimeProvider timeProvider)
     {
@@ -53,13 +55,13 @@ internal sealed class LogFilePool : IDisposable
         _bytesMax = Math.Clamp(memtableBytes / 4 / PageBytes * PageBytes, PageBytes, BytesMaxMax);
         _isMapped = files.TraitsOf(directory).CanMap;
 
-        // The timer lives as long as the engine: it does not keep what is ambient in the caller that opens it.
+        // The timer lives as long as the engine, so it must not capture the opening caller's execution context.
         using (ExecutionContext.SuppressFlow())
             _idleTimer = timeProvider.CreateTimer(
                 static pool => ((LogFilePool)pool!).OnTimer(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
-    /// <summary>Length of the files that wait here.</summary>
+    /// <summary>The total size of the pooled files.</summary>
     public long DiskBytes
     {
         get
@@ -69,7 +71,7 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <summary>A file that is begun under a number and has room.</summary>
+    /// <summary>Returns a file of at least the given size, begun under the given log number.</summary>
     public LogFile Take(ulong number, long bytes)
     {
         LogFile? file;
@@ -84,7 +86,7 @@ internal sealed class LogFilePool : IDisposable
             else
                 file = null;
 
-            // A short one, if the prepared one is late: its zeros are waited for.
+            // If no prepared file is ready, create a small one, because the writer must wait for its zero-filling.
             newBytes = Math.Max(Math.Min(_bytesMax, FirstBytes), (bytes + PageBytes - 1) / PageBytes * PageBytes);
         }
 
@@ -101,7 +103,7 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <summary>Takes back files whose writes are durable elsewhere.</summary>
+    /// <summary>Takes back files whose writes are in SSTables.</summary>
     public void Take(IReadOnlyList<LogFile> obsolete)
     {
         lock (_gate)
@@ -111,7 +113,7 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <summary>Lets go of the map of a file that is full.</summary>
+    /// <summary>Queues a full file to be unmapped in the background.</summary>
     public void Unmap(LogFile full)
     {
         lock (_gate)
@@ -121,7 +123,7 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <summary>A file will be needed soon.</summary>
+    /// <summary>Asks the pool to prepare a file that will be needed soon.</summary>
     public void WantFile()
     {
         lock (_gate)
@@ -131,10 +133,10 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <summary>The log was flushed: it may be again.</summary>
+    /// <summary>Records that the log is being fsynced, so that files prepared from now on are fsynced in advance.</summary>
     public void SetFlushed() => Volatile.Write(ref _isFlushed, true);
 
-    /// <summary>A memtable was filled: files are kept, as long as some are taken now and then.</summary>
+    /// <summary>Records that a memtable filled up. The pool then recycles files for as long as demand continues.</summary>
     public void SetBusy()
     {
         lock (_gate)
@@ -145,7 +147,7 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <summary>From now on files are short again, and none is kept until a memtable was filled.</summary>
+    /// <summary>Deletes the pooled files and goes back to small ones, until a memtable fills up again.</summary>
     public void Shrink()
     {
         lock (_gate)
@@ -162,7 +164,7 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <summary>Ends the thread; what it has not done is left.</summary>
+    /// <summary>Stops the background thread, leaving its queued work undone.</summary>
     public void StopThread()
     {
         Thread? thread;
@@ -176,7 +178,7 @@ internal sealed class LogFilePool : IDisposable
         thread?.Join();
     }
 
-    /// <summary>Removes what waits here. The log is closed.</summary>
+    /// <summary>Deletes the pooled files. The log must be closed.</summary>
     public void Dispose()
     {
         StopThread();
@@ -185,7 +187,7 @@ internal sealed class LogFilePool : IDisposable
         Return(_obsolete);
     }
 
-    /// <summary>Keeps files or removes them.</summary>
+    /// <summary>Recycles or deletes obsolete files on the calling thread.</summary>
     public void Return(IReadOnlyList<LogFile> obsolete)
     {
         foreach (LogFile file in obsolete)
@@ -233,7 +235,7 @@ internal sealed class LogFilePool : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // The next open removes it.
+            // The next open deletes the file.
             file.Dispose();
         }
     }
@@ -256,7 +258,7 @@ internal sealed class LogFilePool : IDisposable
         }
         catch (OutOfMemoryException)
         {
-            // The system gives no thread: the next call tries again, and a writer that needs a file makes one.
+            // The OS refused a thread. The next call tries again; until then, a writer creates its own file.
         }
     }
 
@@ -288,7 +290,7 @@ internal sealed class LogFilePool : IDisposable
         }
     }
 
-    /// <returns>False: there are enough, or it failed.</returns>
+    /// <returns>False if enough files are prepared, or preparation failed.</returns>
     private bool TryPrepare()
     {
         LogFile? file;
@@ -299,7 +301,7 @@ internal sealed class LogFilePool : IDisposable
             if (_prepared.Count >= (_nextBytes == _bytesMax ? PreparedMax : 1))
                 return false;
             lull = _lull;
-            _nextBytes = bytes = Math.Min(_bytesMax, Math.Max(FirstBytes, 2 * _nextBytes));     // a shrink may begin it anew at once
+            _nextBytes = bytes = Math.Min(_bytesMax, Math.Max(FirstBytes, 2 * _nextBytes));     // a shrink may reset it at once
             _kept.TryPop(out file);
         }
 
@@ -310,7 +312,7 @@ internal sealed class LogFilePool : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // The writer that needs a file tries again, and is told if that fails.
+            // The writer that needs a file will try again and get the error itself.
             if (file is not null)
                 Delete(file);
             return false;

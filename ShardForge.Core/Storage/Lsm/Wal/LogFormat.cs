@@ -3,25 +3,30 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Wal;
 
-/// <summary>A write-ahead log file: batches of one memtable, which has one or several such files.</summary>
-/// <remarks><code>
-/// log    | header 32 | record | record | ... | zeros, what is left of a former life, or end of file |                     little-endian
+/// <summary>
+/// The format of a write-ahead log (WAL) file. A file holds batches of one memtable, and a memtable may span several files.
+/// </summary>
+/// <remarks>
+/// <code>
+/// log    | header 32 | record | record | ... | zeros, stale records of a recycled file, or end of file |                     little-endian
 /// header | magic 8 | format version 4 | zero 4 | log number 8 | zero 4 | CRC-32C 4 of the 28 before |
 /// record | payload bytes 4 | CRC-32C 4 | sequence &lt;&lt; 8 | kind 8 | promised offset 8 | payload | zeros to a multiple of 8 |
-///   CRC      seeded with log number and offset, over all but itself and the zeros: a record of the file's former life, or in another place, fails it
+///   CRC      seeded with log number and offset, over all but itself and the zeros: a stale or misplaced record fails it
 ///   kind     1 batch (payload: <see cref="StorageBatch"/>; its operations get sequence, sequence + 1, ...), 2 promise (no payload; sequence of the next batch)
 ///   promised all bytes of this log below it were durable when the record was written, and, where it is above 0, all earlier logs to their ends
 /// </code>
-/// A flush is followed, once the log falls idle, by a promise (not flushed itself), so that also the last flushed record has a witness.
-/// <para><b>Torn tail or damage.</b> Reading a log stops at the first record that is not valid; the next log goes on only with exactly the
-/// next sequence number (a record that a full disk cut off leaves half of itself at the end of a log, and nothing is missing behind it). If
-/// a later record of the same log is valid and promises an offset above that place, or the sequence numbers have a gap and any record from
-/// there on promises anything, then something that was durable is gone: that is damage and reported. Else it is what no flush covered when
-/// the power went: it is dropped with everything behind it, later logs included. What survives is always a prefix of what was written. Not
-/// told apart: damage of bytes that were flushed and that no promise reached before the power went.</para>
-/// <para>Nothing dropped can come back: the next open writes what it kept into tables, and the edit that names them makes all these logs
+/// When the log goes idle after an fsync, a promise record (a durability watermark, itself not fsynced) is appended, so that a later record
+/// vouches for the last fsynced one too.
+/// <para><b>Torn tail or corruption.</b> Reading a log stops at the first invalid record. The next log must continue with exactly the next
+/// sequence number (a record cut short by a full disk leaves a fragment but no gap). Durable data has been lost, and corruption is
+/// reported, in two cases: a later valid record of the same log promises an offset beyond that point, or the sequence numbers have a gap
+/// and any record from there on promises anything. Otherwise the rest was never fsynced and is dropped, including later logs, so recovery
+/// always yields a prefix of the writes. Corruption of fsynced bytes that no promise covered before the crash looks like a torn
+/// tail.</para>
+/// <para>Dropped records cannot reappear: recovery writes the surviving batches to SSTables, and that edit makes all these logs
 /// obsolete.</para>
-/// Versions of the format: 1 (this one).</remarks>
+/// Versions of the format: 1 (this one).
+/// </remarks>
 internal static class LogFormat
 {
     public const ulong Magic = 0x3147_4F4C_5F46_4453;    // "SDF_LOG1"
@@ -41,7 +46,7 @@ internal static class LogFormat
         return header;
     }
 
-    /// <summary>False: no header of this log; where the file was never flushed, that is a torn one.</summary>
+    /// <summary>Returns false if the file has no valid header for this log number, as when it was never fsynced.</summary>
     public static bool TryReadHeader(string path, ReadOnlySpan<byte> file, ulong number)
     {
         if (file.Length < HeaderBytes || BinaryPrimitives.ReadUInt64LittleEndian(file) != Magic
@@ -59,7 +64,7 @@ internal static class LogFormat
     public static void WriteRecord(
         Span<byte> target, ulong log, long offset, LogRecordKind kind, ulong sequence, long promise, ReadOnlySpan<byte> payload)
     {
-        // Their pairs are in TryReadRecord and in the recovery, which looks for records at multiples of eight only.
+        // The reader makes the matching checks, in TryReadRecord and in recovery, which looks for records only at multiples of eight.
         Invariant.Check(offset % 8 == 0);
         Invariant.Check(promise >= 0 && promise <= offset);
         Invariant.Check(sequence <= EntryTrailer.SequenceMax);
@@ -72,7 +77,7 @@ internal static class LogFormat
         BinaryPrimitives.WriteUInt32LittleEndian(target[CrcAt..], Checksum(log, offset, target[..(RecordHeaderBytes + payload.Length)]));
     }
 
-    /// <summary>The record at an offset, if it is valid there.</summary>
+    /// <summary>Reads the record at an offset. Returns false if there is no valid record there.</summary>
     public static bool TryReadRecord(ReadOnlySpan<byte> file, ulong log, long offset, out LogRecord record)
     {
         record = default;
@@ -100,14 +105,14 @@ internal static class LogFormat
     }
 }
 
-/// <summary>What a record of the log is. Numbers are on disk.</summary>
+/// <summary>The kind of a log record. The numeric values are stored on disk.</summary>
 internal enum LogRecordKind : byte
 {
     Batch = 1,
     Promise = 2,
 }
 
-/// <summary>A record in a log's bytes.</summary>
+/// <summary>A decoded log record, which borrows the log's bytes.</summary>
 internal readonly ref struct LogRecord(LogRecordKind kind, ulong sequence, long promise, ReadOnlySpan<byte> payload)
 {
     public LogRecordKind Kind => kind;

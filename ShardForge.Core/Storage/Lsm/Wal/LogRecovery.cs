@@ -2,18 +2,20 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Wal;
 
-/// <summary>Reads the logs that a crash or a close left, in order, and tells torn tails from damage (<see cref="LogFormat"/>).</summary>
+/// <summary>
+/// Replays the write-ahead logs left by a crash or close, and distinguishes torn tails from corruption (<see cref="LogFormat"/>).
+/// </summary>
 internal sealed class LogRecovery(IFileSystem files, string directory)
 {
-    /// <summary>Called for each batch; its payload lives until the call returns.</summary>
-    /// <returns>How many operations it has.</returns>
+    /// <summary>Receives one batch, whose payload is valid only during the call.</summary>
+    /// <returns>The number of operations in the batch.</returns>
     public delegate int Replay(ulong sequence, ReadOnlySpan<byte> payload);
 
-    /// <summary>Replays all batches that count.</summary>
-    /// <param name="logNumbers">Ascending.</param>
-    /// <param name="nextSequence">Of the first batch: the tables have all before it.</param>
-    /// <param name="cleanLog">Where the last log ended at a clean close; null: unknown.</param>
-    /// <param name="replay">Gets the batches in their order.</param>
+    /// <summary>Replays the longest valid prefix of the batches.</summary>
+    /// <param name="logNumbers">The live logs, ascending.</param>
+    /// <param name="nextSequence">The expected sequence number of the first batch. Earlier writes are in SSTables.</param>
+    /// <param name="cleanLog">The last log's length at a clean close, or null if it is unknown.</param>
+    /// <param name="replay">Receives the batches in order.</param>
     public void Run(IReadOnlyList<ulong> logNumbers, ulong nextSequence, (ulong Number, long End)? cleanLog, Replay replay)
     {
         for (int index = 0; index < logNumbers.Count; index++)
@@ -33,7 +35,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory)
         }
     }
 
-    /// <returns>Where the valid records end, and whether one was valid but did not follow.</returns>
+    /// <returns>The offset at which replay stopped, and whether it stopped at a gap in the sequence numbers.</returns>
     private static (long End, bool HasGap) ReplayOne(string path, byte[] bytes, ulong number, ref ulong nextSequence, Replay replay)
     {
         if (!LogFormat.TryReadHeader(path, bytes, number))
@@ -41,14 +43,14 @@ internal sealed class LogRecovery(IFileSystem files, string directory)
         long offset = LogFormat.HeaderBytes;
         while (LogFormat.TryReadRecord(bytes, number, offset, out LogRecord record))
         {
-            // Written before tables were taken in under this number; it says nothing that they do not.
+            // This promise was written before an ingestion used its sequence number, and carries no data.
             if (record.Kind == LogRecordKind.Promise && record.Sequence < nextSequence)
             {
                 offset += LogFormat.RecordBytes(record.Payload.Length);
                 continue;
             }
 
-            // What lies between was lost with the end of an earlier log.
+            // The missing batches were lost with the tail of an earlier log.
             if (record.Sequence != nextSequence)
                 return (offset, true);
             if (record.Kind == LogRecordKind.Batch)
@@ -69,7 +71,10 @@ internal sealed class LogRecovery(IFileSystem files, string directory)
         }
     }
 
-    /// <summary>A gap in the sequence numbers: if this log or a later one promises anything, all before it was durable.</summary>
+    /// <summary>
+    /// Checks a gap in the sequence numbers. If this log or a later one promises anything, the missing writes were durable, which is
+    /// corruption.
+    /// </summary>
     private void ThrowIfPromisedLater(string path, long end, ulong nextSequence, IReadOnlyList<ulong> logNumbers, int index)
     {
         for (int laterIndex = index; laterIndex < logNumbers.Count; laterIndex++)
@@ -90,7 +95,7 @@ internal sealed class LogRecovery(IFileSystem files, string directory)
     {
         using IFile file = files.Open(path, FileOpenMode.Read);
         if (file.Length > Array.MaxLength)
-            throw new CorruptionException(path, 0, $"{file.Length:N0} bytes are more than any log has.");
+            throw new CorruptionException(path, 0, $"{file.Length:N0} bytes are too long for a log.");
         byte[] bytes = new byte[file.Length];
         int read = file.Read(bytes, 0);
         return read == bytes.Length ? bytes : bytes[..read];

@@ -4,23 +4,23 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Lsm.Wal;
 
 /// <summary>
-/// The write-ahead log of an engine that is opened on its own: files that are appended to through maps, one flush for all that waits (group
+/// The write-ahead log (WAL) of a standalone engine. Appends go to memory-mapped files, and one fsync serves all waiting writers (group
 /// commit).
 /// </summary>
 /// <remarks>
-/// Parts: <see cref="LogFormat"/>, <see cref="LogFile"/>, <see cref="LogFilePool"/> → (disk) → <see cref="LogRecovery"/>. A memtable begins
-/// with a file of its own and goes on in further ones; files become longer while the engine writes much. A place in the log is a count of
-/// bytes over all its files. Files are flushed in their order, so what is durable is a prefix.
-/// <para><b>Threads.</b> <see cref="Append"/>, <see cref="Roll"/> under the engine's write latch; an append is a copy and makes no system
-/// call, but where a file ends. Flushes, one at a time, on the log thread, which takes the write latch only to append a promise; or on the
-/// thread that asks, if it is not the pool's and nobody else waits: it has nothing better to do, and two changes of thread cost a third of
-/// a flush. Files are prepared and let go by the pool's thread. Latch order: write latch, then this one, then the pool's. Whoever waits
-/// gets the task of the flush that will cover it.</para>
+/// Built from <see cref="LogFormat"/>, <see cref="LogFile"/> and <see cref="LogFilePool"/>, and read by <see cref="LogRecovery"/>. Each
+/// memtable starts a new file and may continue in more; files grow under heavy writes. A log position is a byte count over all files. Files
+/// are fsynced in order, so the durable part is always a prefix.
+/// <para><b>Threads.</b> <see cref="Append"/> and <see cref="Roll"/> run under the engine's write latch; an append is normally a memory
+/// copy. One fsync runs at a time, on the log thread, which takes the write latch only to append a promise. A single waiter that is not on
+/// a thread-pool thread fsyncs by itself, because two thread switches cost a third of an fsync. The file pool's thread prepares and
+/// releases files. Latch order: write latch, this log's latch, the pool's. A waiter gets the task of the fsync that will cover its
+/// write.</para>
 /// </remarks>
 internal sealed class WriteAheadLog : IDisposable
 {
     /// <summary>
-    /// A flush waits at most this share of the last one's time for those that the last one served: one flush for all is cheaper than two.
+    /// An fsync is delayed by at most 1/N of the previous one's duration, so that the writers served by that one can join it.
     /// </summary>
     private const int GatherShare = 3;
 
@@ -37,11 +37,11 @@ internal sealed class WriteAheadLog : IDisposable
 
     // Guarded by the latch.
     private readonly List<LogFile> _live = [];        // in their order; the last one is appended to
-    private readonly List<LogFile> _unsynced = [];    // of those
-    private readonly List<LogFile> _obsolete = [];    // their writes are in tables, but a flush may still have them in its hands
+    private readonly List<LogFile> _unsynced = [];    // the live files that are not fully fsynced
+    private readonly List<LogFile> _obsolete = [];    // their writes are in SSTables, but a running fsync may still use them
     private TaskCompletionSource? _nextFlush;
-    private int _waiting;                             // for the next flush
-    private int _served;                              // by the last one
+    private int _waiting;                             // writers that wait for the next fsync
+    private int _served;                              // writers served by the last fsync
     private Thread? _thread;
     private bool _flushing, _closing, _closed;
 
@@ -53,14 +53,14 @@ internal sealed class WriteAheadLog : IDisposable
     private long _appended, _durable;
     private Exception? _failure;
 
-    /// <param name="pool">Where its files come from. Taken over: disposed with the log.</param>
-    /// <param name="number">Of the first file.</param>
-    /// <param name="newNumber">Gives numbers for further ones.</param>
-    /// <param name="nextSequence">Of the first batch.</param>
-    /// <param name="name">Of the thread.</param>
-    /// <param name="writeLatch">The engine's.</param>
-    /// <param name="counters">The engine's.</param>
-    /// <param name="failed">Told when a flush failed; the engine then takes no more writes.</param>
+    /// <param name="pool">The source of log files. The log owns and disposes it.</param>
+    /// <param name="number">The number of the first file.</param>
+    /// <param name="newNumber">Allocates numbers for further files.</param>
+    /// <param name="nextSequence">The sequence number of the first batch.</param>
+    /// <param name="name">The engine's name, for the thread name.</param>
+    /// <param name="writeLatch">The engine's write latch.</param>
+    /// <param name="counters">The engine's counters.</param>
+    /// <param name="failed">Called when an fsync fails, after which the engine accepts no more writes.</param>
     public WriteAheadLog(
         LogFilePool pool, ulong number, Func<ulong> newNumber, ulong nextSequence, string name, object writeLatch, LsmCounters counters,
         Action<Exception> failed)
@@ -78,7 +78,7 @@ internal sealed class WriteAheadLog : IDisposable
 
     public LogFile Current => _current;
 
-    /// <summary>Length of all its files.</summary>
+    /// <summary>The total size of the log's files, including pooled ones.</summary>
     public long DiskBytes
     {
         get
@@ -97,16 +97,16 @@ internal sealed class WriteAheadLog : IDisposable
     /// <summary>Whether all that was appended is durable.</summary>
     public bool IsDurable => _failure is null && _durable == Volatile.Read(ref _appended);
 
-    /// <summary>Copies a batch into the operating system's memory: from then on it survives the end of the process.</summary>
-    /// <returns>The place behind it.</returns>
+    /// <summary>Copies a batch into the OS page cache, where it survives a process crash.</summary>
+    /// <returns>The log position after the batch.</returns>
     public long Append(ulong sequence, int operationCount, ReadOnlySpan<byte> batch, StorageDurability durability)
     {
         Invariant.Check(sequence == _nextSequence);
         if (!_current.HasRoomFor(batch.Length))
             Begin(_newNumber(), batch.Length);
 
-        // A page that is stored into through the map costs its flush a change of the page tables on all processors; a write does not. With
-        // several writers there is one flush for many.
+        // Fsyncing a page dirtied through the map needs a TLB shootdown on all CPUs, which a write call avoids. With several writers, one
+        // fsync amortizes that cost.
         bool byWrite = durability == StorageDurability.Flushed && Volatile.Read(ref _served) <= 1;
         int bytes = _current.Append(LogRecordKind.Batch, sequence, batch, byWrite);
         _nextSequence = sequence + (ulong)operationCount;
@@ -115,7 +115,7 @@ internal sealed class WriteAheadLog : IDisposable
         Volatile.Write(ref _appended, appended);
         if (_current.EndOffset >= _wantsFileAt)
         {
-            // The next file shall be there when it is needed.
+            // Prepare the next file before it is needed.
             _wantsFileAt = long.MaxValue;
             _pool.WantFile();
         }
@@ -124,13 +124,15 @@ internal sealed class WriteAheadLog : IDisposable
     }
 
     /// <summary>
-    /// Sequence numbers up to this one are in tables and in no log. Under the engine's write latch, with nothing in the present file yet.
+    /// Skips the sequence numbers up to this one, which an ingestion used. The caller holds the write latch, and the current file must
+    /// still be empty.
     /// </summary>
     public void SkipSequence(ulong sequence) => _nextSequence = sequence + 1;
 
-    /// <summary>Goes on in a new file, the first of a memtable.</summary>
-    /// <param name="number">The file's.</param>
-    /// <param name="isBusy">False: the memtable before was not full, so files need not be long, and none be kept.</param>
+    /// <summary>Switches to a new file for a new memtable.</summary>
+    /// <param name="number">The new file's number.</param>
+    /// <param name="isBusy">False if the previous memtable was not full, in which case the pool goes back to small files and keeps
+    /// none.</param>
     public void Roll(ulong number, bool isBusy)
     {
         if (isBusy)
@@ -140,7 +142,7 @@ internal sealed class WriteAheadLog : IDisposable
         Begin(number, payloadBytes: 0);
     }
 
-    /// <summary>What files below a number hold is durable elsewhere: they are used again.</summary>
+    /// <summary>Recycles the files below a number, whose writes are now in SSTables.</summary>
     public void Release(ulong belowNumber)
     {
         lock (_gate)
@@ -157,10 +159,10 @@ internal sealed class WriteAheadLog : IDisposable
     }
 
     /// <summary>
-    /// Completes when all up to a place (by default: all that was appended) survives a power cut. May block for a flush on a thread that is
-    /// not the pool's.
+    /// Returns a task that completes when the log is fsynced up to a position (by default, its end). May block for the fsync if the caller
+    /// is not on a thread-pool thread.
     /// </summary>
-    /// <exception cref="OutcomeUnknownException">The flush failed.</exception>
+    /// <exception cref="OutcomeUnknownException">The fsync failed.</exception>
     public Task FlushedAsync(long? place = null)
     {
         lock (_gate)
@@ -180,7 +182,9 @@ internal sealed class WriteAheadLog : IDisposable
         return FlushHere();
     }
 
-    /// <summary>Flushes what is left, unless a flush failed before, and closes the files. The engine writes no more.</summary>
+    /// <summary>
+    /// Fsyncs the remaining records, unless an earlier fsync failed, and closes the files. The engine must have stopped writing.
+    /// </summary>
     public void Dispose()
     {
         Thread? thread;
@@ -194,7 +198,7 @@ internal sealed class WriteAheadLog : IDisposable
         thread?.Join();
         lock (_gate)
         {
-            // The log thread has ended; what still runs is a caller's.
+            // The log thread has exited, but a caller may still be fsyncing on its own thread.
             while (_flushing)
                 Monitor.Wait(_gate);
         }
@@ -206,7 +210,7 @@ internal sealed class WriteAheadLog : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // The next open sees a torn tail; who still waits learns that it is not known.
+            // The next open may see a torn tail. The remaining waiters are told that their outcome is unknown.
             _failure = error;
         }
 
@@ -240,14 +244,14 @@ internal sealed class WriteAheadLog : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // It only stays longer than it need be.
+            // Trimming only saves space.
             return;
         }
     }
 
     private static OutcomeUnknownException FlushFailed(Exception cause) =>
         new(
-            "The flush of the write-ahead log failed: what was written since the flush before may or may not survive. The engine takes no "
+            "The fsync of the write-ahead log failed: writes since the previous fsync may or may not survive. The engine takes no "
             + "more writes.", cause);
 
     private void Begin(ulong number, int payloadBytes)
@@ -268,8 +272,8 @@ internal sealed class WriteAheadLog : IDisposable
 
     private Task WaitForNextLocked()
     {
-        // What comes while it is closed is served by the dispose. Before anything waits: a system that gives no thread refuses this call
-        // alone.
+        // A waiter that arrives during the close is served by Dispose. Start the thread before registering the waiter, so that a failure to
+        // create it fails only this call.
         if (_thread is null && !_closing)
         {
             Thread thread = new(Run) { IsBackground = true, Name = $"shardforge-wal {_name}" };
@@ -344,7 +348,7 @@ internal sealed class WriteAheadLog : IDisposable
             TaskCompletionSource flush;
             lock (_gate)
             {
-                // From here on a new waiter needs the next flush: its write may come after this one's look at the end.
+                // From here on a new waiter needs the next fsync, because its write may come after this one reads the end position.
                 flush = _nextFlush!;
                 _nextFlush = null;
                 _served = _waiting;
@@ -376,7 +380,7 @@ internal sealed class WriteAheadLog : IDisposable
         }
     }
 
-    /// <summary>Lets those that the last flush served come back for this one.</summary>
+    /// <summary>Waits briefly for the writers served by the last fsync to come back and join this one.</summary>
     private void Gather(int expected, long ticksMax)
     {
         if (expected <= 1)
@@ -386,7 +390,7 @@ internal sealed class WriteAheadLog : IDisposable
             Thread.Yield();
     }
 
-    /// <summary>Stays awake for a moment: a writer that was just served is mostly back before this thread is asleep.</summary>
+    /// <summary>Spins briefly before sleeping, because a writer that was just served usually comes back at once.</summary>
     private void AwaitNext()
     {
         long from = Stopwatch.GetTimestamp();
@@ -400,7 +404,7 @@ internal sealed class WriteAheadLog : IDisposable
         long appended;
         lock (_gate)
         {
-            // In this order: what is counted was appended to a file of the list.
+            // Read the position before the list, so that every byte counted is in a listed file.
             appended = Volatile.Read(ref _appended);
             files = _unsynced.ToArray();
         }
@@ -413,14 +417,14 @@ internal sealed class WriteAheadLog : IDisposable
             _durable = Math.Max(_durable, appended);
             foreach (LogFile file in files)
             {
-                // A file may have been left while it was flushed: what came in between needs another one.
+                // A file may have received more records during the fsync. It then stays in the list for the next one.
                 if (file != _current && file.DurableOffset == file.EndOffset)
                     _unsynced.Remove(file);
             }
         }
     }
 
-    /// <summary>With nobody waiting for the next flush, the last one's records get a witness.</summary>
+    /// <summary>If no fsync is pending, appends a promise record that marks the last fsync's records as durable.</summary>
     private void PromiseIfIdle()
     {
         lock (_writeLatch)
@@ -439,7 +443,7 @@ internal sealed class WriteAheadLog : IDisposable
             }
             catch (IOException error) when (DiskErrors.IsDiskFull(error))
             {
-                // Without a map a full disk may refuse it: the next record is the witness.
+                // An unmapped file can hit a full disk here. The next record will carry the promise instead.
                 return;
             }
         }
