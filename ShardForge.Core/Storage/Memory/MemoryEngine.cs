@@ -3,25 +3,26 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Memory;
 
-/// <summary>An engine that keeps all entries in memory, in an immutable ordered map that each write replaces.</summary>
-/// <remarks><code>
+/// <summary>The in-memory engine: all entries are in an immutable ordered map, and each write publishes a new version of it.</summary>
+/// <remarks>
+/// <code>
 /// no directory      write ─▶ lock ─▶ next state                                      nothing is durable
-/// opened alone      write ─▶ queue ─▶ writer thread ─▶ redo log ─▶ next state        flush, or a long log: image, new log
+/// standalone        write ─▶ queue ─▶ writer thread ─▶ redo log ─▶ next state        flush, or a long log: image, new log
 /// inside a node     write ─▶ lock ─▶ next state                                      flush: image
 /// directory | ENGINE | LOCK | image (MemoryImage) | redo (MemoryRedoLog) |
 /// </code>
-/// Readers take the present state with one read of a field: they never wait for a writer, and what they hold never changes.
-/// Invariants: states have rising sequence numbers; a state is published after its writes are as durable as was asked; image and
-/// log together always give a prefix of the writes.
-/// Threads: any; the writer's own for the log, images and checkpoints. Lock order: <c>_gate</c>, then that of the write history.
-/// Parts, in the order of the data: <see cref="StorageWriter"/>, <see cref="MemoryRedoLog"/>, <see cref="MemoryState"/>,
-/// <see cref="MemoryImage"/>; <see cref="MemorySnapshot"/>, <see cref="MemoryIterator"/>.
+/// Readers get the current state by reading one field, so they never wait for a writer and their state never changes. Invariants: sequence
+/// numbers only increase; a state is published only after its writes have the requested durability; image and log together always give a
+/// prefix of the writes.
+/// <para>Thread-safe. The writer thread does all I/O for the log, images and checkpoints. Lock order: <c>_gate</c>, then the write
+/// history's lock. A write passes through <see cref="StorageWriter"/>, <see cref="MemoryRedoLog"/>, <see cref="MemoryState"/> and
+/// <see cref="MemoryImage"/>; reads use <see cref="MemorySnapshot"/> and <see cref="MemoryIterator"/>.</para>
 /// </remarks>
 internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
 {
     internal const string EngineName = "memory";
 
-    /// <summary>Newest version of the files: that of the image or of the log, whichever is higher.</summary>
+    /// <summary>The directory's format version: the higher of the image's and the redo log's.</summary>
     internal const uint FormatVersion = 1;
 
     private static readonly string[] s_firstFiles = [MemoryImage.FileName, MemoryImage.FileName + StorageFiles.TemporarySuffix];
@@ -31,10 +32,10 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
     private readonly StorageWriter _writer;
     private readonly WriteHistory _history = new();
     private readonly Lock _gate = new();                // orders the writes where there is no log
-    private readonly SortedMapEditor _editor;           // of whoever orders the writes
+    private readonly SortedMapEditor _editor;           // used under the gate, or on the writer thread if there is a log
     private readonly IDisposable? _directoryLock;
     private readonly bool _hasLog;
-    private MemoryRedoLog? _log;                        // the writer thread's
+    private MemoryRedoLog? _log;                        // owned by the writer thread
     private volatile MemoryState _state;
     private volatile bool _disposed;
     private long _reads, _writes, _userBytes, _diskBytes, _flushes, _imageBytes;
@@ -190,7 +191,7 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
 
     public ValueTask CompactAsync(KeyRange range = default, CancellationToken cancellationToken = default)
     {
-        // Nothing deleted or overwritten is kept once no snapshot needs it: there is nothing to rewrite.
+        // The garbage collector reclaims deleted and overwritten entries, so there is nothing to compact.
         ThrowIfDisposed();
         StorageArguments.CheckRange(range);
         return cancellationToken.IsCancellationRequested ? ValueTask.FromCanceled(cancellationToken) : ValueTask.CompletedTask;
@@ -203,7 +204,7 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled(cancellationToken);
 
-        // Not cancelled here: the writer notices, and removes what it wrote before the task ends.
+        // The wait is not cancellable, because the writer itself observes the token and removes the partial copy before the task ends.
         return _writer.RunAsync(() => WriteCheckpoint(directory, cancellationToken), CancellationToken.None);
     }
 
@@ -264,7 +265,7 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
         _state = new MemoryState(_editor.ToMap(), sequence);
     }
 
-    /// <summary>An image instead of a log that would become too long with a group.</summary>
+    /// <summary>Writes an image and starts a new log if the group would make the log too long.</summary>
     private void MakeRoomInLog(IReadOnlyList<StorageWrite> group)
     {
         long bytes = _log!.Length;
@@ -285,7 +286,7 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
         {
             _writer.Fail(error);
             throw new ShardForgeException(
-                $"The image of {_context.Name} could not be written to {_context.Directory}: {error.Message} The one before, and the log, "
+                $"The image of {_context.Name} could not be written to {_context.Directory}: {error.Message} The previous image and the log "
                     + $"are as they were; no more writes are taken.",
                 isTransient: false, error);
         }
@@ -347,7 +348,7 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
         }
         catch (IOException error) when (DiskErrors.IsDiskFull(error))
         {
-            throw new OverloadedException($"The disk of {directory} is full: {error.Message} The image before, and the log, are as they "
+            throw new OverloadedException($"The disk of {directory} is full: {error.Message} The previous image and the log are as they "
                 + $"were; try again when there is room.", error)
             { Reason = OverloadReason.DiskFull };
         }
@@ -361,8 +362,8 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
             return;
         }
 
-        // The power may go here: then the log's records are all in the image already, and the next open skips them.
-        // Closed before it is replaced, for platforms that keep the name of an open file.
+        // After a crash here, all of the log's records are in the image, and the next open skips them. Close the log before replacing it,
+        // because some platforms cannot replace an open file.
         Interlocked.Exchange(ref _log, null)?.Dispose();
         Volatile.Write(ref _log, MemoryRedoLog.Create(Files, directory, state.Sequence));
     }

@@ -3,19 +3,20 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Memory;
 
-/// <summary>The file that holds all of a <see cref="MemoryEngine"/> as of one write.</summary>
-/// <remarks><code>
+/// <summary>The image file: a full dump of a <see cref="MemoryEngine"/> as of one sequence number.</summary>
+/// <remarks>
+/// <code>
 /// image  | header 40 | block | block | ...                                 ends with the last block, exactly
 /// header | magic "SFMEMIMG" 8 | version 4 | crc 4 | sequence 8 | entries 8 | flags 4 | zeros 4 |      little-endian
 ///   crc      CRC-32C of the header without the crc
 ///   sequence number of the last write that is in the image
-///   flags    1: a redo log goes on from it, so one that is missing is damage
+///   flags    1: a redo log continues from this image, so a missing log is corruption
 /// block  | length 4 | crc 4 | operations |
 ///   length   of the operations, in bytes: puts in key order, encoded as a StorageBatch; about 64 KiB, more for one large entry
 ///   crc      CRC-32C of the file's header crc, the block's offset, the length and the operations
 /// </code>
-/// Written under another name, flushed, renamed: it is whole or not there.
-/// Versions of the format: 1.</remarks>
+/// The file is replaced atomically: temporary file, fsync, rename. Versions of the format: 1.
+/// </remarks>
 internal static class MemoryImage
 {
     public const string FileName = "image";
@@ -29,7 +30,7 @@ internal static class MemoryImage
     public static long Write(IFileSystem files, string directory, MemoryState state, bool hasLog, CancellationToken cancellationToken) =>
         StorageFiles.WriteWhole(files, Path.Combine(directory, FileName), file => WriteTo(file, state, hasLog, cancellationToken));
 
-    /// <exception cref="CorruptionException">It is damaged or missing.</exception>
+    /// <exception cref="CorruptionException">The image is corrupt or missing.</exception>
     public static MemoryState Read(
         IFileSystem files, string directory, CancellationToken cancellationToken, out bool hasLog, out long bytes)
     {
@@ -60,7 +61,7 @@ internal static class MemoryImage
             : throw new CorruptionException(path, file.Length, $"The image ends after {editor.Count:N0} of {entryCount:N0} entries.");
     }
 
-    /// <exception cref="ConfigurationException">It has a newer format.</exception>
+    /// <exception cref="ConfigurationException">The image has a newer format.</exception>
     public static void CheckFormat(IFileSystem files, string directory)
     {
         using IFile file = files.Open(Path.Combine(directory, FileName), FileOpenMode.Read);
@@ -93,7 +94,7 @@ internal static class MemoryImage
             }
         }
 
-        // As many as the header says, or the next open takes the image for one that was cut short.
+        // The count must match the header, or the next open would report a truncated image.
         Invariant.Check(written == state.Map.Count);
         if (block.Count > 0)
             _ = WriteBlock(file, offset, headerCrc, block);
@@ -114,7 +115,7 @@ internal static class MemoryImage
     {
         byte[] header = new byte[HeaderBytes];
         if (file.Read(header, 0) < HeaderBytes || !header.AsSpan().StartsWith(Magic))
-            throw new CorruptionException(file.Path, 0, "It does not start as an image.");
+            throw new CorruptionException(file.Path, 0, "The file has no valid image header.");
         uint stored = BinaryPrimitives.ReadUInt32LittleEndian(header.AsSpan(12)), computed = HeaderCrc(header);
         if (stored != computed)
             throw new CorruptionException(file.Path, 0, $"CRC-32C of the header stored {stored:x8}, computed {computed:x8}.");
@@ -127,14 +128,14 @@ internal static class MemoryImage
         return (BinaryPrimitives.ReadInt64LittleEndian(header.AsSpan(16)), BinaryPrimitives.ReadInt64LittleEndian(header.AsSpan(24)), stored);
     }
 
-    /// <returns>Bytes of the block's operations, which are in the buffer behind the block's header.</returns>
+    /// <returns>The size of the block's operations, which follow the block header in the buffer.</returns>
     private static int ReadBlock(IFile file, long offset, uint headerCrc, ref byte[] buffer)
     {
         Span<byte> header = stackalloc byte[BlockHeaderBytes];
         int read = file.Read(header, offset);
         int bytes = BinaryPrimitives.ReadInt32LittleEndian(header);
         if (read < BlockHeaderBytes || bytes <= 0 || bytes > file.Length - offset - BlockHeaderBytes)
-            throw new CorruptionException(file.Path, offset, $"A block of {bytes:N0} bytes, and the file ends at {file.Length:N0}.");
+            throw new CorruptionException(file.Path, offset, $"Invalid block length {bytes:N0}; the file ends at {file.Length:N0}.");
         if (buffer.Length < BlockHeaderBytes + bytes)
             buffer = new byte[BlockHeaderBytes + bytes];
         Span<byte> block = buffer.AsSpan(0, BlockHeaderBytes + bytes);

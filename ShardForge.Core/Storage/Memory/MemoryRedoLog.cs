@@ -4,23 +4,28 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Memory;
 
-/// <summary>The writes since the last image, one record a batch, so that each can be durable without an image of its own.</summary>
-/// <remarks><code>
+/// <summary>
+/// The redo log of the in-memory engine: one record for each batch since the last image, so that a write can be durable without a new
+/// image.
+/// </summary>
+/// <remarks>
+/// <code>
 /// redo   | header 32 | zeros | sector | sector | ...                    sectors of 4,096 bytes
-/// sector | record | record | ... | zeros |                       a record may go on over many; zeros only before a flush
+/// sector | record | record | ... | zeros |                       a record may go on over many; zeros pad only the sector of an fsync
 /// header | magic "SFMEMLOG" 8 | version 4 | crc 4 | base sequence 8 | zeros 8 |      little-endian
 ///   base     number of the last write before the log: an image at or above it is there, or it is 0
 /// record | length 4 | crc 4 | sequence 8 | durable offset 8 | operations |
 ///   length   of all after the crc, in bytes: never under 16
 ///   crc      CRC-32C of the header's crc, the record's offset, the length, and all after the crc
 ///   sequence of the batch, one above the record before; a record without operations repeats it
-///   durable  end of what was flushed before this record was written: the promise that nothing below it is torn
+///   durable  end of what was fsynced before this record was written: the promise that nothing below it is torn
 /// </code>
-/// What follows a flush starts in a new sector: a power cut may tear a sector that is being written, with what was durable in it.
-/// A record that fails is the torn tail, and cut off, unless a later one promises that it was durable: then it is damage. So a flush
-/// is followed by a record without operations, which carries its promise. What no later record promises cannot be told from a torn tail.
-/// A log is replaced, not emptied: the next one is written under another name, flushed and renamed after its image was.
-/// Threads: the engine's writer. Versions of the format: 1.</remarks>
+/// Records after an fsync start in a new sector, because a power failure can tear the sector being written, including its durable bytes. An
+/// invalid record is a torn tail and is truncated, unless a later record promises that it was durable, which makes it corruption. Each
+/// fsync is therefore followed by an empty record that carries its promise. Corruption that no promise covers looks like a torn tail. After
+/// an image is written, the log is replaced atomically rather than emptied. Used only by the engine's writer thread. Versions of the
+/// format: 1.
+/// </remarks>
 internal sealed class MemoryRedoLog : IDisposable
 {
     public const string FileName = "redo";
@@ -28,7 +33,7 @@ internal sealed class MemoryRedoLog : IDisposable
     internal const int HeaderBytes = 32, SectorBytes = 4096;
     internal const int RecordHeaderBytes = 24;
 
-    /// <summary>How long it may become: it is read back in one piece. Under the longest array by room for what a flush adds.</summary>
+    /// <summary>The maximum size of the log. Recovery reads it into one array, and an fsync needs some extra room.</summary>
     internal static readonly long BytesMax = Array.MaxLength - (4 * SectorBytes);
 
     private const int LengthAndCrcBytes = 8, LengthMin = RecordHeaderBytes - LengthAndCrcBytes;
@@ -49,16 +54,16 @@ internal sealed class MemoryRedoLog : IDisposable
 
     private static ReadOnlySpan<byte> Magic => "SFMEMLOG"u8;
 
-    /// <summary>Number of the last write in it; of the last one before it where it is empty.</summary>
+    /// <summary>The sequence number of the last write in the log, or the base sequence number if the log is empty.</summary>
     public long LastSequence { get; private set; }
 
-    /// <summary>Bytes of the file, with what is pending.</summary>
+    /// <summary>The file's length, including records that are not written yet.</summary>
     public long Length => _writtenOffset + _pending.WrittenCount;
 
-    /// <summary>Whether nothing was written to it yet.</summary>
+    /// <summary>Whether the log has no records.</summary>
     public bool IsEmpty => Length == SectorBytes;
 
-    /// <summary>Makes an empty log in the place of the one before. Durable when it returns.</summary>
+    /// <summary>Durably replaces the log with an empty one.</summary>
     public static MemoryRedoLog Create(IFileSystem files, string directory, long baseSequence)
     {
         string path = Path.Combine(directory, FileName);
@@ -72,12 +77,13 @@ internal sealed class MemoryRedoLog : IDisposable
         return new MemoryRedoLog(files.Open(path, FileOpenMode.ReadWrite), crc, HeaderBytes, baseSequence);
     }
 
-    /// <summary>Reads a log over an image, cuts a torn tail off, and goes on behind it.</summary>
-    /// <param name="files">Where the directory is.</param>
-    /// <param name="directory">Has a log.</param>
-    /// <param name="image">What the image holds.</param>
-    /// <param name="state">Gets the image with the log's writes.</param>
-    /// <exception cref="CorruptionException">Damage before the tail, or the image before the log is missing.</exception>
+    /// <summary>Replays the log on top of an image, truncates a torn tail, and reopens the log for appending.</summary>
+    /// <param name="files">The file system.</param>
+    /// <param name="directory">A directory that has a log.</param>
+    /// <param name="image">The state read from the image.</param>
+    /// <param name="state">Receives the image's state with the log's writes applied.</param>
+    /// <exception cref="CorruptionException">The log is corrupt before its tail, or the image that it continues from is
+    /// missing.</exception>
     public static MemoryRedoLog Recover(IFileSystem files, string directory, MemoryState image, out MemoryState state)
     {
         IFile file = files.Open(Path.Combine(directory, FileName), FileOpenMode.ReadWrite);
@@ -95,12 +101,11 @@ internal sealed class MemoryRedoLog : IDisposable
             if (end < log.Length)
                 file.SetLength(end);
 
-            // Before the first append: nothing of an old tail can come back behind it, and what the process before only wrote is as durable
-            // as the next record will promise. Written again, since a flush that failed has left its pages as clean ones, which no later
-            // flush would write.
+            // Fsync before the first append, so that the truncated tail cannot reappear and the previous process's writes are as durable as
+            // the next record will promise. Rewrite the bytes first, because a failed fsync leaves its pages marked clean.
             file.Write(log.AsSpan(0, end), 0);
             file.Flush();
-            files.FlushDirectory(directory);        // its name too, where the one who made it was cut short
+            files.FlushDirectory(directory);        // the log's creator may have crashed before this step
             return new MemoryRedoLog(file, headerCrc, end, lastSequence);
         }
         catch
@@ -110,12 +115,12 @@ internal sealed class MemoryRedoLog : IDisposable
         }
     }
 
-    /// <summary>Adds a record to what the next <see cref="Write"/> writes.</summary>
+    /// <summary>Buffers a record for the next <see cref="Write"/>.</summary>
     public void Append(ReadOnlySpan<byte> encodedBatch, long sequence)
     {
         long offset = Length;
         Invariant.Check(_durableOffset <= offset);
-        Invariant.Check(sequence == LastSequence + (encodedBatch.IsEmpty ? 0 : 1));      // its pair is RecordView.Follows
+        Invariant.Check(sequence == LastSequence + (encodedBatch.IsEmpty ? 0 : 1));      // RecordView.Follows checks the same
         int recordBytes = RecordHeaderBytes + encodedBatch.Length;
         Span<byte> record = _pending.GetSpan(recordBytes)[..recordBytes];
         BinaryPrimitives.WriteInt32LittleEndian(record, recordBytes - LengthAndCrcBytes);
@@ -127,7 +132,7 @@ internal sealed class MemoryRedoLog : IDisposable
         LastSequence = sequence;
     }
 
-    /// <summary>Hands what was appended to the operating system: it survives the end of the process.</summary>
+    /// <summary>Writes the buffered records to the OS, where they survive a process crash.</summary>
     /// <returns>Bytes written.</returns>
     public int Write()
     {
@@ -138,7 +143,7 @@ internal sealed class MemoryRedoLog : IDisposable
         return bytes;
     }
 
-    /// <summary>Makes all that was written durable. A failure is final.</summary>
+    /// <summary>Fsyncs the written records and appends an empty record that promises them. A failure is permanent.</summary>
     /// <returns>Bytes written.</returns>
     public int Flush()
     {
@@ -155,7 +160,7 @@ internal sealed class MemoryRedoLog : IDisposable
     private static (long BaseSequence, uint Crc) ReadHeader(string path, ReadOnlySpan<byte> log)
     {
         if (log.Length < HeaderBytes || !log.StartsWith(Magic))
-            throw new CorruptionException(path, 0, "It does not start as a redo log.");
+            throw new CorruptionException(path, 0, "The file has no valid redo log header.");
         uint stored = BinaryPrimitives.ReadUInt32LittleEndian(log[12..]), computed = HeaderCrc(log[..HeaderBytes]);
         if (stored != computed)
             throw new CorruptionException(path, 0, $"CRC-32C of the header stored {stored:x8}, computed {computed:x8}.");
@@ -167,7 +172,7 @@ internal sealed class MemoryRedoLog : IDisposable
         return (BinaryPrimitives.ReadInt64LittleEndian(log[16..]), stored);
     }
 
-    /// <returns>Where the whole records end.</returns>
+    /// <returns>The offset after the last valid record.</returns>
     private static int Replay(
         string path, ReadOnlySpan<byte> log, uint headerCrc, long baseSequence, MemoryState image, out MemoryState state,
         out long lastSequence)
@@ -185,17 +190,17 @@ internal sealed class MemoryRedoLog : IDisposable
 
         if (FindPromise(log, offset, headerCrc, lastSequence) is { } promiseOffset)
             throw new CorruptionException(
-                path, offset, $"A record that was durable is not whole: the record at {promiseOffset:N0} was written after its flush.");
+                path, offset, $"A record that was durable is corrupt: the record at {promiseOffset:N0} was written after its fsync.");
         state = new MemoryState(editor.ToMap(), Math.Max(lastSequence, image.Sequence));
         return offset;
     }
 
-    /// <summary>Reads the record at a place, or in the next sector where only zeros are before it.</summary>
-    /// <param name="log">The file.</param>
-    /// <param name="offset">Where the record before ended; gets where this one starts.</param>
-    /// <param name="headerCrc">Of the file.</param>
-    /// <param name="lastSequence">Of the record before: what does not follow it is not the next one.</param>
-    /// <param name="record">Gets the record.</param>
+    /// <summary>Reads the next record, skipping the zero padding at the end of a sector.</summary>
+    /// <param name="log">The file's bytes.</param>
+    /// <param name="offset">On entry, the end of the previous record; on success, the start of this one.</param>
+    /// <param name="headerCrc">The file header's checksum.</param>
+    /// <param name="lastSequence">The previous record's sequence number, which this record must follow.</param>
+    /// <param name="record">Receives the record.</param>
     private static bool TryReadNext(ReadOnlySpan<byte> log, ref int offset, uint headerCrc, long lastSequence, out RecordView record)
     {
         if (TryReadRecord(log, offset, headerCrc, out record) && record.Follows(lastSequence))
@@ -213,12 +218,12 @@ internal sealed class MemoryRedoLog : IDisposable
 
     private static long NextSector(long offset) => (offset + SectorBytes - 1) / SectorBytes * SectorBytes;
 
-    /// <summary>Looks behind a record that is not whole for one that says it was durable.</summary>
+    /// <summary>Searches after an invalid record for one that promises that it was durable.</summary>
     private static int? FindPromise(ReadOnlySpan<byte> log, int brokenOffset, uint headerCrc, long sequence)
     {
         for (int offset = brokenOffset + 1; offset <= log.Length - RecordHeaderBytes; offset++)
         {
-            // Cheap first: the checksum of a record is computed only where its fields can be one's.
+            // Check the fields for plausibility before paying for the checksum.
             long candidate = BinaryPrimitives.ReadInt64LittleEndian(log[(offset + 8)..]);
             long durableOffset = BinaryPrimitives.ReadInt64LittleEndian(log[(offset + 16)..]);
             if (candidate >= sequence && candidate - sequence <= log.Length && durableOffset > brokenOffset && durableOffset <= offset

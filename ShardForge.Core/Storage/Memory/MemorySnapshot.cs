@@ -1,16 +1,16 @@
 namespace ShardForge.Storage.Memory;
 
-/// <summary>A hold on one state.</summary>
+/// <summary>A snapshot of the in-memory engine, which is a reference to one immutable state.</summary>
 internal sealed class MemorySnapshot(MemoryEngine engine, MemoryState state) : IStorageSnapshot
 {
     private MemoryState? _state = state;
 
-    /// <exception cref="ArgumentException">The snapshot is another engine's.</exception>
-    /// <exception cref="ObjectDisposedException">It is disposed.</exception>
+    /// <exception cref="ArgumentException">The snapshot belongs to another engine.</exception>
+    /// <exception cref="ObjectDisposedException">The snapshot is disposed.</exception>
     public static MemoryState StateOf(IStorageSnapshot snapshot, MemoryEngine engine)
     {
         if (snapshot is not MemorySnapshot own || own.Engine != engine)
-            throw new ArgumentException("The snapshot was taken of another engine.", nameof(snapshot));
+            throw new ArgumentException("The snapshot belongs to another engine.", nameof(snapshot));
         MemoryState? state = own._state;
         ObjectDisposedException.ThrowIf(state is null, typeof(IStorageSnapshot));
         return state;
@@ -21,7 +21,7 @@ internal sealed class MemorySnapshot(MemoryEngine engine, MemoryState state) : I
     public void Dispose() => _state = null;
 }
 
-/// <summary>Walks one state.</summary>
+/// <summary>An iterator over one immutable state of the in-memory engine.</summary>
 internal sealed class MemoryIterator(MemoryEngine engine, MemoryState state, KeyRange range) : RangeIterator(range)
 {
     private readonly SortedMapCursor _cursor = state.Map.GetCursor();

@@ -1,13 +1,16 @@
 namespace ShardForge.Storage.Memory;
 
-/// <summary>All entries as of one write. Immutable: readers, snapshots, iterators and images keep the one they took.</summary>
+/// <summary>
+/// An immutable version of all entries of the in-memory engine. Readers, snapshots, iterators and images keep the version that they started
+/// with.
+/// </summary>
 /// <param name="Map">The entries; no value is null.</param>
-/// <param name="Sequence">Number of the last write that is in it.</param>
+/// <param name="Sequence">The sequence number of the last write included.</param>
 internal sealed record MemoryState(SortedMap Map, long Sequence)
 {
     public static MemoryState Empty { get; } = new(SortedMap.Empty, 0);
 
-    /// <summary>Applies a batch to the next state.</summary>
+    /// <summary>Applies an encoded batch to the editor that builds the next state.</summary>
     public static void Apply(SortedMapEditor editor, ReadOnlySpan<byte> encodedBatch)
     {
         StorageBatchReader reader = new(encodedBatch);

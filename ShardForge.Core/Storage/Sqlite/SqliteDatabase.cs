@@ -3,15 +3,16 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>The database file: its schema, its marks, and the check of all it holds.</summary>
+/// <summary>Creates, opens and verifies the SQLite engine's database file.</summary>
 /// <remarks><code>
 /// data.db           SQLite database; application_id "SFKV", user_version 1, pages of 4,096 bytes, incremental vacuum
 /// data.db-wal, -shm SQLite's own, while the database is open and after the end of the process
-/// data.promise      how much of data.db-wal was flushed (SqliteLogPromise)
+/// data.promise      how much of data.db-wal was fsynced (SqliteLogPromise)
 /// table kv          k BLOB primary key (ordered as unsigned bytes) | c INTEGER checksums (SqliteRow) | v BLOB       WITHOUT ROWID
-/// table meta        id 1 | flushes INTEGER: raised by each FlushAsync, so that there is something to flush
+/// table meta        id 1 | flushes INTEGER: raised by each FlushAsync, so that there is something to fsync
 /// </code>
-/// Versions of the format: 1.</remarks>
+/// Versions of the format: 1.
+/// </remarks>
 internal static class SqliteDatabase
 {
     public const string FileName = "data.db";
@@ -22,12 +23,12 @@ internal static class SqliteDatabase
     private const int HeaderBytes = 100, VersionAt = 60, ApplicationIdAt = 68;
 
     /// <summary>
-    /// For macOS, where a plain <c>fsync</c> leaves the bytes in the disk's own cache: SQLite then asks for <c>F_FULLFSYNC</c>, in commits
-    /// and checkpoints. Nothing elsewhere.
+    /// Makes SQLite use <c>F_FULLFSYNC</c> for commits and checkpoints on macOS, where a plain <c>fsync</c> leaves data in the drive's
+    /// cache. Has no effect elsewhere.
     /// </summary>
     internal const string FullFlushes = "PRAGMA fullfsync = ON; PRAGMA checkpoint_fullfsync = ON;";
 
-    /// <summary>Makes an empty database file, under another name first: it is there whole or not at all.</summary>
+    /// <summary>Atomically creates an empty database file, under a temporary name first.</summary>
     public static void Create(string directory, SqliteOptions options)
     {
         string path = Path.Combine(directory, FileName), temporary = path + StorageFiles.TemporarySuffix;
@@ -52,14 +53,15 @@ internal static class SqliteDatabase
         PhysicalFileSystem.Instance.FlushDirectory(directory);
     }
 
-    /// <summary>Opens the connection that writes, after a look at whose database it is and whether its write-ahead file is whole.</summary>
-    /// <param name="folder">Where it is.</param>
-    /// <param name="options">Settings.</param>
-    /// <param name="files">For the file beside SQLite's own.</param>
-    /// <param name="promise">Gets what is promised of the write-ahead file; null: nothing is durable there.</param>
+    /// <summary>Checks the database header and the WAL file, then opens the write connection.</summary>
+    /// <param name="folder">The database's location.</param>
+    /// <param name="options">The engine's settings.</param>
+    /// <param name="files">The file system for the promise file.</param>
+    /// <param name="promise">Receives the record of how much of the WAL is durable, or null if the folder is not durable.</param>
     /// <param name="cancellationToken">Stops the check.</param>
-    /// <exception cref="ConfigurationException">Another application's, or of a newer format; nothing was changed.</exception>
-    /// <exception cref="CorruptionException">Missing, no database, or damaged.</exception>
+    /// <exception cref="ConfigurationException">The database belongs to another application or has a newer format. Nothing was
+    /// changed.</exception>
+    /// <exception cref="CorruptionException">The file is missing, not a database, or corrupt.</exception>
     public static SqliteSession Open(
         SqliteFolder folder, SqliteOptions options, IFileSystem files, out SqliteLogPromise? promise, CancellationToken cancellationToken)
     {
@@ -91,8 +93,8 @@ internal static class SqliteDatabase
     }
 
     /// <summary>
-    /// Copies what the process before left in the write-ahead file into the database. After a failed flush it may be in the page cache
-    /// alone, as clean pages that no later flush would write.
+    /// Checkpoints the WAL that the previous process left. After a failed fsync it may exist only in the page cache, as clean pages that no
+    /// later fsync would write.
     /// </summary>
     private static void TakeLogIn(SqliteSession session, SqliteLogPromise? promise)
     {
@@ -103,17 +105,17 @@ internal static class SqliteDatabase
         }
         catch (ShardForgeException error) when (error.IsTransient)
         {
-            // The disk is full: reads go on from both files, and the next flush promises again.
+            // The disk is full. Reads continue from both files, and the next fsync writes a new promise.
         }
     }
 
-    /// <summary>Reads everything: the structure of the file, and every row.</summary>
+    /// <summary>Verifies the file's structure, and the checksum and order of every row.</summary>
     private static void Verify(SqliteSession session, CancellationToken cancellationToken)
     {
         using (SqliteStatement check = new(session, "PRAGMA integrity_check(1)"))
         {
             if (check.Step() && check.Text(0) is { } result && result != "ok")
-                throw new CorruptionException(session.Path, 0, $"The structure of the database is damaged: {result}.");
+                throw new CorruptionException(session.Path, 0, $"The structure of the database is corrupt: {result}.");
         }
 
         using SqliteStatement rows = new(session, "SELECT k, c, v FROM kv ORDER BY k");
@@ -125,25 +127,25 @@ internal static class SqliteDatabase
             SqliteRow.Check(session.Path, key, rows.Blob(SqliteSession.ValueColumn), rows.Integer(SqliteSession.ChecksumColumn));
             if (last is not null && key.SequenceCompareTo(last) <= 0)
                 throw new CorruptionException(
-                    session.Path, 0, $"Key {Convert.ToHexString(key[..Math.Min(key.Length, 16)])} is behind a higher one.");
+                    session.Path, 0, $"Key {Convert.ToHexString(key[..Math.Min(key.Length, 16)])} is out of order.");
             last = key.ToArray();
         }
     }
 
-    /// <summary>Looks whose database it is, and of which version. Changes nothing.</summary>
-    /// <exception cref="ConfigurationException">Another application's, or of a newer format.</exception>
-    /// <exception cref="CorruptionException">Missing, or no database.</exception>
+    /// <summary>Checks the application id and format version in the database header. Changes nothing.</summary>
+    /// <exception cref="ConfigurationException">The database belongs to another application or has a newer format.</exception>
+    /// <exception cref="CorruptionException">The file is missing or not a database.</exception>
     public static void CheckHeader(IFileSystem files, string path)
     {
-        // SQLite takes an empty file for an empty database, and a missing one for a new one: here both are lost data.
+        // SQLite would treat an empty or missing file as a new database, but here both mean lost data.
         if (!files.FileExists(path))
             throw new CorruptionException(path, 0, "The database file is missing; the engine wrote one when it created the directory.");
         using IFile file = files.Open(path, FileOpenMode.Read);
         Span<byte> header = stackalloc byte[HeaderBytes];
         if (file.Read(header, 0) < HeaderBytes || !header.StartsWith("SQLite format 3\0"u8))
-            throw new CorruptionException(path, 0, $"It has {file.Length:N0} bytes and does not start as a SQLite database.");
+            throw new CorruptionException(path, 0, $"The file has {file.Length:N0} bytes and no valid SQLite database header.");
 
-        // SQLite's header is big-endian, and the two marks never change: read here, the open that is refused changes nothing.
+        // Read the two fields (big-endian, and never updated) without SQLite, so that a refused open changes nothing.
         uint applicationId = BinaryPrimitives.ReadUInt32BigEndian(header[ApplicationIdAt..]),
             version = BinaryPrimitives.ReadUInt32BigEndian(header[VersionAt..]);
         if (applicationId != ApplicationId)

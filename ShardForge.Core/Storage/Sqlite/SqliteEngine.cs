@@ -3,20 +3,21 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>An engine on SQLite: one database file in write-ahead mode.</summary>
-/// <remarks><code>
+/// <summary>The SQLite engine: a key-value table in one database file in WAL mode.</summary>
+/// <remarks>
+/// <code>
 /// write ─▶ queue ─▶ writer thread ─▶ one SQLite transaction for all that waits
 /// read  ─▶ a pooled connection; a snapshot or iterator keeps one, with its read transaction open
 /// directory | ENGINE | LOCK | data.db (SqliteDatabase) | data.db-wal, data.db-shm | data.promise (SqliteLogPromise) |
 /// </code>
-/// Invariants: a write is visible to reads that start after its task ended; every row that is read has its checksum verified, every
-/// absence its neighbours' (<see cref="SqliteRow"/>); SQLite's own types stay in this folder.
-/// While a snapshot or iterator is open, SQLite cannot empty its write-ahead file behind it: the file grows with every write.
-/// A full disk fails the writes of one transaction, transiently; any other failed write ends the writing. Reads go on in both.
-/// Threads: any; the writer's own for writes, a thread of its own for each checkpoint. Lock order: a session's gate, then the readers'.
-/// Parts, in the order of the data: <see cref="SqliteFolder"/>, <see cref="StorageWriter"/>, <see cref="SqliteWriter"/>,
+/// Invariants: a write is visible to reads that start after its task completes; every row read has its checksum verified, and for an absent
+/// key its neighbors' checksums are verified (<see cref="SqliteRow"/>); SQLite's types stay inside this folder. While a snapshot or
+/// iterator is open, SQLite cannot reset its WAL, which grows with every write. A full disk fails one group of writes with a transient
+/// error; any other write failure stops all writes. Reads continue in both cases.
+/// <para>Thread-safe. Writes run on the writer thread, and each checkpoint on its own thread. Lock order: a session's gate, then the reader
+/// pool's. Components, in data-flow order: <see cref="SqliteFolder"/>, <see cref="StorageWriter"/>, <see cref="SqliteWriter"/>,
 /// <see cref="SqliteLogPromise"/>, <see cref="SqliteDatabase"/>, <see cref="SqliteReaders"/>, <see cref="SqliteReadView"/>,
-/// <see cref="SqliteIterator"/>.
+/// <see cref="SqliteIterator"/>.</para>
 /// </remarks>
 internal sealed class SqliteEngine : ITransactionalEngine
 {
@@ -192,7 +193,7 @@ internal sealed class SqliteEngine : ITransactionalEngine
         };
     }
 
-    /// <summary>From the first rows: their number if there are few, else the size of the database by theirs.</summary>
+    /// <summary>Counts the rows if there are few. Otherwise divides the database size by the average size of the first rows.</summary>
     private long EstimateKeyCount(long diskBytes)
     {
         const int SampleRows = 64, RowOverheadBytes = 16;
@@ -220,8 +221,8 @@ internal sealed class SqliteEngine : ITransactionalEngine
         await _writer.DisposeAsync().ConfigureAwait(false);
         _readers.Dispose();
 
-        // The last connection to close empties the write-ahead file into the database: not where parts of the file may be lost behind a
-        // failed flush.
+        // Closing the last connection checkpoints the WAL into the database. Skip that after a failure, because a failed fsync may have
+        // lost parts of the WAL.
         if (_writer.Failure is null)
             _database.Dispose();
         else
@@ -288,7 +289,7 @@ internal sealed class SqliteEngine : ITransactionalEngine
 
     private TransactionStart BeginBetweenWrites()
     {
-        // On the writer's thread: no write is between the number and the snapshot.
+        // This runs on the writer thread, so no write can come between reading the sequence number and taking the snapshot.
         long sequence = _database.Sequence;
         SqliteSnapshot snapshot = new(this, SqliteReadView.Open(_readers));
         _history.Begin(sequence);
@@ -323,7 +324,7 @@ internal sealed class SqliteEngine : ITransactionalEngine
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException or ShardForgeException { IsTransient: false })
         {
-            // What a failed flush should have made durable may be lost, and a second one would not say so (R35).
+            // A failed fsync may have lost data, and a retry would not report that (R35).
             _writer.Fail(error);
             if (error is CorruptionException)
                 throw;

@@ -35,8 +35,8 @@ internal sealed class SqliteEngineFactory : IStorageEngineFactory, IStoredFormat
         ArgumentNullException.ThrowIfNull(context);
         cancellationToken.ThrowIfCancellationRequested();
 
-        // The first connection of the process starts a timer in Microsoft.Data.Sqlite that never ends: it does not keep what is ambient in
-        // the caller.
+        // The process's first connection starts a permanent timer in Microsoft.Data.Sqlite, which must not capture the caller's execution
+        // context.
         using (ExecutionContext.SuppressFlow())
             return new(SqliteEngine.Open(context, _options, cancellationToken));
     }

@@ -4,14 +4,14 @@ using SQLitePCL;
 
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>SQLite's result codes as the library's errors.</summary>
+/// <summary>Translates SQLite result codes into the library's exceptions.</summary>
 internal static class SqliteErrors
 {
-    /// <summary>Throws what a result code means. Never returns.</summary>
-    /// <param name="connection">Where the call was made: it knows the message.</param>
-    /// <param name="result">What the call returned; not OK, row or done.</param>
+    /// <summary>Throws the exception for a result code.</summary>
+    /// <param name="connection">The connection of the failed call, which has the error message.</param>
+    /// <param name="result">The error code that the call returned.</param>
     /// <param name="path">The database file.</param>
-    /// <param name="operation">What was tried, e.g. <c>a read</c>.</param>
+    /// <param name="operation">The attempted operation for the message, such as <c>a read</c>.</param>
     [DoesNotReturn]
     public static void Throw(sqlite3 connection, int result, string path, string operation)
     {

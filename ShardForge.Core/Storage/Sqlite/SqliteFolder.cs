@@ -3,15 +3,17 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Sqlite;
 
 /// <summary>
-/// Where the database file lives: in the engine's directory, or, since SQLite works on real files only, in a temporary one.
+/// Decides where the database file lives: in the engine's directory or, because SQLite needs real files, in a temporary directory.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// no directory               temporary directory; nothing is durable
 /// directory, real files      the directory itself
 /// directory, other files     temporary directory; the file is copied out of the directory at open, and into it at flush
 /// </code>
-/// With other files (a node without a data directory, a test's file system) what is durable is what was flushed by
-/// <see cref="IStorageEngine.FlushAsync"/>, also where the engine was opened alone.</remarks>
+/// On a virtual file system (a node without a data directory, or a test), only <see cref="IStorageEngine.FlushAsync"/> makes writes
+/// durable, even in a standalone engine.
+/// </remarks>
 internal sealed class SqliteFolder : IDisposable
 {
     private static readonly string[] s_firstFiles =
@@ -34,13 +36,13 @@ internal sealed class SqliteFolder : IDisposable
         _isTemporary = isTemporary;
     }
 
-    /// <summary>Where SQLite's files are, on the real file system.</summary>
+    /// <summary>The real directory that holds SQLite's files.</summary>
     public string WorkDirectory { get; }
 
     /// <summary>Whether a flush has to copy the database into the engine's directory.</summary>
     public bool IsCopied => _isTemporary && _directory is not null;
 
-    /// <summary>Whether what SQLite flushes is what the engine promises.</summary>
+    /// <summary>Whether SQLite works in the engine's own directory, so that its fsyncs make writes durable.</summary>
     public bool IsDurable => !_isTemporary;
 
     public static SqliteFolder Open(StorageEngineContext context, SqliteOptions options)
@@ -81,7 +83,7 @@ internal sealed class SqliteFolder : IDisposable
         }
     }
 
-    /// <summary>Makes a consistent copy of the database in a directory of the engine's file system. Durable when it returns.</summary>
+    /// <summary>Durably writes a consistent copy of the database into a directory of the engine's file system.</summary>
     public void CopyTo(SqliteSession session, string directory)
     {
         string path = Path.Combine(directory, SqliteDatabase.FileName);
@@ -102,7 +104,7 @@ internal sealed class SqliteFolder : IDisposable
         _files.FlushDirectory(directory);
     }
 
-    /// <summary>Makes what was flushed durable in the engine's directory.</summary>
+    /// <summary>Durably copies the temporary database back into the engine's directory.</summary>
     public void CopyBack(SqliteSession session) => CopyTo(session, _directory!);
 
     public void Dispose()
@@ -114,7 +116,7 @@ internal sealed class SqliteFolder : IDisposable
 
     private static string CreateTemporary() => Directory.CreateTempSubdirectory("shardforge-sqlite-").FullName;
 
-    /// <summary>Whether a directory of the engine's file system is one that SQLite sees too: its lock file is there.</summary>
+    /// <summary>Whether the engine's directory is on the real file system, judged by whether its lock file is visible there.</summary>
     private static bool IsReal(string directory) => File.Exists(Path.Combine(directory, EngineMarker.LockFileName));
 
     private static void CreateFirst(IFileSystem files, string directory, SqliteOptions options)

@@ -1,13 +1,13 @@
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>Walks a read view with one statement at a time: forwards or backwards, and a new search to turn round.</summary>
+/// <summary>An iterator over a read view. It steps one SQL statement at a time, and starts a new one to seek or change direction.</summary>
 /// <remarks>
-/// Key and value are copied out of SQLite's memory, so that they stay readable when the engine is disposed beside the reader; every row's
-/// checksum is checked, that its key lies on the right side of the one before, and, where a search ends between two keys, both of them.
+/// Key and value are copied out of SQLite's memory, so they stay readable if the engine is disposed concurrently. The iterator verifies
+/// each row's checksum and order and, when a seek lands between two keys, the checksums of both.
 /// </remarks>
 internal sealed class SqliteIterator(SqliteEngine engine, SqliteReadView view, KeyRange range) : RangeIterator(range)
 {
-    private readonly SqliteReadView _view = view;     // held once for the iterator
+    private readonly SqliteReadView _view = view;     // the iterator owns one reference
     private byte[] _key = [], _value = [];
     private int _keyBytes, _valueBytes;
     private SqliteStatement? _statement;
@@ -87,7 +87,7 @@ internal sealed class SqliteIterator(SqliteEngine engine, SqliteReadView view, K
         if (IsForward ? order <= 0 : order >= 0)
         {
             throw new CorruptionException(session.Path, 0,
-                $"Key {Convert.ToHexString(next[..Math.Min(next.Length, 16)])} is on the wrong side of key "
+                $"Key {Convert.ToHexString(next[..Math.Min(next.Length, 16)])} is out of order relative to key "
                     + $"{Convert.ToHexString(CurrentKey[..Math.Min(_keyBytes, 16)])}.");
         }
     }

@@ -3,15 +3,17 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>Reads SQLite's write-ahead file beside SQLite (its format: "WAL-mode File Format" in SQLite's documentation).</summary>
-/// <remarks><code>
+/// <summary>Reads SQLite's WAL file directly (see "WAL-mode File Format" in SQLite's documentation).</summary>
+/// <remarks>
+/// <code>
 /// file   | header 32 | frame | frame | ...                                                    big-endian
 /// header | magic 4 | version 4 | page bytes 4 | checkpoint 4 | salts 8 | checksum 8 |
 /// frame  | page 4 | database pages after a commit, else 0 4 | salts 8 | checksum 8 | page |
-///   salts     of the header: a frame with others is left over from before the file was begun anew
+///   salts     of the header: a frame with others is left over from before the file was reset
 ///   checksum  of all before it, from the header's on, in words whose byte order the magic's last bit tells
 /// </code>
-/// SQLite takes no locks on this file (they are on the -shm file), so it may be opened and closed beside it.</remarks>
+/// SQLite locks the -shm file and not this one, so opening and closing it here cannot release SQLite's locks.
+/// </remarks>
 internal sealed class SqliteLogFile(string path) : IDisposable
 {
     private const int HeaderBytes = 32, FrameHeaderBytes = 24, PageBytesMax = 65_536, SaltsAt = 16, ChecksumAt = 24, FrameCommitAt = 4,
@@ -22,10 +24,7 @@ internal sealed class SqliteLogFile(string path) : IDisposable
     private ulong _salts;
     private long _frames;
 
-    /// <summary>
-    /// Where the file ends: how many frames there are since the file was begun anew, up to the last commit. Cheap: only what is behind the
-    /// one before is looked at.
-    /// </summary>
+    /// <summary>Finds the last commit frame since the WAL was reset. Reads only the frames added since the previous call.</summary>
     public SqliteLogEnd FindEnd()
     {
         _file ??= PhysicalFileSystem.Instance.Open(path, FileOpenMode.Read);
@@ -40,8 +39,8 @@ internal sealed class SqliteLogFile(string path) : IDisposable
             _frames = 0;
         }
 
-        // A transaction that grew too large and was rolled back leaves frames with these salts too, which the next ones overwrite: only a
-        // commit says that those before it stay.
+        // A large transaction that rolled back also leaves frames with these salts, which later ones overwrite. Only a commit makes earlier
+        // frames final.
         Span<byte> frame = stackalloc byte[FrameHeaderBytes];
         for (long next = _frames;
             _file.Read(frame, FrameOffset(next, pageBytes)) == FrameHeaderBytes
@@ -59,18 +58,18 @@ internal sealed class SqliteLogFile(string path) : IDisposable
         return new(_salts, _frames, BinaryPrimitives.ReadUInt32BigEndian(last), Crc32C.Compute(last.AsSpan(FrameHeaderBytes)));
     }
 
-    /// <summary>Checks the first frames of a file, if it still has the salts.</summary>
-    /// <param name="databasePath">Whose write-ahead file it is.</param>
-    /// <param name="promised">How far it was flushed.</param>
-    /// <returns>False: none of them is there any more, and SQLite has all in the database.</returns>
-    /// <exception cref="CorruptionException">The file is missing, or one of the frames is not whole.</exception>
+    /// <summary>Verifies the promised frames of the WAL, unless it has been reset since.</summary>
+    /// <param name="databasePath">The database that the WAL belongs to.</param>
+    /// <param name="promised">The end of the fsynced frames.</param>
+    /// <returns>False if the frames are gone because SQLite has checkpointed them into the database.</returns>
+    /// <exception cref="CorruptionException">The WAL is missing, or a promised frame is corrupt.</exception>
     public static bool Verify(string databasePath, SqliteLogEnd promised)
     {
         string path = databasePath + "-wal";
         (ulong salts, long frames) = (promised.Salts, promised.Frames);
         if (!File.Exists(path) || new FileInfo(path).Length == 0)
         {
-            // Whoever has looked into the database after a crash, with another tool, has had SQLite take the file into it.
+            // Opening the database with another tool after a crash makes SQLite checkpoint and remove the WAL.
             if (IsInDatabase(databasePath, promised))
                 return false;
             throw new CorruptionException(path, 0,
@@ -88,7 +87,7 @@ internal sealed class SqliteLogFile(string path) : IDisposable
         Add(ref sums, header.AsSpan(0, ChecksumAt), isBigEndian);
         if (read < HeaderBytes || (magic & ~1u) != Magic || sums != Checksum(header, ChecksumAt) || pageBytes is < 512 or > PageBytesMax)
             throw new CorruptionException(
-                path, 0, $"The header of the write-ahead file is damaged; {frames:N0} frames behind it were flushed.");
+                path, 0, $"The header of the write-ahead file is corrupt; {frames:N0} frames after it were flushed.");
         if (BinaryPrimitives.ReadUInt64BigEndian(header.AsSpan(SaltsAt)) != salts)
             return false;
 
@@ -139,9 +138,9 @@ internal sealed class SqliteLogFile(string path) : IDisposable
     }
 }
 
-/// <summary>An end of the write-ahead file.</summary>
-/// <param name="Salts">Of its header.</param>
-/// <param name="Frames">From its start to the end.</param>
-/// <param name="LastPage">Number of the page in the last of them; 0: there is none.</param>
+/// <summary>A position in SQLite's WAL: the end of a commit.</summary>
+/// <param name="Salts">The salts in the WAL header.</param>
+/// <param name="Frames">The number of frames up to this position.</param>
+/// <param name="LastPage">The page number in the last frame, or 0 if there are no frames.</param>
 /// <param name="LastPageCrc">CRC-32C of that page.</param>
 internal readonly record struct SqliteLogEnd(ulong Salts, long Frames, uint LastPage, uint LastPageCrc);

@@ -4,22 +4,25 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Sqlite;
 
 /// <summary>
-/// How much of SQLite's write-ahead file was flushed, kept beside it: SQLite takes damage there for the torn end of the file and drops what
-/// is behind it.
+/// A durability watermark (promise) for SQLite's WAL, in a separate file. Without it, SQLite would treat corruption in the WAL as a torn
+/// tail and silently drop committed data.
 /// </summary>
-/// <remarks><code>
+/// <remarks>
+/// <code>
 /// data.promise | slot 4096 | slot 4096 |                      written in turn; the valid one with the higher number counts
 /// slot         | magic "SFSQLPRM" 8 | version 4 | crc 4 | number 8 | salts 8 | frames 8 | page 4 | page crc 4 | zeros |      little-endian
-///   salts     of the write-ahead file's header, as they are there: they change when SQLite begins the file anew
-///   frames    from its start that are flushed; 0: nothing is promised
-///   page      number of the page in the last of them, and the CRC-32C of its bytes: found in the database, it tells that SQLite has taken the file in
+///   salts     of the write-ahead file's header, as they are there: they change when SQLite resets the file
+///   frames    from its start that are fsynced; 0: nothing is promised
+///   page      number of the page in the last of them, and the CRC-32C of its bytes: a match in the database shows a checkpoint
 /// </code>
-/// Written after the flush that it promises, and not flushed itself: after the end of the process it is there, after a power cut perhaps an
-/// older one. Taken back, durably, before SQLite removes or empties the file (at dispose and at a compaction).
-/// At open, before SQLite sees the file: with the promise's salts in its header, every promised frame must pass its checksum; with others,
-/// the file was begun anew, which SQLite does only with everything in the database file. A missing file is damage, unless another tool has
-/// opened the database since and the last promised page is there. What was not promised cannot be told from a torn end.
-/// Threads: the engine's writer. Versions of the format: 1.</remarks>
+/// The promise is written after the fsync that it records and is not fsynced itself, so a power failure may leave an older one. It is
+/// durably withdrawn before SQLite removes or truncates the WAL (at disposal and in a compaction).
+/// <para>The check runs at open, before SQLite sees the WAL. If the WAL has the promise's salts, every promised frame must pass its
+/// checksum. Other salts mean that the WAL was reset, which SQLite does only after a full checkpoint. A missing WAL is corruption, unless
+/// the last promised page is in the database because another tool has opened it. Corruption beyond the promise looks like a torn
+/// tail.</para>
+/// Used only by the engine's writer thread. Versions of the format: 1.
+/// </remarks>
 internal sealed class SqliteLogPromise : IDisposable
 {
     public const string FileName = "data.promise";
@@ -39,8 +42,8 @@ internal sealed class SqliteLogPromise : IDisposable
 
     private static ReadOnlySpan<byte> Magic => "SFSQLPRM"u8;
 
-    /// <summary>Checks the write-ahead file against the promise. SQLite has not opened the database yet.</summary>
-    /// <exception cref="CorruptionException">A promised part of the write-ahead file is missing or damaged.</exception>
+    /// <summary>Opens the promise file and verifies the WAL against it. Must run before SQLite opens the database.</summary>
+    /// <exception cref="CorruptionException">A promised part of the WAL is missing or corrupt.</exception>
     public static SqliteLogPromise Open(IFileSystem files, string databasePath)
     {
         string path = Path.Combine(Path.GetDirectoryName(databasePath)!, FileName);
@@ -48,7 +51,7 @@ internal sealed class SqliteLogPromise : IDisposable
         try
         {
             (long number, SqliteLogEnd promised) = Read(file);
-            // Room for both slots, so that a disk that fills up later does not end the writing.
+            // Preallocate both slots, so that writing a promise cannot hit a full disk later.
             if (file.Length < SlotBytes + UsedBytes)
                 file.Preallocate(SlotBytes + UsedBytes);
             SqliteLogPromise promise = new(file, databasePath, number) { _promises = promised.Frames > 0 };
@@ -63,12 +66,9 @@ internal sealed class SqliteLogPromise : IDisposable
         }
     }
 
-    /// <summary>
-    /// Takes a promise back, then closes the database's last connection: SQLite empties the write-ahead file into the database and removes
-    /// it.
-    /// </summary>
-    /// <param name="promise">Disposed; null: there is none.</param>
-    /// <param name="session">Disposed. No other one is open.</param>
+    /// <summary>Withdraws the promise, then closes the last connection, which makes SQLite checkpoint and remove the WAL.</summary>
+    /// <param name="promise">The promise to withdraw and dispose; may be null.</param>
+    /// <param name="session">The last open connection, which is disposed.</param>
     public static void Close(SqliteLogPromise? promise, SqliteSession session)
     {
         try
@@ -77,7 +77,7 @@ internal sealed class SqliteLogPromise : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // The promise stands, so the file must stay as well; the next open goes on with both.
+            // The promise could not be withdrawn, so the WAL must stay too. The next open uses both.
             session.KeepLogAtClose();
         }
 
@@ -85,7 +85,7 @@ internal sealed class SqliteLogPromise : IDisposable
         session.Dispose();
     }
 
-    /// <summary>Promises all that is in the write-ahead file. Called after it was flushed.</summary>
+    /// <summary>Records that the whole WAL is durable. Call it after an fsync.</summary>
     public void Promise()
     {
         SqliteLogEnd end = _log.FindEnd();
@@ -93,13 +93,13 @@ internal sealed class SqliteLogPromise : IDisposable
         _promises = end.Frames > 0;
     }
 
-    /// <summary>Promises nothing, durably. Called before SQLite removes or empties the write-ahead file.</summary>
+    /// <summary>Durably withdraws the promise. Call it before SQLite removes or truncates the WAL.</summary>
     public void TakeBack()
     {
         if (!_promises)
             return;
 
-        // Both slots: the power may tear the one that is written, and the other one must not promise either.
+        // Clear both slots, so that if one is torn the other holds no old promise.
         Write(default);
         Write(default);
         _file.Flush();

@@ -1,9 +1,7 @@
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>
-/// A read transaction on a connection of its own: one state of the database, held by a snapshot and by every iterator on it.
-/// </summary>
-/// <remarks>Counted: the last holder ends the transaction and hands the connection back.</remarks>
+/// <summary>A read transaction on its own connection: a consistent view of the database, shared by a snapshot and its iterators.</summary>
+/// <remarks>Reference-counted. The last release ends the transaction and returns the connection to the pool.</remarks>
 internal sealed class SqliteReadView
 {
     private readonly SqliteReaders _readers;
@@ -17,7 +15,7 @@ internal sealed class SqliteReadView
 
     public SqliteSession Session { get; }
 
-    /// <summary>Holds the state of now.</summary>
+    /// <summary>Opens a view of the current state.</summary>
     public static SqliteReadView Open(SqliteReaders readers)
     {
         SqliteSession session = readers.Rent();
@@ -28,7 +26,7 @@ internal sealed class SqliteReadView
                 ObjectDisposedException.ThrowIf(session.IsClosed, typeof(IStorageEngine));
                 session.Execute("BEGIN");
 
-                // BEGIN alone holds nothing: the first read does.
+                // BEGIN is deferred: only the first read takes the snapshot.
                 SqliteStatement first = session.Rent(SqliteSearch.Last);
                 first.Step();
                 session.Return(SqliteSearch.Last, first);
@@ -43,7 +41,7 @@ internal sealed class SqliteReadView
         }
     }
 
-    /// <returns>False: its last holder is gone.</returns>
+    /// <returns>False if the view has already been released.</returns>
     public bool TryHold()
     {
         int holders = Volatile.Read(ref _holders);
@@ -77,7 +75,7 @@ internal sealed class SqliteReadView
             }
             catch (ShardForgeException)
             {
-                // A connection that cannot even end a read is of no use to the next reader. Dispose of the engine closes it.
+                // Do not return a connection that cannot end its transaction to the pool. Disposing the engine closes it.
                 return;
             }
         }
@@ -86,20 +84,20 @@ internal sealed class SqliteReadView
     }
 }
 
-/// <summary>A hold on one state.</summary>
+/// <summary>A snapshot of the SQLite engine, which holds a read view.</summary>
 internal sealed class SqliteSnapshot(SqliteEngine engine, SqliteReadView view) : IStorageSnapshot
 {
     private SqliteReadView? _view = view;
 
     private SqliteEngine Engine { get; } = engine;
 
-    /// <summary>The snapshot's view, held once more: let go of it.</summary>
-    /// <exception cref="ArgumentException">The snapshot is another engine's.</exception>
-    /// <exception cref="ObjectDisposedException">It is disposed.</exception>
+    /// <summary>Returns a snapshot's view with an added reference, which the caller must release.</summary>
+    /// <exception cref="ArgumentException">The snapshot belongs to another engine.</exception>
+    /// <exception cref="ObjectDisposedException">The snapshot is disposed.</exception>
     public static SqliteReadView Hold(IStorageSnapshot snapshot, SqliteEngine engine)
     {
         if (snapshot is not SqliteSnapshot own || own.Engine != engine)
-            throw new ArgumentException("The snapshot was taken of another engine.", nameof(snapshot));
+            throw new ArgumentException("The snapshot belongs to another engine.", nameof(snapshot));
         SqliteReadView? view = Volatile.Read(ref own._view);
         ObjectDisposedException.ThrowIf(view is null || !view.TryHold(), typeof(IStorageSnapshot));
         return view;

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>The connections that read: idle ones to use again, and those in use, so that dispose can close them.</summary>
+/// <summary>The pool of read connections. It also tracks the rented ones, so that disposal can close them.</summary>
 /// <remarks>Lock order: a session's gate, then <c>_gate</c>. No connection is opened or closed under <c>_gate</c>.</remarks>
 internal sealed class SqliteReaders(string path, SqliteOptions options) : IDisposable
 {
@@ -12,8 +12,8 @@ internal sealed class SqliteReaders(string path, SqliteOptions options) : IDispo
     private int _opening;
     private bool _closed;
 
-    /// <summary>A connection for one reader. Hand it back with <see cref="Return"/>.</summary>
-    /// <exception cref="OverloadedException">All that may be are in use.</exception>
+    /// <summary>Rents a connection. Give it back with <see cref="Return"/>.</summary>
+    /// <exception cref="OverloadedException">The maximum number of connections is in use.</exception>
     public SqliteSession Rent()
     {
         lock (_gate)
@@ -63,7 +63,7 @@ internal sealed class SqliteReaders(string path, SqliteOptions options) : IDispo
             session.Dispose();
     }
 
-    /// <summary>Closes all connections; waits for the read that runs on one, and for one that is being opened: the files go next.</summary>
+    /// <summary>Closes all connections. Waits for running reads and opens, because the files may be deleted next.</summary>
     public void Dispose()
     {
         SqliteSession[] all;
@@ -84,7 +84,7 @@ internal sealed class SqliteReaders(string path, SqliteOptions options) : IDispo
         }
     }
 
-    /// <param name="session">Null: it could not be opened. Where a dispose waits, it closes the session, and the reader finds it
+    /// <param name="session">The new connection, or null if the open failed. A waiting disposal closes it, and the reader then finds it
     /// closed.</param>
     private void Opened(SqliteSession? session)
     {

@@ -2,12 +2,16 @@ using ShardForge.Common;
 
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>The checksums of a row: SQLite has none, and a flipped bit would come back as an answer.</summary>
-/// <remarks><code>
+/// <summary>
+/// Computes and verifies row checksums. SQLite has none of its own, so a flipped bit would otherwise be returned as data.
+/// </summary>
+/// <remarks>
+/// <code>
 /// c | CRC-32C of key 32 bits | CRC-32C of key length, key and value 32 bits |      one 64-bit integer
 /// </code>
-/// The upper half can be checked without reading the value. It is what proves an absence: a search that a damaged key misled ends beside
-/// that key, so both neighbours of the place where a key should be are checked before it is called absent.</remarks>
+/// The upper half can be verified without reading the value, and is used to trust an absent key. A search that a corrupt key misled ends
+/// next to that key, so both neighbors are verified before a key is reported as absent.
+/// </remarks>
 internal static class SqliteRow
 {
     public static long Checksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>

@@ -3,7 +3,7 @@ using SQLitePCL;
 
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>The five ways in which rows are searched; what they find, they go on from in the same direction.</summary>
+/// <summary>The five kinds of row search. Stepping a search continues in its direction.</summary>
 internal enum SqliteSearch
 {
     AtOrAfter,
@@ -13,7 +13,7 @@ internal enum SqliteSearch
     Last,
 }
 
-/// <summary>What a connection may do.</summary>
+/// <summary>The access mode of a connection.</summary>
 internal enum SqliteAccess
 {
     Read,
@@ -23,8 +23,7 @@ internal enum SqliteAccess
 
 /// <summary>One connection to the database file, with the statements that were prepared on it.</summary>
 /// <remarks>
-/// Threads: any, one at a time: who calls a member holds <see cref="Gate"/>, and looks at <see cref="IsClosed"/> first. Only
-/// <see cref="Interrupt"/> is called without it.
+/// The caller of any member except <see cref="Interrupt"/> must hold <see cref="Gate"/> and check <see cref="IsClosed"/> first.
 /// </remarks>
 internal sealed class SqliteSession : IDisposable
 {
@@ -98,14 +97,14 @@ internal sealed class SqliteSession : IDisposable
             SqliteErrors.Throw(Handle, result, Path, $"'{sql}'");
     }
 
-    /// <summary>The first number that a statement gives.</summary>
+    /// <summary>Runs a query and returns the first column of its first row as an integer, or 0 if there is no row.</summary>
     public long Ask(string sql)
     {
         using SqliteStatement statement = new(this, sql);
         return statement.Step() ? statement.Integer(0) : 0;
     }
 
-    /// <summary>A statement that lives as long as the session.</summary>
+    /// <summary>Prepares a statement that lives as long as the session.</summary>
     public SqliteStatement Prepare(string sql)
     {
         SqliteStatement statement = new(this, sql);
@@ -113,7 +112,7 @@ internal sealed class SqliteSession : IDisposable
         return statement;
     }
 
-    /// <summary>A search that nobody else steps; hand it back with <see cref="Return"/>.</summary>
+    /// <summary>Rents a prepared search statement for exclusive use. Give it back with <see cref="Return"/>.</summary>
     public SqliteStatement Rent(SqliteSearch search) =>
         _idle[(int)search].TryPop(out SqliteStatement? statement) ? statement : Prepare(s_searches[(int)search]);
 
@@ -124,7 +123,7 @@ internal sealed class SqliteSession : IDisposable
     }
 
     /// <summary>
-    /// Checks that the key before a place, if there is one, is whole: else a damaged key may have misled the search to that place.
+    /// Verifies the checksum of the key next to a position, because a corrupt key could have misled the search to that position.
     /// </summary>
     public void CheckNeighbour(SqliteSearch search, ReadOnlySpan<byte> place)
     {
@@ -140,11 +139,12 @@ internal sealed class SqliteSession : IDisposable
         }
     }
 
-    /// <summary>Closing leaves the write-ahead file where it is.</summary>
+    /// <summary>Tells SQLite not to checkpoint and remove the WAL when this connection closes.</summary>
     public void KeepLogAtClose() => raw.sqlite3_db_config(Handle, NoCheckpointOnClose, 1, out _);
 
     /// <summary>
-    /// Stops the statement that runs; it throws <see cref="OperationCanceledException"/>. The session is not disposed meanwhile.
+    /// Interrupts the running statement, which throws <see cref="OperationCanceledException"/>. The session must not be disposed
+    /// concurrently.
     /// </summary>
     public void Interrupt() => raw.sqlite3_interrupt(Handle);
 

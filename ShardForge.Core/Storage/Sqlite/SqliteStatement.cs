@@ -18,7 +18,7 @@ internal sealed class SqliteStatement : IDisposable
 
     public SqliteStatement Bind(int index, ReadOnlySpan<byte> bytes)
     {
-        // An empty span has no address, and SQLite takes that for NULL.
+        // An empty span has no address, which SQLite would bind as NULL.
         Check(bytes.IsEmpty ? raw.sqlite3_bind_zeroblob(_statement, index, 0) : raw.sqlite3_bind_blob(_statement, index, bytes));
         return this;
     }
@@ -54,7 +54,7 @@ internal sealed class SqliteStatement : IDisposable
         return false;
     }
 
-    /// <summary>Steps through to the end and makes it ready for the next use.</summary>
+    /// <summary>Runs the statement to completion and resets it.</summary>
     public void Run()
     {
         while (Step())
@@ -64,7 +64,7 @@ internal sealed class SqliteStatement : IDisposable
         Reset();
     }
 
-    /// <summary>The bytes of a column; live until the next step or reset.</summary>
+    /// <summary>Returns a column's bytes, valid until the next step or reset.</summary>
     public ReadOnlySpan<byte> Blob(int column) => raw.sqlite3_column_blob(_statement, column);
 
     public long Integer(int column) => raw.sqlite3_column_int64(_statement, column);
@@ -74,7 +74,7 @@ internal sealed class SqliteStatement : IDisposable
     public void Reset()
     {
         IsOnRow = false;
-        // Its result is that of the step before, which was reported there.
+        // The result repeats the previous step's error, which was already reported.
         _ = raw.sqlite3_reset(_statement);
         Check(raw.sqlite3_clear_bindings(_statement));
     }

@@ -1,11 +1,10 @@
 namespace ShardForge.Storage.Sqlite;
 
-/// <summary>The connection that writes: a group of batches is one SQLite transaction.</summary>
+/// <summary>The write connection, which commits each group of batches as one SQLite transaction.</summary>
 /// <remarks>
-/// Durability: in write-ahead mode a commit under <c>synchronous=FULL</c> is flushed with all before it; under NORMAL it is not, survives
-/// the end of the process, and comes back after a power cut as a prefix. A group with a flushed write commits under FULL. Without a log of
-/// its own (inside a node) every group commits under NORMAL, and <see cref="Flush"/> makes them durable.
-/// Threads: the engine's writer thread alone.
+/// In WAL mode, a commit under <c>synchronous=FULL</c> fsyncs itself and all earlier commits. Under NORMAL a commit survives a process
+/// crash, and a power failure keeps a prefix of such commits. A group that contains a <c>Flushed</c> write commits under FULL. Inside a
+/// node every group commits under NORMAL, and <see cref="Flush"/> makes them durable. Used only by the engine's writer thread.
 /// </remarks>
 internal sealed class SqliteWriter : IStorageCommitter, IDisposable
 {
@@ -21,10 +20,10 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
     private bool? _isFull;
     private long _sequence, _operations, _userBytes, _diskBytes;
 
-    /// <param name="session">Taken over.</param>
-    /// <param name="promise">Taken over; null: nothing is durable.</param>
-    /// <param name="history">Gets the keys of every write.</param>
-    /// <param name="flushesCommits">Whether a flushed write is flushed: not where a node's log does it.</param>
+    /// <param name="session">The write connection, which this object owns.</param>
+    /// <param name="promise">The WAL's durability watermark, which this object owns, or null if the folder is not durable.</param>
+    /// <param name="history">Records the keys of every write.</param>
+    /// <param name="flushesCommits">Whether a <c>Flushed</c> write is fsynced. False if a node's log provides durability.</param>
     public SqliteWriter(SqliteSession session, SqliteLogPromise? promise, WriteHistory history, bool flushesCommits)
     {
         _session = session;
@@ -40,7 +39,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
         _frameBytes = session.Ask("PRAGMA page_size") + FrameHeaderBytes;
     }
 
-    /// <summary>Number of the last write that is visible.</summary>
+    /// <summary>The sequence number of the last visible write.</summary>
     public long Sequence => _sequence;
 
     public long Operations => Interlocked.Read(ref _operations);
@@ -74,7 +73,8 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
             {
                 RollBack();
 
-                // The history has the keys under these numbers: used again, they would be conflicts for transactions that begin now.
+                // The history has recorded keys under these numbers. Reusing the numbers would cause false conflicts for transactions that
+                // begin now.
                 _sequence = sequence + 1;
                 throw;
             }
@@ -96,7 +96,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
             _begin.Run();
             try
             {
-                // Any page will do: the flush of the write-ahead file takes along what was committed before.
+                // Writing any page forces an fsync of the WAL, which covers all earlier commits.
                 _flushMark.Run();
                 _commit.Run();
             }
@@ -111,7 +111,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
         }
     }
 
-    /// <summary>Gives free pages back to the file system, and empties the write-ahead file as far as readers let it.</summary>
+    /// <summary>Returns free pages to the file system, and truncates the WAL as far as open readers allow.</summary>
     public void Compact()
     {
         lock (_session.Gate)
@@ -121,7 +121,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
                 vacuum.Run();
             _promise?.TakeBack();
 
-            // Without waiting: an open snapshot may need what is in the file for long.
+            // Do not wait for readers, because an open snapshot may need the WAL for a long time.
             _ = SQLitePCL.raw.sqlite3_busy_timeout(_session.Handle, 0);
             try
             {
@@ -142,9 +142,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
             SqliteLogPromise.Close(_promise, _session);
     }
 
-    /// <summary>
-    /// Leaves the write-ahead file and what is promised of it as they are: the next open checks the one against the other.
-    /// </summary>
+    /// <summary>Closes the connection but leaves the WAL and its promise, so that the next open can check one against the other.</summary>
     public void DisposeAfterFailure()
     {
         lock (_session.Gate)
@@ -155,7 +153,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
         }
     }
 
-    /// <returns>1: it was written; 0: it was refused.</returns>
+    /// <returns>1 if the batch was written, or 0 if it was rejected for a conflict.</returns>
     private int Apply(StorageWrite write, long sequence)
     {
         ReadOnlySpan<byte> encoded = write.Encoded.Span;
@@ -205,7 +203,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
 
     private void RollBack()
     {
-        // SQLite has rolled back by itself after some errors; asking again would be an error that hides the first.
+        // After some errors SQLite has already rolled back, and a second rollback would fail and hide the first error.
         if (SQLitePCL.raw.sqlite3_get_autocommit(_session.Handle) == 0)
             _ = SQLitePCL.raw.sqlite3_exec(_session.Handle, "ROLLBACK");
     }

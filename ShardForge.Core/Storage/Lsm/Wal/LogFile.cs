@@ -8,7 +8,7 @@ namespace ShardForge.Storage.Lsm.Wal;
 /// </summary>
 /// <remarks>
 /// <code>
-/// created: zero-filled to its capacity, mapped → begun under a log's number → full: sealed, unmapped → flushed to SSTables: recycled under a new number
+/// created (zero-filled, mapped) → begun under a log number → full (unmapped) → obsolete after a flush → recycled under a new number
 /// </code>
 /// The file is zero-filled before it is mapped, so a full disk fails its creation and never a store into the map. A copied record is in the
 /// OS page cache, and so survives a process crash without a system call. Stale records in a recycled file fail their checksum, which is
