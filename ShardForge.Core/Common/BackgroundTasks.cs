@@ -2,20 +2,21 @@ using System.Collections.Concurrent;
 
 namespace ShardForge.Common;
 
-/// <summary>The loops and long work of a node behind its callers, by name: whether they run, and what went wrong last. For whoever looks at
-/// the node, in process.</summary>
-/// <remarks>Keeps the tasks, and ends none: that is their owners'. A name that begins again replaces what it did before, but for its last
-/// error. Threads: any.</remarks>
+/// <summary>A registry of a node's background tasks by name, with their state and last error, for in-process diagnostics.</summary>
+/// <remarks>
+/// The registry only observes the tasks; their owners stop them. A new task under an existing name replaces the old one but keeps its last
+/// error. Thread-safe.
+/// </remarks>
 internal sealed class BackgroundTasks(TimeProvider timeProvider)
 {
     private readonly ConcurrentDictionary<string, Entry> _entries = new(StringComparer.Ordinal);
 
-    /// <summary>In the order of their names.</summary>
+    /// <summary>The status of every task, ordered by name.</summary>
     public IReadOnlyList<BackgroundTaskStatus> All =>
         [.. _entries.OrderBy(static entry => entry.Key, StringComparer.Ordinal).Select(static entry => entry.Value.ToStatus(entry.Key))];
 
-    /// <summary>Notes work that has begun.</summary>
-    /// <returns>The work.</returns>
+    /// <summary>Registers a running task.</summary>
+    /// <returns>The same task.</returns>
     public Task Watch(string name, Task work)
     {
         Entry entry = _entries.GetOrAdd(name, static _ => new Entry());
@@ -23,7 +24,7 @@ internal sealed class BackgroundTasks(TimeProvider timeProvider)
         return work;
     }
 
-    /// <summary>Notes an error after which the work goes on.</summary>
+    /// <summary>Records an error that the task survived.</summary>
     public void NoteFailure(string name, Exception error)
     {
         Entry entry = _entries.GetOrAdd(name, static _ => new Entry());
@@ -52,19 +53,19 @@ internal sealed class BackgroundTasks(TimeProvider timeProvider)
     }
 }
 
-/// <summary>What became of work behind the callers.</summary>
+/// <summary>The state of a background task.</summary>
 internal enum BackgroundTaskState
 {
     Running,
     Ended,
 
-    /// <summary>Ended by its error: nobody does this work any more.</summary>
+    /// <summary>The task ended with an exception, and its work is no longer being done.</summary>
     Failed,
 }
 
-/// <summary>Work behind the callers.</summary>
-/// <param name="Name">What it does, in words.</param>
-/// <param name="State">Whether it goes on.</param>
-/// <param name="LastError">What went wrong last; null: nothing has.</param>
-/// <param name="LastErrorAt">When; null where that ended the work.</param>
+/// <summary>The status of one background task.</summary>
+/// <param name="Name">A description of the task.</param>
+/// <param name="State">Whether the task is still running.</param>
+/// <param name="LastError">The most recent error, or null.</param>
+/// <param name="LastErrorAt">The time of the last error that the task survived, or null if there was none.</param>
 internal sealed record BackgroundTaskStatus(string Name, BackgroundTaskState State, Exception? LastError, DateTimeOffset? LastErrorAt);

@@ -1,14 +1,11 @@
 namespace ShardForge.Common;
 
-/// <summary>
-/// The two calls that block their caller by contract: <c>Open</c> and <c>Dispose</c>. Whoever does not want that has the ones that end in
-/// <c>Async</c>.
-/// </summary>
+/// <summary>Sync-over-async support for the calls that block by contract, such as <c>Open</c> and <c>Dispose</c>.</summary>
 internal static class Blocking
 {
     /// <summary>
-    /// Runs the work and blocks the caller's thread until it has ended. Nothing of the library resumes on the caller's context, so there is
-    /// no deadlock.
+    /// Runs asynchronous work and blocks until it completes. The caller's synchronization context is hidden from the work, so it cannot
+    /// deadlock.
     /// </summary>
     public static T Run<T>(Func<Task<T>> work)
     {

@@ -3,8 +3,8 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Byte strings one behind the other in one buffer, which is used again and again. Not thread-safe.</summary>
-/// <remarks>What is written to it as a buffer writer becomes an item by <see cref="EndItem"/>.</remarks>
+/// <summary>A reusable list of byte strings stored consecutively in one buffer. Not thread-safe.</summary>
+/// <remarks>Bytes written through the buffer-writer interface become an item when <see cref="EndItem"/> is called.</remarks>
 internal sealed class ByteList : IBufferWriter<byte>
 {
     private const int FirstBytes = 1_024;
@@ -14,17 +14,17 @@ internal sealed class ByteList : IBufferWriter<byte>
 
     public int Count { get; private set; }
 
-    /// <summary>Of all items together.</summary>
+    /// <summary>The total size of all items.</summary>
     public int Bytes { get; private set; }
 
-    /// <summary>Lives until the list is cleared.</summary>
+    /// <summary>Returns an item, valid until the list is cleared.</summary>
     public ReadOnlySpan<byte> this[int index]
     {
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
         get => new(_bytes, _starts[index], _starts[index + 1] - _starts[index]);
     }
 
-    /// <returns>Its index.</returns>
+    /// <returns>The new item's index.</returns>
     public int Add(ReadOnlySpan<byte> item)
     {
         item.CopyTo(GetSpan(item.Length));
@@ -32,7 +32,7 @@ internal sealed class ByteList : IBufferWriter<byte>
         return EndItem();
     }
 
-    /// <returns>Its index.</returns>
+    /// <returns>The new item's index.</returns>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public int EndItem()
     {
@@ -42,10 +42,10 @@ internal sealed class ByteList : IBufferWriter<byte>
         return Count++;
     }
 
-    /// <summary>Takes back what was written since the last item ended.</summary>
+    /// <summary>Discards the bytes written since the last item ended.</summary>
     public void DropOpenItem() => Bytes = _starts[Count];
 
-    /// <summary>Gives up a buffer that has grown over a size.</summary>
+    /// <summary>Empties the list, and releases the buffer if it has grown beyond the given size.</summary>
     public void Clear(int keptBytesMax)
     {
         Invariant.Poison(_bytes.AsSpan(0, Bytes));

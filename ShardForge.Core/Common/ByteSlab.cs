@@ -1,10 +1,12 @@
 namespace ShardForge.Common;
 
-/// <summary>Makes copies of many small byte strings that share a few arrays: the garbage collector pays by the array.</summary>
-/// <remarks>An array lives as long as any copy in it, so this is for copies that end at about the same time. Not thread-safe.</remarks>
+/// <summary>
+/// Copies many small byte strings into a few shared arrays, because garbage collection costs depend on the number of objects.
+/// </summary>
+/// <remarks>An array lives as long as any copy in it, so use this for copies with similar lifetimes. Not thread-safe.</remarks>
 internal struct ByteSlab
 {
-    // Well below the size at which an array is collected only with the oldest generation.
+    // Well below the threshold of the large object heap.
     private const int ArrayBytesMax = 32 * 1024;
 
     private byte[]? _array;

@@ -1,31 +1,30 @@
 namespace ShardForge.Common;
 
 /// <summary>
-/// Lets so many calls of this node's callers go on at a time; the others wait in the order in which they came, within their deadlines;
-/// those that go on with a transaction first.
+/// Admission control for a node's client calls: limits the calls and bytes in flight. Other calls wait in FIFO order within their
+/// deadlines, and calls of open transactions go first.
 /// </summary>
 /// <remarks>
-/// Ten thousand calls that begin at once would all go on side by side: each step of each waits behind that step of all others, the signs of
-/// life between nodes too, so leaders are given up, and at the end all calls run out of time together. Behind the gate as many are done as
-/// the node can do, and who does not get its turn knows that nothing was written.
-/// <para>Calls may also stand still, waiting for a lock or for a shard without a leader. Others must not wait for that: where hardly any
-/// has ended for a while, and the pool has nothing to do, more are let in than usual, until those are gone. That clock runs in real time,
-/// which a frozen test clock does not stop.</para>
-/// <para>A transaction is several calls. Of thousands that begin at once all would have read, and none would have committed, when their
-/// time is over: so what is begun goes first. One turn in so many is another's all the same, so that transactions without end keep nobody
-/// out.</para>
-/// <para>Invariant: somebody waits only while the room is taken. Threads: safe for concurrent use; who gets its turn is woken outside of
-/// the lock.</para></remarks>
+/// Without the limit, ten thousand simultaneous calls would interleave: each step would queue behind all the others, heartbeats would be
+/// late, leaders would step down, and all calls would time out together. With it, the node completes as many as it can, and a call that is
+/// never admitted knows that nothing was written.
+/// <para>Admitted calls can be blocked, on a lock or on a shard without a leader. If hardly any call finishes for a while and the thread
+/// pool is idle, the limit is raised until the blocked calls are gone. That check uses real time, so a frozen test clock does not stop
+/// it.</para>
+/// <para>A transaction takes several calls. If thousands began at once, all would read and none would commit before the deadline, so open
+/// transactions have priority. A fixed share of admissions still goes to new calls, so that they cannot starve.</para>
+/// <para>Invariant: a call waits only while the limit is reached. Thread-safe. Waiters are woken outside the lock.</para>
+/// </remarks>
 internal sealed class CallGate : IDisposable
 {
     private const int CallsMax = 512, WaitingMax = 1_000_000;
     private const long BytesMax = 2 * 1024 * 1024;
     private const int BusyPoolItems = 64;
 
-    // Of those that are in, at least one in so many ends within s_standstill where calls go on.
+    // The admitted calls count as making progress if at least 1/N of them finish within s_standstill.
     private const int MovingPart = 8;
 
-    // While both kinds wait, one turn in so many is for a call that begins something.
+    // While both queues have waiters, one admission in this many goes to a new call.
     private const uint BeginningPart = 8;
     private static readonly TimeSpan s_standstill = TimeSpan.FromMilliseconds(250);
 
@@ -35,7 +34,7 @@ internal sealed class CallGate : IDisposable
     private int _calls, _callsMax = CallsMax;
     private long _bytes, _bytesMax = BytesMax;
     private bool _isWatching;
-    private int _ended;                     // since the last look
+    private int _ended;                     // calls finished since the last check
     private uint _turns;
 
     public CallGate() => _timer = new Timer(static gate => ((CallGate)gate!).LookForStandstill(), this, Timeout.Infinite, Timeout.Infinite);
@@ -45,11 +44,12 @@ internal sealed class CallGate : IDisposable
         public long Bytes => bytes;
     }
 
-    /// <summary>Waits for a place. Every call that returns is followed by one <see cref="Leave"/>.</summary>
-    /// <param name="bytes">What the call carries.</param>
-    /// <param name="deadline">Its bound.</param>
-    /// <param name="isUnderWay">It goes on with a transaction that was begun through the gate.</param>
-    /// <exception cref="OverloadedException">Its time was over before its turn came, or too many wait. It did not begin.</exception>
+    /// <summary>Waits for admission. Every successful call must be followed by one <see cref="Leave"/>.</summary>
+    /// <param name="bytes">The size of the call's payload.</param>
+    /// <param name="deadline">The call's deadline.</param>
+    /// <param name="isUnderWay">True if the call continues a transaction that was already admitted.</param>
+    /// <exception cref="OverloadedException">The deadline passed before admission, or the queue is full. The call did not
+    /// begin.</exception>
     public ValueTask EnterAsync(long bytes, Deadline deadline, bool isUnderWay = false)
     {
         Waiter waiter;
@@ -63,7 +63,7 @@ internal sealed class CallGate : IDisposable
             }
 
             if (WaitingCountLocked >= WaitingMax)
-                throw new OverloadedException($"{WaitingCountLocked:N0} calls wait for their turn on this node; more are not taken. "
+                throw new OverloadedException($"{WaitingCountLocked:N0} calls wait for admission on this node; the queue is full. "
                     + $"Nothing was written.")
                 { Reason = OverloadReason.NodeCalls };
             (isUnderWay ? _underWay : _beginning).Enqueue(waiter = new Waiter(bytes));
@@ -78,7 +78,7 @@ internal sealed class CallGate : IDisposable
         return WaitAsync(waiter, deadline);
     }
 
-    /// <summary>The call has ended.</summary>
+    /// <summary>Releases an admitted call's place.</summary>
     public void Leave(long bytes)
     {
         List<Waiter>? due;
@@ -108,8 +108,7 @@ internal sealed class CallGate : IDisposable
             throw TurnDidNotCome(deadline, error);
         }
 
-        // Where so many run out of time at once, timers are late: it would begin, and be ended in the middle with an outcome that nobody
-        // knows.
+        // Timers fire late when many calls time out together. Do not start an expired call, which would be cut off with an unknown outcome.
         if (deadline.Remaining == TimeSpan.Zero)
         {
             Leave(waiter.Bytes);
@@ -118,7 +117,7 @@ internal sealed class CallGate : IDisposable
     }
 
     private static OverloadedException TurnDidNotCome(Deadline deadline, Exception? error = null) =>
-        new($"So many calls were made on this node before this one that its turn did not come within {deadline.Limit.TotalSeconds:0.###} "
+        new($"The node is overloaded: too many calls were queued, and this one was not admitted within {deadline.Limit.TotalSeconds:0.###} "
             + $"s. Nothing was written.", error)
         { Reason = OverloadReason.NodeCalls };
 
@@ -150,7 +149,7 @@ internal sealed class CallGate : IDisposable
             _timer.Change(Timeout.Infinite, Timeout.Infinite);
         }
 
-        // As long as those that stand still are in, others have the room beside them.
+        // Keep the raised limit for as long as the blocked calls hold their places.
         if (_calls <= CallsMax && _bytes <= BytesMax)
             (_callsMax, _bytesMax) = (CallsMax, BytesMax);
 

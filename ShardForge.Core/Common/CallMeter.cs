@@ -3,19 +3,23 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Measures the calls of a node's callers: for each one record in the histogram of operations, and one span.</summary>
-/// <remarks><code>
-/// return _calls.Begin(DatabaseCall.Put).End(WriteOneAsync(...));      // the receiver comes first, so the call begins after it
+/// <summary>
+/// Records metrics and traces for a node's client calls: one sample in the operation duration histogram and one span per call.
+/// </summary>
+/// <remarks>
+/// <code>
+/// return _calls.Begin(DatabaseCall.Put).End(WriteOneAsync(...));      // Begin is evaluated before the argument
 /// </code>
-/// Nobody listens: a look at three fields, and the task goes through as it is.
-/// <para>Gets that this node answers from its memory are counted apart: <see cref="QuickGets"/>.</para></remarks>
+/// Without a listener this costs three field reads, and the task is returned unchanged.
+/// <para>Gets that the node answers from memory are sampled by <see cref="QuickGets"/>.</para>
+/// </remarks>
 internal sealed class CallMeter
 {
     private const long NotMeasured = 0, NotTimed = -1;
     private const string SystemTag = "db.system.name", NamespaceTag = "db.namespace", OperationTag = "db.operation.name";
     private const string ErrorTag = "error.type";
 
-    /// <summary>By <see cref="DatabaseCall"/>.</summary>
+    /// <summary>The operation names, indexed by <see cref="DatabaseCall"/>.</summary>
     private static readonly string[] s_names =
     [
         "get", "get_many", "put", "delete", "delete_range", "write_batch", "compare_and_set", "change", "scan", "run_transaction", "commit",
@@ -27,7 +31,7 @@ internal sealed class CallMeter
     private Instruments? _instruments;
 
     /// <param name="node">The node's tag.</param>
-    /// <param name="clusterName">Of the node.</param>
+    /// <param name="clusterName">The name of the node's cluster.</param>
     public CallMeter(KeyValuePair<string, object?> node, string clusterName)
     {
         _node = node;
@@ -35,20 +39,22 @@ internal sealed class CallMeter
             _tags[call] = [new(SystemTag, "shardforge"), new(NamespaceTag, clusterName), new(OperationTag, s_names[call]), node];
     }
 
-    /// <summary>Whether somebody wants spans.</summary>
+    /// <summary>Whether a tracing listener is attached.</summary>
     public bool IsTraced => CallTracing.Source.HasListeners();
 
     private bool IsOn => _instruments is { } all && (all.Operations.Enabled || all.Conflicts.Enabled || IsTraced);
 
-    /// <summary>From now on somebody may listen.</summary>
+    /// <summary>Starts recording on the given instruments.</summary>
     public void RecordOn(Instruments instruments) => Volatile.Write(ref _instruments, instruments);
 
-    /// <summary>Begins to measure a call, which is started after this and before <see cref="MeasuredCall.End(ValueTask)"/>, and throws only
-    /// through its task.</summary>
+    /// <summary>
+    /// Starts measuring a call. The call must start between this and <see cref="MeasuredCall.End(ValueTask)"/>, and must report errors only
+    /// through its task.
+    /// </summary>
     public MeasuredCall Begin(DatabaseCall call) => IsOn ? new(this, call, Stopwatch.GetTimestamp(), StartSpan(call)) : default;
 
-    /// <summary>Begins to measure a get of which nobody wants the span.</summary>
-    /// <returns>For <see cref="EndGet"/>.</returns>
+    /// <summary>Starts measuring a get that is not traced.</summary>
+    /// <returns>A value to pass to <see cref="EndGet"/>.</returns>
     public long BeginGet()
     {
         if (_instruments is not { Operations.Enabled: true })
@@ -56,7 +62,7 @@ internal sealed class CallMeter
         return _quickGets.IsTimed ? Stopwatch.GetTimestamp() : NotTimed;
     }
 
-    /// <summary>The get's own task, or one that ends with it.</summary>
+    /// <summary>Finishes measuring a get. Returns its task, or a wrapper that records when it completes.</summary>
     public ValueTask<byte[]?> EndGet(long begun, ValueTask<byte[]?> get)
     {
         if (begun == NotMeasured)
@@ -70,14 +76,14 @@ internal sealed class CallMeter
         return get;
     }
 
-    /// <summary>Somebody collects: what was only counted so far is recorded.</summary>
+    /// <summary>Records the gets that were only counted so far. Called when metrics are collected.</summary>
     public void RecordRest()
     {
         if (_instruments is { Operations.Enabled: true } all)
             _quickGets.RecordRest(all.Operations, _tags[(int)DatabaseCall.Get]);
     }
 
-    /// <summary>Measures the moves of an enumeration, and not what its consumer does between them.</summary>
+    /// <summary>Measures the time spent producing an enumeration's items, excluding the consumer's time between them.</summary>
     public IAsyncEnumerable<T> Measure<T>(DatabaseCall call, IAsyncEnumerable<T> source) => IsOn ? EnumerateAsync(call, source) : source;
 
     private async IAsyncEnumerable<T> EnumerateAsync<T>(
@@ -94,7 +100,7 @@ internal sealed class CallMeter
                 long begun = Stopwatch.GetTimestamp();
                 try
                 {
-                    // Each move runs in its caller's context, and what it sets there ends with it.
+                    // Each MoveNextAsync runs in the consumer's execution context, so the current span must be set every time.
                     if (span is not null)
                         Activity.Current = span;
                     if (!await entries.MoveNextAsync().ConfigureAwait(false))
@@ -146,12 +152,12 @@ internal sealed class CallMeter
         span?.Dispose();
     }
 
-    /// <summary>A call that is measured; the default value measures nothing.</summary>
+    /// <summary>A call being measured. The default value measures nothing.</summary>
     internal readonly struct MeasuredCall(CallMeter meter, DatabaseCall call, long begun, Activity? span)
     {
         private readonly CallMeter? _meter = meter;
 
-        /// <summary>The call's own task, or one that ends with it.</summary>
+        /// <summary>Returns the call's task, or a wrapper that records when it completes.</summary>
         public ValueTask End(ValueTask task) => _meter is null ? task : EndAsync(LeaveSpan(), task);
 
         /// <inheritdoc cref="End(ValueTask)"/>
@@ -160,7 +166,7 @@ internal sealed class CallMeter
         /// <inheritdoc cref="End(ValueTask)"/>
         public Task<T> End<T>(Task<T> task) => _meter is null ? task : EndAsync(LeaveSpan(), new ValueTask<T>(task)).AsTask();
 
-        // The task has the span as its context; the caller gets back the one that it had.
+        // The task has already captured the span, so restore the caller's previous span.
         private MeasuredCall LeaveSpan()
         {
             if (span is not null)
@@ -208,7 +214,7 @@ internal sealed class CallMeter
     }
 }
 
-/// <summary>What a caller can ask of the database, as its records and spans name it.</summary>
+/// <summary>The kinds of client call, as named in metrics and spans.</summary>
 internal enum DatabaseCall
 {
     Get,

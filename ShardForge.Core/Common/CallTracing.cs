@@ -2,9 +2,9 @@ using System.Diagnostics;
 
 namespace ShardForge.Common;
 
-/// <summary>The spans of the library. Without a listener none is made.</summary>
+/// <summary>The library's activity source for distributed tracing (OpenTelemetry). No spans are created without a listener.</summary>
 /// <remarks><code>
-/// put | get | commit | ...        one a call of the database: CallMeter
+/// put | get | commit | ...        one for each database call: CallMeter
 ///   prewrite, commit_shard        one for each shard that a commit writes in
 /// </code></remarks>
 internal static class CallTracing
@@ -13,7 +13,7 @@ internal static class CallTracing
 
     public static readonly ActivitySource Source = LoadContext.DisposeOnUnload(new ActivitySource(SourceName));
 
-    /// <summary>A step of a commit in one shard; its parent is the call that it is for.</summary>
-    /// <returns>Disposed when the step has ended; null: nobody listens.</returns>
+    /// <summary>Starts a span for one shard's step of a commit, as a child of the current call's span.</summary>
+    /// <returns>The span, which the caller disposes when the step ends, or null if there is no listener.</returns>
     public static Activity? StartStep(string name) => Source.HasListeners() ? Source.StartActivity(name) : null;
 }

@@ -2,12 +2,14 @@ using System.Diagnostics;
 
 namespace ShardForge.Common;
 
-/// <summary>Cancels one source after the other when its time is over, in real time.</summary>
-/// <remarks>Setting a timer costs a good part of a short call. So one that is set for an earlier moment stays as it is, and looks
-/// what is due when it fires. Threads: its owner's, and the timer's.</remarks>
+/// <summary>A reusable real-time timer that cancels one token source at a time when its deadline passes.</summary>
+/// <remarks>
+/// Setting a timer is a large part of a short call's cost. A timer that is already set for an earlier time is therefore left alone, and
+/// rechecks the deadline when it fires. Used by one owner at a time, concurrently with the timer callback.
+/// </remarks>
 internal sealed class CancellationTimer : IDisposable
 {
-    /// <summary>A moment that does not come.</summary>
+    /// <summary>A due time that is never reached.</summary>
     public const long Never = long.MaxValue;
 
     private readonly Lock _gate = new();
@@ -15,14 +17,14 @@ internal sealed class CancellationTimer : IDisposable
     private CancellationTokenSource? _running;
     private long _dueAt = Never, _firesAt = Never;
 
-    /// <summary>The moment at which a time limit that begins now is over; zero: there is no limit.</summary>
+    /// <summary>Returns the timestamp at which a time limit that starts now expires. A limit of zero never expires.</summary>
     public static long After(TimeSpan limit) => limit > TimeSpan.Zero ? After(limit, Stopwatch.GetTimestamp()) : Never;
 
-    /// <summary>The same of a limit that began at a moment of <see cref="Stopwatch"/>.</summary>
+    /// <summary>Returns the timestamp at which a time limit expires that started at a given <see cref="Stopwatch"/> timestamp.</summary>
     public static long After(TimeSpan limit, long begun) =>
         begun + (long)Math.Min(Math.Ceiling(limit.TotalSeconds * Stopwatch.Frequency), Never / 2);
 
-    /// <summary>Cancels the source at that moment and not before, unless <see cref="Stop"/> comes first.</summary>
+    /// <summary>Cancels the source at the due time, and never earlier, unless <see cref="Stop"/> is called first.</summary>
     public void Start(CancellationTokenSource source, long dueAt)
     {
         lock (_gate)
@@ -33,12 +35,12 @@ internal sealed class CancellationTimer : IDisposable
         }
     }
 
-    /// <returns>False: too late; the source is cancelled, or is about to be.</returns>
+    /// <returns>False if it is too late: the source has been cancelled or is about to be.</returns>
     public bool Stop()
     {
         bool isInTime = Interlocked.Exchange(ref _running, null) is not null;
 
-        // A timer that stays set would keep a plug-in loaded until it fires.
+        // A pending timer would keep a collectible load context (a plug-in) alive until it fires.
         if (LoadContext.IsCollectible)
             Dispose();
         return isInTime;
@@ -60,7 +62,7 @@ internal sealed class CancellationTimer : IDisposable
         (_timer ??= CreateTimer()).Change(TimeSpan.FromMilliseconds(Math.Clamp(milliseconds, 1, int.MaxValue)), Timeout.InfiniteTimeSpan);
     }
 
-    // The timer outlives the call that needs it first, and must not keep that call's context.
+    // The timer outlives the call that creates it, so it must not capture that call's execution context.
     private ITimer CreateTimer()
     {
         using AsyncFlowControl flow = ExecutionContext.SuppressFlow();

@@ -4,15 +4,15 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
-/// <summary>CRC-32C (Castagnoli), by the processor's instruction. Check value: "123456789" gives e3069283.</summary>
-/// <remarks>A checksum can be continued: <c>Append(Append(seed, a), b)</c> is the checksum of a then b. The seed is itself a checksum (0:
-/// none).</remarks>
+/// <summary>CRC-32C (Castagnoli) using the CPU instruction. Check value: "123456789" gives e3069283.</summary>
+/// <remarks>
+/// A checksum can be continued: <c>Append(Append(seed, a), b)</c> covers a followed by b. The seed is a previous checksum, or 0.
+/// </remarks>
 internal static class Crc32C
 {
     public static uint Compute(ReadOnlySpan<byte> bytes) => Append(0, bytes);
 
-    // Optimised from the first call on: in a process that has just begun, a test say, the first tier's version of this loop was a seventh
-    // of all its work for seconds.
+    // Skip tiered compilation: unoptimized, this loop takes a seventh of a new process's CPU time for several seconds.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static uint Append(uint crc, ReadOnlySpan<byte> bytes)
     {

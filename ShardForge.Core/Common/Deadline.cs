@@ -2,17 +2,20 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Common;
 
-/// <summary>The bound of one call: its own time limit, the caller's token and the end of the node, as one token. Disposed by the call that
-/// started it.</summary>
-/// <remarks>Which of them ended it decides the error: the caller's token gives <see cref="OperationCanceledException"/>, the node's end
-/// <see cref="ObjectDisposedException"/>, the limit a typed error.</remarks>
+/// <summary>
+/// Combines a call's timeout, the caller's token and the node's shutdown into one cancellation token. The call that creates it disposes it.
+/// </summary>
+/// <remarks>
+/// The cause decides the error: the caller's token gives <see cref="OperationCanceledException"/>, shutdown gives
+/// <see cref="ObjectDisposedException"/>, and the timeout gives an error that the call chooses.
+/// </remarks>
 internal sealed class Deadline : IDisposable
 {
     private readonly TimeProvider _timeProvider;
     private readonly long _started;
     private readonly CancellationToken _caller, _owner;
 
-    // Made when the token is first asked for: many calls wait for nothing.
+    // Created on first use of the token, because many calls never wait.
     private Alarm? _alarm;
 
     public Deadline(TimeSpan limit, TimeProvider timeProvider, CancellationToken caller, CancellationToken owner = default)
@@ -24,25 +27,25 @@ internal sealed class Deadline : IDisposable
         _owner = owner;
     }
 
-    /// <summary>The bound of a call that may take as long as it takes: only its caller and the end of the node end it.</summary>
+    /// <summary>Creates a deadline without a timeout, which only the caller's token or the node's shutdown ends.</summary>
     public static Deadline WithoutLimit(CancellationToken caller, CancellationToken owner) =>
         new(TimeSpan.MaxValue, TimeProvider.System, caller, owner);
 
-    /// <summary><see cref="TimeSpan.MaxValue"/>: there is none.</summary>
+    /// <summary>The timeout, or <see cref="TimeSpan.MaxValue"/> if there is none.</summary>
     public TimeSpan Limit { get; }
 
     public CancellationToken Token
     {
         get
         {
-            // Its source may be somebody else's by then.
+            // After disposal the token source may already serve another deadline.
             Alarm alarm = Volatile.Read(ref _alarm) ?? SetAlarm();
             ObjectDisposedException.ThrowIf(alarm == Alarm.Ended, this);
             return alarm.Token;
         }
     }
 
-    /// <summary>Never negative.</summary>
+    /// <summary>The time left, never negative.</summary>
     public TimeSpan Remaining
     {
         get
@@ -54,19 +57,22 @@ internal sealed class Deadline : IDisposable
 
     public string WhyEnded => _owner.IsCancellationRequested ? "the node was stopped" : $"the time of {Limit.TotalSeconds:0.###} s is over";
 
-    /// <summary>Throws the error of a call that its caller or the end of the node has ended. Returns where its time was over: the error for
-    /// that is the call's own.</summary>
-    /// <param name="error">With which the call's wait ended.</param>
-    /// <param name="outcome">What became of the data, as a sentence; null: a write in flight may still happen where the caller cancelled,
-    /// and nothing was written where the node was stopped.</param>
+    /// <summary>
+    /// Throws if the caller cancelled or the node stopped. Returns if the cause was the timeout, for which the call throws its own error.
+    /// </summary>
+    /// <param name="error">The exception that ended the wait.</param>
+    /// <param name="outcome">A sentence that says what became of the data. If null, the message says that a write may still happen (after
+    /// cancellation) or that nothing was written (after shutdown).</param>
     public void ThrowUnlessOutOfTime(OperationCanceledException error, string? outcome = null)
     {
         ThrowIfCallerCancelled(error, outcome);
         ThrowIfOwnerStopped(outcome);
     }
 
-    /// <summary>The first half of <see cref="ThrowUnlessOutOfTime"/>, for a write that may have left: the end of the node says nothing
-    /// about its outcome.</summary>
+    /// <summary>
+    /// Throws only if the caller cancelled. Use this instead of <see cref="ThrowUnlessOutOfTime"/> for a write that may have been sent,
+    /// whose outcome a shutdown leaves unknown.
+    /// </summary>
     public void ThrowIfCallerCancelled(OperationCanceledException error, string? outcome = null)
     {
         if (_caller.IsCancellationRequested)
@@ -74,7 +80,7 @@ internal sealed class Deadline : IDisposable
                 error, _caller);
     }
 
-    /// <summary>The second half of <see cref="ThrowUnlessOutOfTime"/>.</summary>
+    /// <summary>Throws only if the node has stopped; the other half of <see cref="ThrowUnlessOutOfTime"/>.</summary>
     public void ThrowIfOwnerStopped(string? outcome = null)
     {
         if (_owner.IsCancellationRequested)
@@ -97,9 +103,8 @@ internal sealed class Deadline : IDisposable
         return earlier;
     }
 
-    /// <summary>The source of a deadline's token, with what cancels it.</summary>
-    /// <remarks>One that has not rung is used again: with its timer and its registrations, a new one for each call is a good part of what
-    /// a short call costs.</remarks>
+    /// <summary>A deadline's token source, with the timer and registrations that cancel it.</summary>
+    /// <remarks>An alarm that did not fire is pooled, because creating one is a large part of a short call's cost.</remarks>
     [SuppressMessage("Design", "CA1001", Justification = "End disposes what is not used again.")]
     private sealed class Alarm
     {
@@ -109,12 +114,12 @@ internal sealed class Deadline : IDisposable
         private static Stack<Alarm>? s_spare;
 
         private readonly CancellationTokenSource _source;
-        private readonly CancellationTimer? _timer;         // null: the source has a timer of its own
+        private readonly CancellationTimer? _timer;         // null if the source has its own timer
         private CancellationTokenRegistration _callerRegistration, _ownerRegistration;
 
         private Alarm(CancellationTokenSource source, CancellationTimer? timer) => (_source, _timer) = (source, timer);
 
-        /// <summary>Stands for that of a deadline that is disposed.</summary>
+        /// <summary>The sentinel for a disposed deadline.</summary>
         public static Alarm Ended { get; } = new(new CancellationTokenSource(), timer: null);
 
         public CancellationToken Token => _source.Token;
@@ -126,7 +131,7 @@ internal sealed class Deadline : IDisposable
             Alarm? alarm;
             if (deadline._timeProvider != TimeProvider.System || left == TimeSpan.Zero)
             {
-                // A timer cuts off what is less than a millisecond, and would ring while there is time left.
+                // Round up, because a timer truncates to whole milliseconds and would fire early.
                 left = TimeSpan.FromMilliseconds(Math.Ceiling(left.TotalMilliseconds));
                 alarm = new(new CancellationTokenSource(left, deadline._timeProvider), timer: null);
             }
@@ -145,7 +150,7 @@ internal sealed class Deadline : IDisposable
 
         public void End()
         {
-            // These first, so that nobody cancels it any more.
+            // Unregister first, so that nothing cancels the source after it is pooled.
             _callerRegistration.Dispose();
             _ownerRegistration.Dispose();
             _callerRegistration = _ownerRegistration = default;

@@ -1,9 +1,11 @@
 namespace ShardForge.Common;
 
-/// <summary>A scope in which a thread hands several pieces of work to other threads, and wakes those once, at its end.</summary>
-/// <remarks>Example: a commit puts locks into three shards that this node leads. Woken by the first entry, the log thread would flush that
-/// one alone, and the other two would wait for a second flush. Linux calls the same thing a plug in its block layer.
-/// <para>The scope must be short and must not wait for the work. A thread that is awake anyway takes the work at once.</para></remarks>
+/// <summary>A scope in which a thread queues several work items for another thread and wakes that thread only once, at the end.</summary>
+/// <remarks>
+/// Example: a commit writes locks to three shards that this node leads. If the first entry woke the log thread, it would fsync that entry
+/// by itself and the other two would wait for a second fsync. Linux's block layer calls this plugging.
+/// <para>The scope must be short and must not wait for the work. A thread that is already awake takes the work at once.</para>
+/// </remarks>
 internal readonly ref struct DeferredWakes
 {
     [ThreadStatic]
@@ -29,10 +31,10 @@ internal readonly ref struct DeferredWakes
         return scope;
     }
 
-    /// <summary>Whether the open scope of this thread has work for the sleeper already.</summary>
+    /// <summary>Whether this thread's open scope has already deferred a wake-up of the sleeper.</summary>
     public static bool Holds(IWakeable sleeper) => s_deferred == sleeper;
 
-    /// <returns>False: no scope is open, or it holds another sleeper; the caller wakes this one.</returns>
+    /// <returns>False if no scope is open or it holds another sleeper, in which case the caller must wake this one itself.</returns>
     public static bool TryDefer(IWakeable sleeper) => s_isOpen && (s_deferred ??= sleeper) == sleeper;
 
     public void Dispose()

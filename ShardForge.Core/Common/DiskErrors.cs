@@ -1,8 +1,6 @@
 namespace ShardForge.Common;
 
-/// <summary>
-/// The disk errors that are told apart from all others: no space left, where waiting helps, and a lock that somebody else holds.
-/// </summary>
+/// <summary>Recognizes two I/O errors on each platform: a full disk, and a file that is locked by another owner.</summary>
 internal static class DiskErrors
 {
     private const int WindowsDiskFull = unchecked((int)0x80070070), WindowsHandleDiskFull = unchecked((int)0x80070027);
@@ -11,7 +9,7 @@ internal static class DiskErrors
     private const int WindowsSharing = unchecked((int)0x80070020), WindowsLocked = unchecked((int)0x80070021);
     private const int LinuxWouldBlock = 11, OtherWouldBlock = 35;
 
-    /// <summary>Of an open that takes a file for itself: somebody else has it.</summary>
+    /// <summary>Whether an exclusive open failed because another owner has the file.</summary>
     public static bool IsInUse(IOException error) =>
         OperatingSystem.IsWindows()
             ? error.HResult is WindowsSharing or WindowsLocked
@@ -22,7 +20,7 @@ internal static class DiskErrors
             ? error.HResult is WindowsDiskFull or WindowsHandleDiskFull
             : error.HResult is UnixNoSpace || error.HResult == (OperatingSystem.IsMacOS() ? MacQuota : LinuxQuota));
 
-    /// <summary>The error that the real file system gives on this platform.</summary>
+    /// <summary>Creates the disk-full error that the real file system throws on this platform.</summary>
     public static IOException DiskFull(string path, long bytes, long free) =>
         new(
             $"No space left for {bytes:N0} more bytes of {path}: {free:N0} are free.",

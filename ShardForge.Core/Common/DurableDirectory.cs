@@ -1,12 +1,11 @@
 namespace ShardForge.Common;
 
-/// <summary>Directories whose names survive a power cut.</summary>
+/// <summary>Creates directories that survive a power failure.</summary>
 internal static class DurableDirectory
 {
     /// <summary>
-    /// Creates a directory with its parents; the names of those that were missing are durable when the call returns. One that was there
-    /// already is taken as durable, so two owners must not create a common parent at the same time: whoever opens a node creates those
-    /// first.
+    /// Creates a directory and its missing parents, and fsyncs their directory entries. An existing directory is assumed to be durable, so
+    /// two owners must not create a common parent concurrently; the node creates those first.
     /// </summary>
     public static void Create(IFileSystem files, string directory)
     {
@@ -28,7 +27,7 @@ internal static class DurableDirectory
         }
         catch
         {
-            // The next call would find them and take them for durable.
+            // Remove the directories, or the next call would assume that they are durable.
             files.DeleteDirectory(created[^1]);
             throw;
         }

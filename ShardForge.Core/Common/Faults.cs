@@ -2,34 +2,36 @@ using System.Net.Sockets;
 
 namespace ShardForge.Common;
 
-/// <summary>What an error means for the part of the node that met it. This table is the only place that decides it.</summary>
-/// <remarks><code>
-/// error                                                        what follows
-/// no memory, no file descriptors, no room on the disk,         the step had no effect and is tried again, with pauses: <see cref="Passes"/>
-/// a file that another process holds, an interrupted call,
-/// a time-out of the device
-///
-/// any other                                                    memory and files may differ: the part is closed, and opened again from its files, with growing pauses
-///
-/// a failed flush (R35), damage, a broken invariant             the part stays closed until a person has looked: <see cref="IsFinal"/>
+/// <summary>
+/// Classifies errors as transient, recoverable by reopening, or fatal. This is the only place that decides how a component reacts to one.
+/// </summary>
+/// <remarks>
+/// <code>
+/// error                                          reaction
+/// out of memory, descriptors or disk space;      transient (<see cref="Passes"/>): the step had no effect and is retried with backoff
+/// a file in use; an interrupted call; a timeout
+/// any other                                      memory and files may differ: the component is reopened from its files, with backoff
+/// a failed fsync (R35), corruption,              fatal (<see cref="IsFinal"/>): the component stays closed until an operator intervenes
+/// a broken invariant
 /// </code>
-/// Whoever tries a step again must know that the first try left nothing half-done in memory; else the error counts as one of the second
-/// kind, whatever it is.</remarks>
+/// A step may be retried only if its first attempt left no partial state in memory. Otherwise the component must be reopened, whatever the
+/// error.
+/// </remarks>
 internal static class Faults
 {
-    // Linux and macOS, where they agree and where they do not.
+    // The errno values of Linux and macOS: first the shared ones, then those that differ.
     private const int Interrupted = 4, NoMemory = 12, Busy = 16, NoFilesInSystem = 23, NoFilesInProcess = 24;
     private const int LinuxTryAgain = 11, LinuxNoBuffers = 105, LinuxTimedOut = 110, MacTryAgain = 35, MacNoBuffers = 55, MacTimedOut = 60;
 
-    // Windows, without the facility that its HResults carry.
+    // Win32 error codes, without the facility bits of their HResults.
     private const int WindowsFacility = unchecked((int)0x80070000);
     private const int TooManyOpenFiles = 4, NotEnoughMemory = 8, OutOfMemory = 14, NotReady = 21, SharingViolation = 32, LockViolation = 33,
         SemaphoreTimeout = 121, IsBusy = 170,
         NoSystemResources = 1450, WorkingSetQuota = 1453, CommitmentLimit = 1455, TimedOut = 1460;
 
     /// <summary>
-    /// Whether the same step can succeed a moment later. Looks at the error itself, not at its causes: who wrapped it says that more than
-    /// one step is affected.
+    /// Whether an error is transient, so that a retry may succeed. Inner exceptions are ignored, because a wrapper means that more than one
+    /// step is affected.
     /// </summary>
     public static bool Passes(Exception error) => error switch
     {
@@ -41,7 +43,9 @@ internal static class Faults
         _ => false,
     };
 
-    /// <summary>Whether opening again what stopped for this error, or for a cause of it, would change nothing or hide a loss.</summary>
+    /// <summary>
+    /// Whether an error or one of its causes is fatal: reopening the component would change nothing, or would hide lost data.
+    /// </summary>
     public static bool IsFinal(Exception error)
     {
         for (Exception? cause = error; cause is not null; cause = cause.InnerException)
@@ -55,7 +59,7 @@ internal static class Faults
         return false;
     }
 
-    /// <summary>Whether the process, or the system, had no file descriptor left. On Windows no error says so.</summary>
+    /// <summary>Whether an error means that the process or system ran out of file descriptors. Always false on Windows.</summary>
     public static bool IsLackOfDescriptors(Exception error) => error switch
     {
         SocketException socket => !OperatingSystem.IsWindows() && socket.SocketErrorCode == SocketError.TooManyOpenSockets,
@@ -63,10 +67,10 @@ internal static class Faults
         _ => false,
     };
 
-    /// <summary>The same of the system's number.</summary>
+    /// <summary>Whether an errno value means that file descriptors ran out.</summary>
     public static bool IsLackOfDescriptors(int code) => !OperatingSystem.IsWindows() && code is (NoFilesInSystem or NoFilesInProcess);
 
-    /// <summary>The error that the system gives where there is no file descriptor left.</summary>
+    /// <summary>Creates the error that the OS reports when the process has no file descriptors left.</summary>
     public static IOException NoDescriptors(string path) =>
         new(
             $"Cannot open {path}: the process has too many open files. The few descriptors that are left are kept for new threads.",
@@ -86,7 +90,5 @@ internal static class Faults
     }
 }
 
-/// <summary>
-/// A flush failed, so the kernel may have dropped what it was to write: a later flush that succeeds would prove nothing (R35).
-/// </summary>
+/// <summary>An fsync failed. The kernel may have dropped the dirty pages, so a later successful fsync would prove nothing (R35).</summary>
 internal sealed class FlushFailedException(string message, Exception? inner = null) : IOException(message, inner);

@@ -1,7 +1,7 @@
 namespace ShardForge.Common;
 
-/// <summary>The Unix permissions of new directories and files. A file gets those of a directory without the execute bits.</summary>
-/// <remarks>On Windows nothing is set: what is new inherits the access control list of its parent.</remarks>
+/// <summary>The Unix permissions for new directories and files. Files get the directory mode without the execute bits.</summary>
+/// <remarks>On Windows nothing is set, and new items inherit their parent's access control list.</remarks>
 internal readonly record struct FilePermissions(UnixFileMode OfDirectories)
 {
     private const UnixFileMode Owner = UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute;
@@ -9,28 +9,28 @@ internal readonly record struct FilePermissions(UnixFileMode OfDirectories)
     private const UnixFileMode Write = UnixFileMode.UserWrite | UnixFileMode.GroupWrite | UnixFileMode.OtherWrite;
     private const UnixFileMode Execute = UnixFileMode.UserExecute | UnixFileMode.GroupExecute | UnixFileMode.OtherExecute;
 
-    /// <summary>0700 and 0600.</summary>
+    /// <summary>Owner-only access: 0700 for directories and 0600 for files.</summary>
     public static FilePermissions Private => new(Owner);
 
     public UnixFileMode OfFiles => OfDirectories & (Read | Write);
 
-    /// <summary>The owner must be able to do everything, and only the nine permission bits may be set.</summary>
+    /// <summary>Whether a mode gives the owner full access and uses only the nine permission bits.</summary>
     public static bool IsValid(UnixFileMode mode) => mode.HasFlag(Owner) && (mode & ~(Read | Write | Execute)) == UnixFileMode.None;
 
-    /// <summary>Reads octal digits as <c>chmod</c> takes them.</summary>
-    /// <exception cref="FormatException">The text is something else.</exception>
+    /// <summary>Parses an octal mode, as <c>chmod</c> takes it.</summary>
+    /// <exception cref="FormatException">The text is not three or four octal digits.</exception>
     public static UnixFileMode Parse(string text) => text.Length is 3 or 4 && text.All(static digit => digit is >= '0' and <= '7')
         ? (UnixFileMode)Convert.ToInt32(text, fromBase: 8)
         : throw new FormatException($"'{text}' is not a mode in octal digits, such as 0750.");
 
-    /// <summary>The permissions that go with a file or directory that exists, or private ones if it does not.</summary>
+    /// <summary>Derives permissions from an existing file or directory, or returns private ones if it does not exist.</summary>
     public static FilePermissions Like(string path)
     {
         if (OperatingSystem.IsWindows() || !Path.Exists(path))
             return Private;
         UnixFileMode mode = File.GetUnixFileMode(path) & (Read | Write);
 
-        // Whoever may read the files may enter the directories. An execute bit is two places below its read bit.
+        // Anyone who may read the files may also enter the directories. An execute bit is two bits below its read bit.
         return new(Owner | mode | (UnixFileMode)((int)(mode & Read) >> 2));
     }
 
@@ -52,14 +52,14 @@ internal readonly record struct FilePermissions(UnixFileMode OfDirectories)
             Apply(path);
     }
 
-    /// <summary>A file that this creates is never readable by others than it should be, not even for a moment.</summary>
+    /// <summary>Opens or creates a file. A new file never has wider permissions than intended, even briefly.</summary>
     public FileStream Open(string path, FileMode mode, FileShare share)
     {
         FileStreamOptions options = new() { Mode = mode, Access = FileAccess.ReadWrite, Share = share, BufferSize = 0 };
         if (!OperatingSystem.IsWindows())
             options.UnixCreateMode = OfFiles;
 
-        // The umask of the process may take away what was asked for.
+        // The process's umask may have removed bits, so set the mode again on a new file.
         bool widens = this != Private && !File.Exists(path);
         FileStream stream = new(path, options);
         if (widens)
@@ -67,20 +67,22 @@ internal readonly record struct FilePermissions(UnixFileMode OfDirectories)
         return stream;
     }
 
-    /// <summary>Gives them to a directory or file that exists, if its volume has permissions and the user owns it.</summary>
+    /// <summary>
+    /// Sets the permissions of an existing file or directory. Does nothing if the volume or its ownership does not allow that.
+    /// </summary>
     public void Apply(string path)
     {
         if (OperatingSystem.IsWindows())
             return;
         try
         {
-            // The set-group-ID bit of a directory decides the group of what is created in it, so it stays.
+            // Keep a directory's set-group-ID bit, which decides the group of new files.
             UnixFileMode mode = Directory.Exists(path) ? OfDirectories | (File.GetUnixFileMode(path) & UnixFileMode.SetGroup) : OfFiles;
             File.SetUnixFileMode(path, mode);
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // A mounted volume is often root's, and FAT and some shares refuse every change.
+            // A mounted volume often belongs to root, and FAT and some network shares reject any change.
         }
     }
 }

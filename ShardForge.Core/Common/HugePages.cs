@@ -3,22 +3,21 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Native blocks of the size of a huge page, on huge pages where the system has them.</summary>
-/// <remarks>Straight from the system on Linux, and straight back: the C library keeps what was freed, in any of its heaps, and 2 MiB of it
-/// are too many to be kept by chance.</remarks>
+/// <summary>Allocates 2 MiB blocks of native memory, backed by transparent huge pages where the OS has them.</summary>
+/// <remarks>On Linux the blocks come directly from mmap, because the C allocator could keep freed blocks in any of its heaps.</remarks>
 internal static unsafe partial class HugePages
 {
-    /// <summary>Size and alignment of a block; that of a huge page of x64 and arm64.</summary>
+    /// <summary>The size and alignment of a block, equal to a huge page on x64 and arm64.</summary>
     public const int Bytes = 2 * 1024 * 1024;
 
     // PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS: Linux on x64 and arm64
     private const int ReadAndWrite = 3, PrivateAnonymous = 0x22;
     private const int LinuxHugePage = 14, LinuxNoHugePage = 15;                // MADV_HUGEPAGE, MADV_NOHUGEPAGE
 
-    /// <summary>A block of <see cref="Bytes"/>, on a multiple of that.</summary>
-    /// <param name="isHuge">False: on small pages, whose first touches cost the same in all, but in small portions. A huge page that a
-    /// virtual machine has to get from its host takes 5 ms.</param>
-    /// <exception cref="OutOfMemoryException">There is none.</exception>
+    /// <summary>Allocates an aligned block of <see cref="Bytes"/> bytes.</summary>
+    /// <param name="isHuge">False to use small pages, which spread the page-fault cost over many short faults. Faulting in a huge page can
+    /// take 5 ms in a virtual machine.</param>
+    /// <exception cref="OutOfMemoryException">The OS has no memory.</exception>
     public static byte* Allocate(bool isHuge = true)
     {
         if (!OperatingSystem.IsLinux())
@@ -26,7 +25,7 @@ internal static unsafe partial class HugePages
         byte* block = Map(Bytes);
         if (((nint)block & (Bytes - 1)) != 0)
         {
-            // Twice as much has an aligned block in it; what is around that goes back.
+            // Map twice the size, which contains an aligned block, and unmap the rest.
             Unmap(block, Bytes);
             byte* around = Map(2 * Bytes);
             block = (byte*)(((nint)around + Bytes - 1) & ~(nint)(Bytes - 1));
@@ -34,7 +33,7 @@ internal static unsafe partial class HugePages
             Unmap(block + Bytes, (nuint)(around + Bytes - block));
         }
 
-        // Only a wish: its result says whether the kernel knows huge pages at all, which changes nothing here.
+        // The advice is only a hint, so ignore a kernel that has no huge pages.
         _ = Advise(block, Bytes, isHuge ? LinuxHugePage : LinuxNoHugePage);
         return block;
     }
@@ -58,7 +57,7 @@ internal static unsafe partial class HugePages
 
     private static void Unmap(byte* address, nuint bytes)
     {
-        // It fails for addresses that are no map, and these are.
+        // munmap fails only for invalid arguments, so the result is ignored.
         if (bytes > 0)
             _ = UnmapPages(address, bytes);
     }
@@ -68,7 +67,7 @@ internal static unsafe partial class HugePages
         "Usage", "CA2201", Justification = "What NativeMemory throws, and arrays: a caller need not know where memory comes from.")]
     [SuppressMessage("Usage", "MA0012", Justification = "The same.")]
     private static void OutOfMemory(nuint bytes) =>
-        throw new OutOfMemoryException($"The system gave no {bytes:N0} bytes of memory: {Marshal.GetLastPInvokeErrorMessage()}.");
+        throw new OutOfMemoryException($"The operating system could not allocate {bytes:N0} bytes of memory: {Marshal.GetLastPInvokeErrorMessage()}.");
 
     [LibraryImport("libc", EntryPoint = "mmap", SetLastError = true)]
     private static partial nint Map(nint address, nuint bytes, int protection, int flags, int file, long offset);

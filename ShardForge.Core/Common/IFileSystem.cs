@@ -1,88 +1,95 @@
 namespace ShardForge.Common;
 
-/// <summary>The seam to files: everything but SQLite's own files goes through it, so that a test can lose, tear, fail and delay.</summary>
+/// <summary>
+/// The file system abstraction. All file I/O except SQLite's goes through it, so that a test can inject lost, torn, failed and slow writes.
+/// </summary>
 /// <remarks>
-/// Paths are absolute or relative to the process, as in <see cref="System.IO"/>; separators as of the platform. All calls block
-/// and are safe for concurrent use. Errors are those of <see cref="System.IO"/>: <see cref="IOException"/> and its kinds,
-/// <see cref="UnauthorizedAccessException"/>. What survives a power cut: the bytes of a file up to its last
-/// <see cref="IFile.Flush"/>, and a name that was created, renamed, linked or removed before the last
-/// <see cref="FlushDirectory"/> of its directory. Nothing else is promised, not even order.
+/// Paths follow the rules of <see cref="System.IO"/>. All calls block and are thread-safe. Errors are those of <see cref="System.IO"/>:
+/// <see cref="IOException"/> and its subclasses, and <see cref="UnauthorizedAccessException"/>.
+/// <para>A power failure preserves a file's bytes up to its last <see cref="IFile.Flush"/>, and the creations, renames, links and deletions
+/// in a directory up to its last <see cref="FlushDirectory"/>. Nothing else is guaranteed, not even the order of other changes.</para>
 /// </remarks>
 public interface IFileSystem
 {
-    /// <summary>Opens a file for positional reads and appends.</summary>
-    /// <param name="path">The file.</param>
-    /// <param name="mode">What is wanted of it.</param>
+    /// <summary>Opens a file for positional reads and writes. The caller disposes it.</summary>
+    /// <param name="path">The file's path.</param>
+    /// <param name="mode">Whether to read, write or create the file.</param>
     IFile Open(string path, FileOpenMode mode);
 
-    /// <summary>Whether a file of that name is there.</summary>
+    /// <summary>Returns whether a file exists.</summary>
     bool FileExists(string path);
 
-    /// <summary>Whether a directory of that name is there.</summary>
+    /// <summary>Returns whether a directory exists.</summary>
     bool DirectoryExists(string path);
 
-    /// <summary>Creates a directory and its parents; nothing happens where it is there already.</summary>
+    /// <summary>Creates a directory and its parents. Does nothing if the directory exists.</summary>
     void CreateDirectory(string path);
 
-    /// <summary>Full paths of the files directly in a directory, in no order. Empty where the directory is missing.</summary>
+    /// <summary>
+    /// Returns the paths of the files directly in a directory, in no particular order. A missing directory gives an empty list.
+    /// </summary>
     IReadOnlyList<string> ListFiles(string path);
 
-    /// <summary>Full paths of the directories directly in a directory, in no order. Empty where the directory is missing.</summary>
+    /// <summary>
+    /// Returns the paths of a directory's immediate subdirectories, in no particular order. A missing directory gives an empty list.
+    /// </summary>
     IReadOnlyList<string> ListDirectories(string path);
 
     /// <summary>
-    /// Gives a file a new name, replacing what had it, atomically. Durable after <see cref="FlushDirectory"/> of both directories.
+    /// Atomically renames a file, replacing any file at the new path. The rename is durable after <see cref="FlushDirectory"/> of both
+    /// directories.
     /// </summary>
     void Rename(string path, string newPath);
 
-    /// <summary>Gives a directory a new name; the new name must be free.</summary>
+    /// <summary>Renames a directory. The new path must not exist.</summary>
     void RenameDirectory(string path, string newPath);
 
-    /// <summary>Gives a file a second name; the new name must be free.</summary>
+    /// <summary>Creates a hard link to a file. The new path must not exist.</summary>
     void HardLink(string path, string newPath);
 
-    /// <summary>Removes a file; nothing happens where it is not there.</summary>
+    /// <summary>Deletes a file. Does nothing if it does not exist.</summary>
     void Delete(string path);
 
-    /// <summary>Removes a directory with all it holds; nothing happens where it is not there.</summary>
+    /// <summary>Deletes a directory recursively. Does nothing if it does not exist.</summary>
     void DeleteDirectory(string path);
 
-    /// <summary>Makes the names in a directory durable.</summary>
+    /// <summary>Fsyncs a directory, which makes its entries durable.</summary>
     void FlushDirectory(string path);
 
     /// <summary>
-    /// Takes the lock that keeps other processes, and other owners in this one, out; released by disposing (and by the end of the process).
+    /// Tries to take an exclusive lock on a file, against other processes and other owners in this one. Disposing the result, or exiting
+    /// the process, releases it.
     /// </summary>
-    /// <returns>Null: somebody else has it.</returns>
+    /// <returns>The lock, or null if another owner holds it.</returns>
     IDisposable? TryLock(string path);
 
     /// <summary>Bytes that can still be written to the volume that holds <paramref name="path"/>.</summary>
     long GetFreeBytes(string path);
 }
 
-/// <summary>What is wanted of a file that is opened.</summary>
+/// <summary>Specifies how a file is opened.</summary>
 public enum FileOpenMode
 {
-    /// <summary>Read only; it must exist.</summary>
+    /// <summary>Opens an existing file for reading.</summary>
     Read,
 
-    /// <summary>Read and write; it must exist.</summary>
+    /// <summary>Opens an existing file for reading and writing.</summary>
     ReadWrite,
 
-    /// <summary>Read and write; it must not exist.</summary>
+    /// <summary>Creates a new file for reading and writing. The file must not exist.</summary>
     CreateNew,
 
-    /// <summary>Read and write; an existing one is emptied.</summary>
+    /// <summary>Creates a file, or truncates an existing one, for reading and writing.</summary>
     CreateOrTruncate,
 }
 
-/// <summary>An open file. Positional, so safe for concurrent reads; writes of one region have one owner.</summary>
+/// <summary>An open file with positional I/O. Concurrent reads are safe; each region must have only one writer.</summary>
 public interface IFile : IDisposable
 {
-    /// <summary>The path it was opened by.</summary>
+    /// <summary>The path that the file was opened with.</summary>
     string Path { get; }
 
-    /// <summary>Length in bytes.</summary>
+    /// <summary>The file's length in bytes.</summary>
     long Length { get; }
 
     /// <summary>
@@ -94,31 +101,34 @@ public interface IFile : IDisposable
     /// <summary>Writes all of <paramref name="bytes"/> at <paramref name="offset"/>, growing the file where needed.</summary>
     void Write(ReadOnlySpan<byte> bytes, long offset);
 
-    /// <summary>Sets the length; new bytes are zero.</summary>
+    /// <summary>Truncates or extends the file. New bytes are zero.</summary>
     void SetLength(long bytes);
 
     /// <summary>
-    /// Makes sure that <paramref name="bytes"/> bytes are allocated on the disk and zero where nothing was written, so that later writes
-    /// neither grow the file nor meet a full disk.
+    /// Allocates disk space for the first <paramref name="bytes"/> bytes, filling new space with zeros, so that later writes there neither
+    /// grow the file nor hit a full disk.
     /// </summary>
     void Preallocate(long bytes);
 
-    /// <summary>Makes the file's bytes and length durable. A failure is final: never flush again and call it durable (R35).</summary>
+    /// <summary>
+    /// Fsyncs the file, which makes its bytes and length durable. A failure is permanent: a later successful call does not make the earlier
+    /// writes durable (R35).
+    /// </summary>
     void Flush();
 
     /// <summary>
-    /// Maps the first <paramref name="bytes"/> bytes of a zero-filled file, shared, for reading and writing. What is stored there survives
-    /// the end of the process, and a power cut after the next <see cref="Flush"/>.
+    /// Memory-maps the first <paramref name="bytes"/> bytes of a zero-filled file, shared and writable. Stores survive a process crash at
+    /// once, and a power failure after the next <see cref="Flush"/>.
     /// </summary>
     IMappedRegion Map(long bytes);
 }
 
-/// <summary>A mapped part of a file; unmapped by disposing.</summary>
+/// <summary>A memory-mapped part of a file. Disposing unmaps it.</summary>
 public interface IMappedRegion : IDisposable
 {
-    /// <summary>First byte; lives until the region is disposed.</summary>
+    /// <summary>The address of the first byte, valid until the region is disposed.</summary>
     nint Address { get; }
 
-    /// <summary>Length in bytes.</summary>
+    /// <summary>The region's length in bytes.</summary>
     long Length { get; }
 }

@@ -2,13 +2,15 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Bytes of a file in memory, shared by all its names and handles.</summary>
-/// <remarks><code>
+/// <summary>The content of an in-memory file (like an inode), shared by all its hard links and handles.</summary>
+/// <remarks>
+/// <code>
 /// content | mapped block (native, only after a map) | chunk 64 KiB | chunk | ... |     a missing chunk is all zeros
 /// </code>
-/// Invariant: every byte at or behind the length is zero, so that growing needs no work.
-/// <para>A map moves the front of the file into one native block at a fixed address; from then on reads and writes of that part go there.
-/// The block lives as long as the content or a region refers to it, also when the file is deleted.</para></remarks>
+/// Invariant: every byte at or after the length is zero, so growing needs no work.
+/// <para>Mapping moves the start of the file into one native block at a fixed address, which then serves all reads and writes of that part.
+/// The block lives as long as the content or a region refers to it, even after the file is deleted.</para>
+/// </remarks>
 internal sealed class InMemoryContent(InMemorySpace space)
 {
     private const int ChunkBytes = 64 * 1024;
@@ -19,7 +21,7 @@ internal sealed class InMemoryContent(InMemorySpace space)
     private int _regionCount;
     private long _length;
 
-    /// <summary>How many names it has; guarded by the file system's lock.</summary>
+    /// <summary>The number of hard links. Guarded by the file system's lock.</summary>
     public int LinkCount { get; set; }
 
     public long Length
@@ -119,7 +121,7 @@ internal sealed class InMemoryContent(InMemorySpace space)
         }
     }
 
-    /// <summary>One name less; without any, its bytes do not count as used any more.</summary>
+    /// <summary>Removes one hard link. After the last one, the bytes no longer count as used.</summary>
     public void Unlink()
     {
         LinkCount--;
@@ -139,7 +141,7 @@ internal sealed class InMemoryContent(InMemorySpace space)
         else
             _space.Return(_length - bytes);
 
-        // What is cut off is zeroed, so that growing again shows zeros.
+        // Zero the truncated bytes, so that growing again shows zeros.
         for (long offset = bytes; offset < _length;)
         {
             Span<byte> piece = PieceLocked(offset, writing: false);
@@ -216,12 +218,12 @@ internal sealed unsafe class InMemoryBlock
     public Span<byte> Span(long offset, int bytes) => new((byte*)Address + offset, bytes);
 }
 
-/// <summary>How many bytes the files of one <see cref="InMemoryFileSystem"/> have and may have.</summary>
+/// <summary>The used bytes and the capacity of one <see cref="InMemoryFileSystem"/>.</summary>
 internal sealed class InMemorySpace
 {
     private long _usedBytes;
 
-    /// <summary>For files without a name: they are on their way out.</summary>
+    /// <summary>The unlimited space that deleted but still open files are charged to.</summary>
     public static InMemorySpace Uncounted { get; } = new();
 
     public long CapacityBytes { get; set; } = long.MaxValue;

@@ -1,6 +1,6 @@
 namespace ShardForge.Common;
 
-/// <summary>A handle of <see cref="InMemoryFileSystem"/>.</summary>
+/// <summary>An open file of an <see cref="InMemoryFileSystem"/>.</summary>
 internal sealed class InMemoryFile(string path, InMemoryContent content, bool writable) : IFile
 {
     private volatile bool _disposed;

@@ -1,13 +1,13 @@
 namespace ShardForge.Common;
 
 /// <summary>
-/// Files in memory: what a node without a data directory runs over. Same calls, same errors as the real ones; nothing outlives the object.
+/// An in-memory file system, used by a node without a data directory. It behaves and fails like the real one, and its files last as long as
+/// the object.
 /// </summary>
 /// <remarks>
-/// A tree of <see cref="InMemoryDirectory"/>, whose files are <see cref="InMemoryContent"/>; a hard link is a second name of the same
-/// content. An open file keeps its content when its name goes, as on Unix. Memory is taken when bytes other than zero are first written,
-/// not at preallocation.
-/// <para>Threads: one lock for the tree, one per content; the tree's is taken first, and none is held while the caller's code runs.</para>
+/// The structure is a tree of <see cref="InMemoryDirectory"/> whose files are <see cref="InMemoryContent"/>; hard links share one content.
+/// As on Unix, an open file keeps its content after it is deleted. Memory is allocated on the first write, not by preallocation.
+/// <para>Thread-safe. The tree's lock is taken before a content's lock, and neither is held while the caller's code runs.</para>
 /// </remarks>
 internal sealed class InMemoryFileSystem : IFileSystem
 {
@@ -16,7 +16,7 @@ internal sealed class InMemoryFileSystem : IFileSystem
     private readonly HashSet<string> _locks = new(StringComparer.Ordinal);
     private readonly InMemorySpace _space = new();
 
-    /// <summary>Bytes that all files may have together (their lengths count); over it a write fails as on a full disk.</summary>
+    /// <summary>The limit on the total length of all files. A write beyond it fails as on a full disk.</summary>
     public long CapacityBytes
     {
         get => _space.CapacityBytes;
@@ -195,7 +195,7 @@ internal sealed class InMemoryFileSystem : IFileSystem
 
     public long GetFreeBytes(string path) => _space.FreeBytes;
 
-    /// <summary>The path in one spelling: absolute, without a separator at its end.</summary>
+    /// <summary>Normalizes a path: absolute, without a trailing separator.</summary>
     internal static string FullPath(string path) => System.IO.Path.TrimEndingDirectorySeparator(System.IO.Path.GetFullPath(path));
 
     /// <summary>Whether a full path is <paramref name="directory"/> or below it.</summary>
@@ -246,7 +246,7 @@ internal sealed class InMemoryFileSystem : IFileSystem
     }
 }
 
-/// <summary>Names in a directory of <see cref="InMemoryFileSystem"/>; guarded by its lock.</summary>
+/// <summary>The entries of one directory of an <see cref="InMemoryFileSystem"/>, guarded by its lock.</summary>
 internal sealed class InMemoryDirectory
 {
     public Dictionary<string, InMemoryDirectory> Directories { get; } = new(StringComparer.Ordinal);

@@ -2,13 +2,16 @@ using System.Diagnostics.Metrics;
 
 namespace ShardForge.Common;
 
-/// <summary>All instruments of the library, on one meter, for every node that records there. Their names and units are part of the surface:
-/// docs/reference/monitoring.md.</summary>
+/// <summary>
+/// The library's metric instruments, on one meter that all nodes share. Their names and units are public API: see
+/// docs/reference/monitoring.md.
+/// </summary>
 /// <remarks>
-/// What happens is recorded where it happens, through a node's <see cref="NodeInstruments"/>; what is, is read when somebody collects, from
-/// its <see cref="NodeReadings"/>. A process has one meter: a collector that sees two of one name may take them for one, and lose both with
-/// the first that ends. A host that has a meter factory has its own.
-/// <para>Threads: any.</para></remarks>
+/// Events are recorded as they happen, through a node's <see cref="NodeInstruments"/>. Gauges are read at collection time from its
+/// <see cref="NodeReadings"/>. A process has one meter, because a collector may confuse two meters of the same name and lose both when the
+/// first is disposed. A host with a meter factory gets its own.
+/// <para>Thread-safe.</para>
+/// </remarks>
 internal sealed class Instruments
 {
     public const string MeterName = "ShardForge", NodeTag = "shardforge.node";
@@ -39,7 +42,7 @@ internal sealed class Instruments
     private NodeInstruments[] _nodes = [];      // replaced, never changed
     private int _gaugeCount;
 
-    /// <param name="meter">Stays its maker's.</param>
+    /// <param name="meter">The meter, which the caller continues to own.</param>
     public Instruments(Meter meter)
     {
         _meter = meter;
@@ -73,7 +76,7 @@ internal sealed class Instruments
         Total(CacheMisses, "{block}", "Blocks of tables that were read from the disk.", static now => now.CacheMisses);
     }
 
-    /// <summary>Those on the process' own meter.</summary>
+    /// <summary>The instruments on the process-wide meter.</summary>
     public static Instruments OfProcess => s_ofProcess.Value;
 
     public Histogram<double> Operations { get; }
@@ -94,7 +97,7 @@ internal sealed class Instruments
 
     public Histogram<double> RoundTrips { get; }
 
-    /// <summary>Has a node read at each collection, until it is removed.</summary>
+    /// <summary>Includes a node in every collection of the gauges until it is removed.</summary>
     public void Add(NodeInstruments node)
     {
         lock (_gate)
@@ -124,7 +127,7 @@ internal sealed class Instruments
         _meter.CreateObservableCounter(name, () => Observe(number, read), unit, description);
     }
 
-    /// <summary>A line for each node that knows the value.</summary>
+    /// <summary>Returns one measurement for each node that has a value.</summary>
     private List<Measurement<T>> Observe<T>(int number, Func<NodeReadings, T?> read)
         where T : struct
     {

@@ -4,8 +4,8 @@ using System.Runtime.CompilerServices;
 namespace ShardForge.Common;
 
 /// <summary>
-/// The first eight bytes of a key as a number: most comparisons end with it. Shorter keys are filled with zeros, so equal words decide
-/// nothing.
+/// An abbreviated key: the first eight bytes of a key as a big-endian number, which decides most comparisons. Shorter keys are padded with
+/// zeros, so equal words need a full comparison.
 /// </summary>
 internal static unsafe class KeyWord
 {
@@ -14,8 +14,8 @@ internal static unsafe class KeyWord
         key.Length >= sizeof(ulong) ? BinaryPrimitives.ReadUInt64BigEndian(key) : OfShort(key);
 
     /// <summary>
-    /// Index of the first word at or above <paramref name="wanted"/> in [from, end); <paramref name="end"/>: none. No branch depends on
-    /// what is compared.
+    /// A branchless binary search. Returns the index of the first word at or above <paramref name="wanted"/> in [from, end), or
+    /// <paramref name="end"/> if there is none.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static int LowerBound(ulong* words, int from, int end, ulong wanted)

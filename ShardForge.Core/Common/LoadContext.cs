@@ -2,12 +2,15 @@ using System.Runtime.Loader;
 
 namespace ShardForge.Common;
 
-/// <summary>Lets a plug-in that carries this library be unloaded.</summary>
+/// <summary>Support for unloading the library from a collectible assembly load context, as a plug-in host does.</summary>
 internal static class LoadContext
 {
     public static bool IsCollectible { get; } = typeof(LoadContext).Assembly.IsCollectible;
 
-    /// <summary>For a static object that the runtime lists process-wide, such as a meter. The list would keep the plug-in alive.</summary>
+    /// <summary>
+    /// Disposes a static object when the context unloads. Needed for objects such as meters, which the runtime lists process-wide and which
+    /// would keep the context alive.
+    /// </summary>
     public static T DisposeOnUnload<T>(T item) where T : IDisposable
     {
         if (IsCollectible)

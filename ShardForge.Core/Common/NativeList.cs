@@ -4,11 +4,13 @@ using System.Runtime.InteropServices;
 namespace ShardForge.Common;
 
 /// <summary>
-/// A list in native memory, for what may become large: an array of megabytes has the collector run over everything, and a list that doubles
-/// makes many of them.
+/// A growable list in native memory. Large managed arrays would trigger full garbage collections, and a doubling list allocates many of
+/// them.
 /// </summary>
-/// <remarks>Not cleared. What <see cref="Span"/> and <see cref="Reserve"/> give lives until the next call that adds. One thread. The
-/// finalizer is for owners that were lost.</remarks>
+/// <remarks>
+/// The memory is not zeroed. Spans from <see cref="Span"/> and <see cref="Reserve"/> are valid until the list next grows. Not thread-safe.
+/// The finalizer covers leaked owners.
+/// </remarks>
 internal sealed unsafe class NativeList<T> : IDisposable
     where T : unmanaged
 {
@@ -16,7 +18,7 @@ internal sealed unsafe class NativeList<T> : IDisposable
     private T* _items;
     private int _capacity, _count;
 
-    /// <param name="firstCapacity">Items that it has room for when the first one comes.</param>
+    /// <param name="firstCapacity">The capacity allocated on first use.</param>
     public NativeList(int firstCapacity) => _firstCapacity = firstCapacity;
 
     ~NativeList() => Free();
@@ -43,7 +45,8 @@ internal sealed unsafe class NativeList<T> : IDisposable
     }
 
     /// <summary>
-    /// Room for that many items, and for what there is more, behind the last one. They are not in the list before <see cref="Advance"/>.
+    /// Returns the free space after the last item, with room for at least the given number of items. Call <see cref="Advance"/> to add what
+    /// was written there.
     /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public Span<T> Reserve(int items)
@@ -53,14 +56,14 @@ internal sealed unsafe class NativeList<T> : IDisposable
         return new(_items + _count, _capacity - _count);
     }
 
-    /// <summary>Takes in what was written into the reserve.</summary>
+    /// <summary>Adds the items that were written into the reserved space.</summary>
     public void Advance(int items)
     {
         Invariant.Check(items >= 0 && items <= _capacity - _count);
         _count += items;
     }
 
-    /// <summary>Empties it, and gives its memory back if it has room for more than so many.</summary>
+    /// <summary>Empties the list, and frees its memory if the capacity exceeds the given number of items.</summary>
     public void Clear(int keptMax = int.MaxValue)
     {
         _count = 0;

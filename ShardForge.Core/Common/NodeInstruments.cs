@@ -3,15 +3,17 @@ using System.Diagnostics.Metrics;
 
 namespace ShardForge.Common;
 
-/// <summary>Where the parts of one node record what happens. A record that nobody listens to costs one look.</summary>
-/// <remarks>Times are given as the <see cref="Stopwatch.GetTimestamp"/> at which they began. Threads: any.</remarks>
+/// <summary>The interface through which a node's components record metrics. Without a listener, recording costs one check.</summary>
+/// <remarks>Durations are passed as the <see cref="Stopwatch.GetTimestamp"/> at which they began. Thread-safe.</remarks>
 internal sealed class NodeInstruments : IDisposable
 {
-    /// <summary>Readings are taken anew for each collection, which asks for every gauge once, and at the latest after this.</summary>
+    /// <summary>
+    /// The maximum age of cached readings. They are also refreshed for each collection, which is detected when a gauge is read twice.
+    /// </summary>
     private static readonly TimeSpan s_readingsLife = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
-    private Instruments? _instruments;          // null: nobody can listen yet
+    private Instruments? _instruments;          // null until the instruments have been created
 
     private ulong _backedUpTo;
 
@@ -19,7 +21,7 @@ internal sealed class NodeInstruments : IDisposable
     private Func<NodeReadings?>? _source;
     private NodeReadings? _readings;
     private long _readAt;
-    private ulong _shown;                       // gauges that showed the present readings, a bit each
+    private ulong _shown;                       // a bit for each gauge that has reported the cached readings
 
     private NodeInstruments(string nodeId, string clusterName)
     {
@@ -27,21 +29,23 @@ internal sealed class NodeInstruments : IDisposable
         Calls = new CallMeter(Tag, clusterName);
     }
 
-    /// <summary>For parts that belong to no node, as in tests: nothing is recorded.</summary>
+    /// <summary>Instruments that record nothing, for components outside a node, as in tests.</summary>
     public static NodeInstruments None { get; } = new(nodeId: "", clusterName: "");
 
-    /// <summary>Completes when the node records.</summary>
+    /// <summary>Completes when the instruments have been created and recording has begun.</summary>
     public Task Ready { get; private set; } = Task.CompletedTask;
 
     public KeyValuePair<string, object?> Tag { get; }
 
     public CallMeter Calls { get; }
 
-    /// <summary>Those of a node. The first in a process takes the compiler some 20 ms, so they are made beside the start of the
-    /// node.</summary>
-    /// <param name="meters">The host's, which keeps the meter; null: the process' own meter.</param>
-    /// <param name="nodeId">The tag of all it records.</param>
-    /// <param name="clusterName">Of the node's calls.</param>
+    /// <summary>
+    /// Creates a node's instruments. The first creation in a process takes about 20 ms of JIT time, so it runs in parallel with the node's
+    /// startup.
+    /// </summary>
+    /// <param name="meters">The host's meter factory, which owns the meter, or null to use the process-wide meter.</param>
+    /// <param name="nodeId">The node's id, which tags every measurement.</param>
+    /// <param name="clusterName">The cluster's name, which tags client calls.</param>
     public static NodeInstruments Create(IMeterFactory? meters, string nodeId, string clusterName)
     {
         NodeInstruments node = new(nodeId, clusterName);
@@ -51,8 +55,8 @@ internal sealed class NodeInstruments : IDisposable
         return node;
     }
 
-    /// <summary>The node's gauges show what the source says, until the dispose. Once it is <see cref="Ready"/>.</summary>
-    /// <param name="source">Called when somebody collects; null: it knows nothing now.</param>
+    /// <summary>Sets the source of the node's gauge values, until disposal. Call it after <see cref="Ready"/> has completed.</summary>
+    /// <param name="source">Called at collection time. Returns null if no readings are available.</param>
     public void Show(Func<NodeReadings?> source)
     {
         lock (_gate)
@@ -60,8 +64,8 @@ internal sealed class NodeInstruments : IDisposable
         _instruments!.Add(this);
     }
 
-    /// <summary>A gauge asks.</summary>
-    /// <param name="gauge">Its number, below 64.</param>
+    /// <summary>Returns the readings for one gauge, refreshing them once per collection.</summary>
+    /// <param name="gauge">The gauge's index, below 64.</param>
     public NodeReadings? Read(int gauge)
     {
         ulong bit = 1UL << gauge;
@@ -81,10 +85,10 @@ internal sealed class NodeInstruments : IDisposable
         }
     }
 
-    /// <summary>The moment up to which the node has backed up the cluster since its start; zero: it has not.</summary>
+    /// <summary>The timestamp up to which this node has backed up the cluster since it started, or zero if it has not.</summary>
     public Timestamp BackedUpTo => new(Volatile.Read(ref _backedUpTo));
 
-    /// <summary>A backup, or a part of the archive, is complete.</summary>
+    /// <summary>Records that a backup or an archive segment is complete.</summary>
     public void BackedUp(Timestamp upTo) => Volatile.Write(ref _backedUpTo, Math.Max(upTo.Value, Volatile.Read(ref _backedUpTo)));
 
     public void Retried() => _instruments?.Retries.Add(1, Tag);
@@ -99,7 +103,8 @@ internal sealed class NodeInstruments : IDisposable
 
     public void LogFlushed(long begun) => Record(_instruments?.LogFlushes, begun);
 
-    /// <returns>For <see cref="ProposalEnded"/>: nobody looks at the clock where nobody listens.</returns>
+    /// <returns>A value for <see cref="ProposalEnded"/>: the current timestamp, or 0 without reading the clock if there is no
+    /// listener.</returns>
     public long ProposalBegins() => _instruments is { Proposals.Enabled: true } ? Stopwatch.GetTimestamp() : 0;
 
     public void ProposalEnded(long begun)
@@ -116,7 +121,7 @@ internal sealed class NodeInstruments : IDisposable
             all.RoundTrips.Record(roundTrip.TotalSeconds, Tag);
     }
 
-    /// <summary>The gauges show nothing more of this node: a collector may still ask.</summary>
+    /// <summary>Removes the node from the gauges. A collection that is in progress gets no readings.</summary>
     public void Dispose()
     {
         _instruments?.Remove(this);

@@ -1,6 +1,6 @@
 namespace ShardForge.Common;
 
-/// <summary>What a node's gauges show, all of one moment. Null: not known, or there is no such thing on the node.</summary>
+/// <summary>The values of a node's gauges at one moment. A value is null if it is unknown or does not apply to the node.</summary>
 internal sealed record NodeReadings
 {
     public int? ShardsLed { get; init; }
@@ -25,7 +25,7 @@ internal sealed record NodeReadings
 
     public long? LinkQueuedBytes { get; init; }
 
-    /// <summary>In seconds, as all ages and times here.</summary>
+    /// <summary>The age in seconds. All ages and times in this record use seconds.</summary>
     public double? ClosedTimestampAge { get; init; }
 
     public double? HoldAge { get; init; }
@@ -36,7 +36,7 @@ internal sealed record NodeReadings
 
     public double? CertificateExpiresIn { get; init; }
 
-    /// <summary>Since the node's start.</summary>
+    /// <summary>The number of block cache hits since the node started.</summary>
     public long? CacheHits { get; init; }
 
     public long? CacheMisses { get; init; }

@@ -4,20 +4,20 @@ using Microsoft.Win32.SafeHandles;
 
 namespace ShardForge.Common;
 
-/// <summary>The real files: thin over <see cref="RandomAccess"/>.</summary>
-/// <remarks>How names become durable, by what the platforms document:
-/// <code>
-/// Linux, macOS  a flush of the directory
-/// Windows       a rename is on the disk when MoveFileEx with MOVEFILE_WRITE_THROUGH returns; a new file's name with the file's own flush. For a directory no flush is documented: NTFS takes
-///               one, which is tried. So a removed name may come back after a power cut, and who reads a directory must not be misled by a file that was there before
-/// </code>
-/// The bytes of a file: <c>fdatasync</c> on Linux; <c>F_FULLFSYNC</c> on macOS, where <c>fsync</c> leaves them in the disk's own cache;
-/// <c>FlushFileBuffers</c> on Windows.</remarks>
+/// <summary>The operating system's file system, as a thin layer over <see cref="RandomAccess"/>.</summary>
+/// <remarks>
+/// On Linux and macOS, directory entries become durable through an fsync of the directory. On Windows, a rename is durable when MoveFileEx
+/// with MOVEFILE_WRITE_THROUGH returns, and a new file's name with the file's own flush. Windows documents no directory flush; NTFS accepts
+/// one, so it is attempted. A deleted file may therefore reappear after a power failure, and code that reads a directory must tolerate
+/// that.
+/// <para>File contents are made durable with <c>fdatasync</c> on Linux, <c>F_FULLFSYNC</c> on macOS (where <c>fsync</c> leaves them in the
+/// drive's cache) and <c>FlushFileBuffers</c> on Windows.</para>
+/// </remarks>
 internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 {
     public PhysicalFileSystem(FilePermissions permissions) => Permissions = permissions;
 
-    /// <summary>What it creates is private to the user.</summary>
+    /// <summary>The default instance, which creates files and directories that only their owner can access.</summary>
     public static PhysicalFileSystem Instance { get; } = new(FilePermissions.Private);
 
     public FilePermissions Permissions { get; }
@@ -35,7 +35,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
         if (SpareDescriptors.AreShort)
             throw Faults.NoDescriptors(path);
 
-        // Only a stream can be given the permissions of a file that it creates.
+        // Only a FileStream can set the permissions of a file as it creates it.
         const FileShare Share = FileShare.ReadWrite | FileShare.Delete;
         if (fileMode != FileMode.Open)
             Permissions.Open(path, fileMode, Share).Dispose();
@@ -43,8 +43,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
     }
 
     /// <summary>
-    /// Takes a file descriptor that stands for nothing, on Unix. Null: there is none. Any other error gives an empty handle, so that it is
-    /// not taken for a lack.
+    /// Opens a placeholder file descriptor on Unix. Returns null if descriptors have run out; any other error gives an invalid handle.
     /// </summary>
     internal static SafeFileHandle? TryTakeDescriptor() => Native.TryOpenNothing();
 
@@ -128,12 +127,12 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 
     public VolumeTraits GetTraits(string directory)
     {
-        // A map of a file that may run out of room is never safe, so a volume that is not known to write in place counts as one that does
-        // not: overlays among them, which hide what is below.
+        // Mapping is unsafe if an overwrite can hit a full disk, so only volumes known to write in place qualify. Overlay file systems do
+        // not, because they hide the underlying type.
         if (OperatingSystem.IsLinux())
             return new VolumeTraits(KeepsRoom: Native.WritesInPlace(directory), MapsAgree: true);
 
-        // Compressed files of NTFS move, too; a write that meets a full disk there is tried again as on any other volume.
+        // Compressed NTFS files can need new space too. A write that hits a full disk there is retried as on any other volume.
         return new VolumeTraits(
             KeepsRoom: OperatingSystem.IsWindows() && new DriveInfo(System.IO.Path.GetFullPath(directory)).DriveFormat == "NTFS",
             MapsAgree: false);
@@ -168,10 +167,9 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 
         public void Preallocate(long bytes)
         {
-            // Zeros are written, not only reserved: a flush into written blocks changes no file-system metadata and costs two thirds.
-            // In small pieces: the kernel keeps what one call wrote as one unit of its cache; it counts all of a unit as written for each
-            // byte that is changed in it, and a store into a map makes all of it dirty (4 KiB: a flush of 80 us; 16 KiB: 120; 256 KiB:
-            // 500).
+            // Write zeros instead of only reserving space: an fsync of already written blocks changes no file-system metadata and costs a
+            // third less. Write small pieces, because the kernel caches each write as one unit and a store into a map dirties the whole
+            // unit (an fsync takes 80 us with 4 KiB pieces, 120 us with 16 KiB and 500 us with 256 KiB).
             byte[] zeros = new byte[4 * 1024];
             for (long offset = Length; offset < bytes; offset += zeros.Length)
                 RandomAccess.Write(handle, zeros.AsSpan(0, (int)Math.Min(zeros.Length, bytes - offset)), offset);
@@ -179,7 +177,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 
         public void Flush()
         {
-            // On Linux a flush of the file covers its maps; elsewhere they have one of their own, and it comes first.
+            // On Linux an fsync of the file covers its maps. Elsewhere the maps must be flushed first.
             if (!OperatingSystem.IsLinux())
             {
                 lock (_gate)
@@ -207,8 +205,8 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
     }
 
     /// <summary>
-    /// A map by the system's own call: the framework's flushes to the disk whenever one is closed. On Windows, where there is another call,
-    /// that is what there is.
+    /// A memory map. On Unix it calls mmap directly, because MemoryMappedFile flushes to disk whenever a view is closed. On Windows it uses
+    /// MemoryMappedFile.
     /// </summary>
     private sealed unsafe class PhysicalRegion : IMappedRegion
     {
@@ -236,7 +234,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
             Address = (nint)address;
         }
 
-        // Whoever forgets a map keeps the address space, not more: the bytes are the file's.
+        // A leaked map holds only address space; its bytes belong to the file.
         ~PhysicalRegion() => Unmap();
 
         public nint Address { get; private set; }
@@ -256,7 +254,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
             if (Address == 0)
                 return;
 
-            // What is unmapped must still be covered by a later flush of the file; only Linux promises that.
+            // Only Linux guarantees that a later fsync of the file covers stores through a map that has been unmapped.
             if (!OperatingSystem.IsLinux())
                 Flush();
             _file.Forget(this);
@@ -334,7 +332,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
         [LibraryImport("libc", EntryPoint = "msync", SetLastError = true)]
         private static partial int SyncMap(nint address, nuint bytes, int flags);
 
-        /// <summary>Durable when it returns.</summary>
+        /// <summary>Durably renames a file or directory on Windows.</summary>
         public static void Move(string path, string newPath, bool replaces)
         {
             if (MoveFile(
@@ -360,7 +358,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
                 FlushFile(directory);
         }
 
-        /// <summary>By the volume's type, as <c>statfs</c> tells it: ext2 to ext4, XFS, JFS, and those in memory.</summary>
+        /// <summary>Whether <c>statfs</c> reports a file system that overwrites in place: ext2 to ext4, XFS, JFS, tmpfs or ramfs.</summary>
         public static bool WritesInPlace(string directory)
         {
             Span<nint> volume = stackalloc nint[64];        // more than any statfs has; its first field is the type
@@ -377,7 +375,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
             return address;
         }
 
-        // It fails for addresses that are no map, and these are.
+        // munmap fails only for invalid arguments, so the result is ignored.
         public static void Unmap(nint address, long bytes) => _ = Unmap(address, (nuint)bytes);
 
         public static void FlushMap(nint address, long bytes, string path)
@@ -405,8 +403,8 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 
         public static void Flush(SafeFileHandle file, string path)
         {
-            // fdatasync carries the length with it, and skips times; RandomAccess.FlushToDisk is fsync, or F_FULLFSYNC on macOS, and
-            // swallows some errors.
+            // fdatasync also persists the length but skips timestamps. RandomAccess.FlushToDisk is avoided on Unix because it swallows some
+            // errors.
             if (OperatingSystem.IsWindows())
                 FlushOnWindows(file, path);
             else if (OperatingSystem.IsLinux() ? DataSync(file) != 0 : (!OperatingSystem.IsMacOS() || Control(file, FullSync) != 0)

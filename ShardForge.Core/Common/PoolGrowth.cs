@@ -1,41 +1,45 @@
 namespace ShardForge.Common;
 
 /// <summary>
-/// Decides how many threads the process' pool should have at least, from how its queue moves. No clock, no thread: <see cref="PoolWatch"/>
-/// acts on it.
+/// Decides the thread pool's minimum thread count from periodic samples of its progress. A pure state machine, which
+/// <see cref="PoolWatch"/> drives.
 /// </summary>
 /// <remarks>
 /// <code>
-/// usual     work ends, or none waits: the host's own minimum
-/// stuck     work waits and none ended, for StuckLooksMin looks in a row: half as many threads again at each further look, at least
-///           StepThreads, up to ThreadsMax
-/// computing the same while the processors have work, for ComputingLooksMin looks: up to ComputingThreadsMax more than usual, since the
-///           system shares the processors among threads, and the pool does not share its threads among work
-/// calm      not stuck for CalmLooks in a row: back to the host's own minimum
+/// normal     work completes, or none is queued: the host's own minimum
+/// starved    work is queued and none completes for StuckLooksMin samples in a row: each further sample adds 50% more threads,
+///            at least StepThreads, up to ThreadsMax
+/// CPU-bound  the same with busy CPUs, for ComputingLooksMin samples: up to ComputingThreadsMax extra threads, because the OS
+///            time-slices threads but the pool does not time-slice work items
+/// recovered  not starved for CalmLooks samples in a row: back to the host's own minimum
 /// </code>
 /// </remarks>
 internal sealed class PoolGrowth(int usualThreads)
 {
-    /// <summary>Threads that are added at once, at least. Each costs some 100 KiB while it blocks.</summary>
+    /// <summary>The fewest threads added at once. A blocked thread costs about 100 KiB.</summary>
     internal const int StepThreads = 16;
 
     /// <summary>
-    /// More callers than this that block at once have to wait for each other. Far above what blocking callers can use: their writes share
-    /// flushes.
+    /// The highest minimum that is set; further blocking callers wait for each other. This is far more than they can use, since their
+    /// writes share fsyncs.
     /// </summary>
     internal const int ThreadsMax = 1024;
 
-    /// <summary>Looks in a row without an end of any work before threads are added: fewer are met by
-    /// any start, which reads files, and threads that are not needed cost others their turn.</summary>
+    /// <summary>
+    /// The consecutive samples without progress before threads are added. Any startup stalls for fewer while it reads files, and unneeded
+    /// threads take CPU time from others.
+    /// </summary>
     internal const int StuckLooksMin = 10;
 
-    /// <summary>As <see cref="StuckLooksMin"/>, where the processors have work: a start compiles for some time.</summary>
+    /// <summary>
+    /// Replaces <see cref="StuckLooksMin"/> while the CPUs are busy, and is higher because a starting process spends time in the JIT.
+    /// </summary>
     internal const int ComputingLooksMin = 15;
 
-    /// <summary>Beyond the usual ones. More would only take up more of what computes, and slow all of it down.</summary>
+    /// <summary>The most threads added for CPU-bound work. More would only admit more such work and slow all of it down.</summary>
     internal const int ComputingThreadsMax = 32;
 
-    /// <summary>Looks at a pool that moves, after which the minimum goes back.</summary>
+    /// <summary>The consecutive samples with progress after which the minimum is restored.</summary>
     internal const int CalmLooks = 50;
 
     private readonly int _usualThreads = usualThreads;
@@ -44,13 +48,13 @@ internal sealed class PoolGrowth(int usualThreads)
     /// <summary>The minimum that the pool should have now.</summary>
     public int MinimumThreads { get; private set; } = usualThreads;
 
-    /// <summary>The last look was the first to add threads for callers that block.</summary>
+    /// <summary>Whether the last sample was the first to add threads for blocking callers, which deserves a warning.</summary>
     public bool IsWorthTelling => _blockedLooks == StuckLooksMin;
 
-    /// <summary>Takes in one look at the pool.</summary>
-    /// <param name="isStuck">Work waited for a thread since the last look, and none ended.</param>
-    /// <param name="threads">The threads that the pool has now.</param>
-    /// <param name="computes">The processors were busy, and not with reads.</param>
+    /// <summary>Processes one sample of the pool.</summary>
+    /// <param name="isStuck">True if work has waited for a thread since the last sample and none has completed.</param>
+    /// <param name="threads">The pool's current thread count.</param>
+    /// <param name="computes">True if the CPUs were busy with something other than database reads.</param>
     /// <returns>Whether <see cref="MinimumThreads"/> changed.</returns>
     public bool Look(bool isStuck, int threads, bool computes = false)
     {

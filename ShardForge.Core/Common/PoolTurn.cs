@@ -2,9 +2,11 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Goes on behind what waits in the pool's queue now: for work that is shared by all who come before it runs, and for long
-/// work, which must not keep others from the threads. The default goes on at once.</summary>
-/// <remarks><c>ForceYielding</c> goes to the front of the thread's own queue, where nobody comes before.</remarks>
+/// <summary>
+/// An awaitable that yields to the back of the thread pool's global queue. Used to let other callers join shared work, and to keep long
+/// work from monopolizing threads. The default value does not yield.
+/// </summary>
+/// <remarks><c>ForceYielding</c> is not enough: it goes to the front of the thread's local queue, so no other work runs first.</remarks>
 internal readonly struct PoolTurn(bool waits) : ICriticalNotifyCompletion
 {
     public bool IsCompleted => !waits;

@@ -3,15 +3,14 @@ using System.Diagnostics;
 namespace ShardForge.Common;
 
 /// <summary>
-/// Keeps the process' thread pool moving while callers block its threads, or keep them busy with reads or with work of their own: writes,
-/// heartbeats and the answers that callers wait for need a thread as well.
+/// Counters thread-pool starvation. When callers block or occupy the pool's threads, writes, heartbeats and responses still need a thread.
 /// </summary>
 /// <remarks>
-/// The runtime adds a few threads a second to a pool whose threads block (<c>Parallel.For</c> with <c>Wait()</c>, synchronous controllers).
-/// Until there are enough, writes run into their deadlines although the node is healthy. So a thread of its own looks whether queued work
-/// ends, and raises the pool's minimum while none does (<see cref="PoolGrowth"/>). There is one pool a process, and so one watch, shared by
-/// all nodes in the process. While nothing waits in the pool's queue, a look costs two reads every <see cref="s_pause"/>, and on Unix a
-/// descriptor that is taken and given back: the watch looks after those that new threads need as well (<see cref="SpareDescriptors"/>).
+/// The runtime adds only a few threads per second to a pool whose threads block (<c>Parallel.For</c> with <c>Wait()</c>, synchronous
+/// controllers), and meanwhile writes time out although the node is healthy. A dedicated thread therefore checks whether queued work
+/// completes, and raises the pool's minimum while none does (<see cref="PoolGrowth"/>). All nodes in a process share that thread. With an
+/// empty queue, a check costs two reads every <see cref="s_pause"/> and, on Unix, opening and closing one file descriptor for
+/// <see cref="SpareDescriptors"/>.
 /// </remarks>
 internal sealed class PoolWatch : IDisposable
 {
@@ -20,15 +19,15 @@ internal sealed class PoolWatch : IDisposable
     private static readonly List<PoolWatch> s_users = [];
     private static readonly AutoResetEvent s_wake = new(initialState: false);
     private static Thread? s_thread;
-    private static volatile bool s_hasRead;     // a thread of the pool, since the last look
+    private static volatile bool s_hasRead;     // a pool thread served a read since the last sample
 
     private readonly Action<int> _onStarved;
 
     private PoolWatch(Action<int> onStarved) => _onStarved = onStarved;
 
-    /// <summary>Watches the pool until what is returned is disposed of.</summary>
-    /// <param name="onStarved">Told once each time when callers block the pool: how many threads it has. Called on the watch's thread:
-    /// short, and does not throw.</param>
+    /// <summary>Watches the pool until the result is disposed.</summary>
+    /// <param name="onStarved">Called with the pool's thread count once for each episode of starvation. Runs on the watch thread, so it
+    /// must be short and must not throw.</param>
     public static PoolWatch Start(Action<int> onStarved)
     {
         PoolWatch watch = new(onStarved);
@@ -45,14 +44,14 @@ internal sealed class PoolWatch : IDisposable
         return watch;
     }
 
-    /// <summary>A read is answered on its caller's thread. Nearly always this is one look at a flag.</summary>
+    /// <summary>Records that a read was served on its caller's thread. Nearly always this only reads a flag.</summary>
     public static void NoteRead()
     {
         if (!s_hasRead && Thread.CurrentThread.IsThreadPoolThread)
             s_hasRead = true;
     }
 
-    /// <summary>May be called twice.</summary>
+    /// <summary>Stops this user's watch. May be called more than once.</summary>
     public void Dispose()
     {
         lock (s_gate)
@@ -77,10 +76,10 @@ internal sealed class PoolWatch : IDisposable
             s_wake.WaitOne(probe.IsWaiting ? s_shortPause : s_pause);
             SpareDescriptors.Look();
             if (SpareDescriptors.AreShort)
-                continue;       // a pool that wants a thread and gets none ends the process, so this is no moment to ask for more
+                continue;       // do not ask for threads now: if the pool cannot start one, the process aborts
 
-            // Where this thread comes late, or the process computes, threads wait for processors. But a thread that reads and reads awaits
-            // each read, and its program takes that for giving the thread up.
+            // If this thread wakes late or CPU usage is high, threads are waiting for CPUs. A loop of awaited reads is treated as blocking
+            // instead: the reads complete synchronously, though the caller expects each await to release the thread.
             bool isStuck = probe.IsWaiting && ThreadPool.CompletedWorkItemCount == endedCount;
             TimeSpan passed = Stopwatch.GetElapsedTime(lookedAt);
             bool computes = isStuck && !s_hasRead && (passed >= s_shortPause * 2
@@ -101,7 +100,7 @@ internal sealed class PoolWatch : IDisposable
         }
     }
 
-    /// <summary>True once nobody is left: the minimum is the host's again, and the next user starts a thread of its own.</summary>
+    /// <summary>If no user is left, restores the host's minimum and returns true. The next user starts a new watch thread.</summary>
     private static bool IsOver(int minimum, int usual)
     {
         lock (s_gate)
@@ -115,8 +114,8 @@ internal sealed class PoolWatch : IDisposable
         }
     }
 
-    /// <summary>Changes the workers' minimum from what this class set last. One that the host has set meanwhile stays.</summary>
-    /// <returns>What this class set last.</returns>
+    /// <summary>Changes the minimum number of worker threads, unless the host has changed it since this class last did.</summary>
+    /// <returns>The value that this class last set.</returns>
     private static int ChangeMinimum(int from, int to)
     {
         ThreadPool.GetMinThreads(out int now, out int completionPorts);
@@ -133,14 +132,14 @@ internal sealed class PoolWatch : IDisposable
             user._onStarved(threads);
     }
 
-    /// <summary>One work item at the end of the pool's common queue, and whether it is still there.</summary>
+    /// <summary>A work item placed at the back of the pool's global queue, to detect whether the queue moves.</summary>
     private sealed class Probe : IThreadPoolWorkItem
     {
         private volatile bool _isWaiting;
 
         public bool IsWaiting => _isWaiting;
 
-        /// <summary>Does nothing while the last one waits.</summary>
+        /// <summary>Queues the probe, unless it is still waiting.</summary>
         public void Queue()
         {
             if (_isWaiting)

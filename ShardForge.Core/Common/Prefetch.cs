@@ -3,8 +3,8 @@ using System.Runtime.Intrinsics.X86;
 
 namespace ShardForge.Common;
 
-/// <summary>Has memory fetched into the processor's cache, its lines side by side, that would else be waited for line by line.</summary>
-/// <remarks>Only a wish: any address is harmless, and where the processor has no such instruction nothing happens.</remarks>
+/// <summary>Software prefetching: loads cache lines in parallel that would otherwise be missed one after another.</summary>
+/// <remarks>A prefetch is only a hint. Any address is harmless, and on CPUs without SSE the methods do nothing.</remarks>
 internal static unsafe class Prefetch
 {
     public const int LineBytes = 64;

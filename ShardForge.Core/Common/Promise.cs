@@ -3,12 +3,12 @@ using System.Threading.Tasks.Sources;
 namespace ShardForge.Common;
 
 /// <summary>
-/// A value that one caller waits for, until its token ends: what a <see cref="TaskCompletionSource{TResult}"/> and a wait for its task do,
-/// in one object.
+/// A single-waiter, cancellable replacement for <see cref="TaskCompletionSource{TResult}"/> that needs only one allocation.
 /// </summary>
-/// <remarks>Completed once, by whoever comes first: the value, an error, or the waiter's token. Threads: any completes; one waits,
-/// once.</remarks>
-/// <param name="continuations"><see cref="TaskCreationOptions.RunContinuationsAsynchronously"/>, unless the waiter may go on inside
+/// <remarks>
+/// The first of result, exception and the waiter's cancellation wins. Any thread may complete it; one caller waits, once.
+/// </remarks>
+/// <param name="continuations">Pass <see cref="TaskCreationOptions.RunContinuationsAsynchronously"/> unless the waiter may resume inline in
 /// <see cref="TrySetResult"/>.</param>
 internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<T>
 {
@@ -17,7 +17,7 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
     private CancellationTokenRegistration _registration;
     private int _isCompleted;
 
-    /// <summary>False: it was completed before.</summary>
+    /// <summary>Sets the result. Returns false if the promise was already completed.</summary>
     public bool TrySetResult(T value)
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) != 0)
@@ -26,7 +26,7 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
         return true;
     }
 
-    /// <summary>False: it was completed before.</summary>
+    /// <summary>Sets an exception. Returns false if the promise was already completed.</summary>
     public bool TrySetException(Exception error)
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) != 0)
@@ -35,8 +35,8 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
         return true;
     }
 
-    /// <summary>Waits for the value. Called once.</summary>
-    /// <exception cref="OperationCanceledException">The token ended first.</exception>
+    /// <summary>Waits for the result. May be called only once.</summary>
+    /// <exception cref="OperationCanceledException">The token was cancelled first.</exception>
     public ValueTask<T> WaitAsync(CancellationToken cancellationToken)
     {
         if (cancellationToken.CanBeCanceled && Volatile.Read(ref _isCompleted) == 0)

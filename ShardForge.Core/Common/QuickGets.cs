@@ -4,12 +4,13 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Counts gets that are answered from this node's memory, so that most of them touch no instrument.</summary>
+/// <summary>Samples the durations of gets that the node answers from memory, so that most of them only increment a counter.</summary>
 /// <remarks>
-/// Such a get takes 400 ns; two looks at the clock take 50, and a record in a histogram 20. So each adds one to a count, and one in
-/// <see cref="GetsPerTimed"/> is timed and records, with its own time, all that came since the one before it. What is left is recorded when
-/// somebody collects: then their number is exact, and their times are a sample.
-/// <para>Threads: any. Those with like numbers share a count.</para></remarks>
+/// Such a get takes 400 ns, while two clock reads take 50 ns and a histogram record 20 ns. One get in <see cref="GetsPerTimed"/> is timed,
+/// and its duration is recorded for all gets since the previous timed one. The remainder is recorded at collection time, so the count is
+/// exact and the durations are a sample.
+/// <para>Thread-safe. The counters are striped by thread id.</para>
+/// </remarks>
 internal sealed class QuickGets
 {
     public const int GetsPerTimed = 64;
@@ -18,15 +19,15 @@ internal sealed class QuickGets
     private readonly Line[] _lines = new Line[LineCount];
     private double _lastSeconds;
 
-    /// <summary>Whether the get that begins on this thread is the one to be timed.</summary>
+    /// <summary>Whether the next get on this thread is the one to time.</summary>
     public bool IsTimed => Volatile.Read(ref Own.Count) % GetsPerTimed == GetsPerTimed - 1;
 
     private ref Line Own => ref _lines[Environment.CurrentManagedThreadId % LineCount];
 
-    /// <summary>A get that was not timed has ended.</summary>
+    /// <summary>Counts a get that was not timed.</summary>
     public void Add() => Interlocked.Increment(ref Own.Count);
 
-    /// <summary>The timed one has ended.</summary>
+    /// <summary>Records a timed get, and the untimed ones before it.</summary>
     public void Record(long begun, Histogram<double> histogram, KeyValuePair<string, object?>[] tags)
     {
         Volatile.Write(ref _lastSeconds, Stopwatch.GetElapsedTime(begun).TotalSeconds);
@@ -34,7 +35,7 @@ internal sealed class QuickGets
         Record(ref Own, histogram, tags);
     }
 
-    /// <summary>Records what no timed get has recorded yet.</summary>
+    /// <summary>Records the gets that have been counted but not yet recorded.</summary>
     public void RecordRest(Histogram<double> histogram, KeyValuePair<string, object?>[] tags)
     {
         foreach (ref Line line in _lines.AsSpan())
@@ -48,14 +49,14 @@ internal sealed class QuickGets
             histogram.Record(seconds, tags);
     }
 
-    /// <summary>Two cache lines, so that neighbours are not fetched in pairs.</summary>
+    /// <summary>One counter, padded to two cache lines because CPUs prefetch adjacent lines in pairs.</summary>
     [StructLayout(LayoutKind.Sequential, Size = 128)]
     private struct Line
     {
         public long Count;
         private long _recorded;
 
-        /// <summary>How many are to be recorded; each is given to one caller.</summary>
+        /// <summary>Atomically claims the unrecorded gets and returns their number.</summary>
         public long Take()
         {
             while (true)

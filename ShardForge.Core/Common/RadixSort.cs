@@ -3,12 +3,14 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Sorts many numbers, each with an item, in one pass for every eleven bits in which they differ.</summary>
+/// <summary>An LSD radix sort of 64-bit keys with attached items. Makes one pass for every eleven bits in which the keys differ.</summary>
 internal static class RadixSort
 {
     private const int DigitBits = 11, DigitCount = 1 << DigitBits;
 
-    /// <remarks>Needs as much memory again. It is called a few times for millions of numbers, so it does not wait to be found hot.</remarks>
+    /// <remarks>
+    /// Needs scratch memory as large as the input. Skips tiered compilation, because it is called only a few times, on millions of keys.
+    /// </remarks>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static void Sort(Span<ulong> numbers, Span<long> items)
     {
@@ -18,7 +20,7 @@ internal static class RadixSort
             return;
         }
 
-        // Columns often rise or fall with the key of their rows.
+        // Check for sorted or reversed input first, because columns often correlate with the primary key.
         ulong differing = 0;
         bool rises = false, falls = false;
         for (int i = 1; i < numbers.Length; i++)
@@ -55,7 +57,7 @@ internal static class RadixSort
         fromItems.CopyTo(items);
     }
 
-    // Equal digits keep their order.
+    // One stable counting-sort pass.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static void Distribute(ReadOnlySpan<ulong> from, ReadOnlySpan<long> fromItems, Span<ulong> to, Span<long> toItems, int shift)
     {

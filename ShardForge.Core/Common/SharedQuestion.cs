@@ -1,15 +1,20 @@
 namespace ShardForge.Common;
 
-/// <summary>A question that many callers have, each of whom needs an answer from after its call: it is shared until it leaves.</summary>
-/// <remarks>A lone one leaves at once. Where others ask too, more of them are in the pool's queue: behind them, one question serves all.
-/// Nobody waits for the answer to an earlier one. Safe for concurrent use.</remarks>
+/// <summary>
+/// Coalesces identical requests for callers that each need a response obtained after their own call. A request is shared only until it is
+/// sent.
+/// </summary>
+/// <remarks>
+/// With no request in flight, a request is sent at once. Otherwise it first yields to the back of the thread pool's queue, so that the
+/// callers queued there can join it. No caller waits for an earlier request. Thread-safe.
+/// </remarks>
 internal sealed class SharedQuestion<T>
 {
     private readonly Lock _gate = new();
     private Task<T>? _unsent;
     private int _openCount;
 
-    /// <summary><paramref name="ask"/>: as good as that of any other caller.</summary>
+    /// <summary>Sends or joins a request. <paramref name="ask"/> must be interchangeable with that of any other caller.</summary>
     public Task<T> AskAsync(Func<Task<T>> ask)
     {
         lock (_gate)

@@ -5,13 +5,17 @@ using System.Runtime.Intrinsics;
 
 namespace ShardForge.Common;
 
-/// <summary>Compares and copies keys in the steps of a scan, where the call of the runtime's routine costs more than its work.</summary>
-/// <remarks>Sixteen bytes at a time; the last sixteen overlap those before, so nothing outside of a span is touched.</remarks>
+/// <summary>
+/// Inlined comparison and copying of short keys for scan loops, where calling the runtime's routines costs more than the work.
+/// </summary>
+/// <remarks>
+/// The methods process 16 bytes at a time. The last vector overlaps the previous one, so nothing outside a span is touched.
+/// </remarks>
 internal static class ShortBytes
 {
     private const int Step = 16;
 
-    /// <summary>As <c>SequenceCompareTo</c>.</summary>
+    /// <summary>Compares like <c>SequenceCompareTo</c>.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static int Compare(ReadOnlySpan<byte> left, ReadOnlySpan<byte> right)
     {
@@ -32,12 +36,12 @@ internal static class ShortBytes
         }
     }
 
-    /// <summary>From the end, where neighbouring keys differ.</summary>
+    /// <summary>Tests for equality, checking the last bytes first because adjacent keys differ there.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool AreEqual(ReadOnlySpan<byte> left, ReadOnlySpan<byte> right) => left.Length == right.Length
         && (left.Length < Step || Load(left, left.Length - Step) == Load(right, left.Length - Step)) && left.SequenceEqual(right);
 
-    /// <summary>The two do not overlap.</summary>
+    /// <summary>Copies bytes between spans that do not overlap.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static void Copy(ReadOnlySpan<byte> source, Span<byte> target)
     {

@@ -3,15 +3,14 @@ using System.Runtime.InteropServices;
 namespace ShardForge.Common;
 
 /// <summary>
-/// Sleeps for less than the runtime's timers can: tens of microseconds, and about fifty more, which the system adds. For threads of their
-/// own only.
+/// A sleep of tens of microseconds, shorter than the runtime's timers allow. The OS adds about 50 µs. Use it only on dedicated threads.
 /// </summary>
 internal static partial class ShortSleep
 {
-    /// <summary>False: the system knows no such sleep, and <see cref="For"/> returns at once.</summary>
+    /// <summary>Whether the OS supports such a sleep. If not, <see cref="For"/> returns at once.</summary>
     public static bool IsSupported { get; } = OperatingSystem.IsLinux() || OperatingSystem.IsMacOS();
 
-    /// <summary>Below a second. May end early, by a signal.</summary>
+    /// <summary>Sleeps for less than a second. A signal may end the sleep early.</summary>
     public static void For(TimeSpan time)
     {
         if (IsSupported)

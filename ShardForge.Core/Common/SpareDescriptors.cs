@@ -5,18 +5,18 @@ using Microsoft.Win32.SafeHandles;
 namespace ShardForge.Common;
 
 /// <summary>
-/// File descriptors that are kept for the runtime: on Unix it needs two for a moment to start a thread, and it ends the process when its
-/// pool gets none.
+/// A reserve of file descriptors for the runtime. On Unix, starting a thread briefly needs two, and the process aborts if the thread pool
+/// cannot start one.
 /// </summary>
 /// <remarks>
 /// <code>
-/// whole     CountHeld descriptors are held, and at least one more is free
-/// short     the process has used up all others: those held are given back, and the database opens no file, so that threads can start with them
+/// normal    CountHeld descriptors are held, and at least one more is free
+/// short     all others are in use: the reserve is released and the database opens no files, so that threads can still start
 /// </code>
-/// Short becomes whole once CountHeld and one more are free again, which is what whole was before: the two never alternate while the
-/// process' own files stay the same. A process that never had so many keeps none, and opens its files as long as it can. There is one table
-/// of descriptors a process, and so one reserve: <see cref="PoolWatch"/> looks after it. An application that takes every descriptor as soon
-/// as it is free takes these, too. On Windows threads need no handle of this kind, and nothing is held.
+/// The state returns to normal once CountHeld + 1 descriptors are free, so it does not oscillate while the process's own usage is constant.
+/// A process that never had that many keeps no reserve, and opens files for as long as it can. There is one reserve per process, which
+/// <see cref="PoolWatch"/> maintains. An application that takes every free descriptor takes the released ones too. On Windows nothing is
+/// held.
 /// </remarks>
 internal static class SpareDescriptors
 {
@@ -24,7 +24,8 @@ internal static class SpareDescriptors
     private const int CountHeld = 16;
 
     /// <summary>
-    /// While they are short, a look takes all that is free for some microseconds: seldom, since a thread may want to start just then.
+    /// The interval between checks during a shortage. A check briefly takes all free descriptors, which could make a thread start fail, so
+    /// it must be rare.
     /// </summary>
     private static readonly TimeSpan s_shortPause = TimeSpan.FromSeconds(1);
 
@@ -33,22 +34,22 @@ internal static class SpareDescriptors
     private static volatile bool s_areShort;
     private static long s_lookedAt;
 
-    /// <summary>What is free belongs to the runtime: open nothing.</summary>
+    /// <summary>Whether descriptors have run out. The free ones are then for the runtime, and no file may be opened.</summary>
     public static bool AreShort => s_areShort;
 
-    /// <summary>Holds them from now on, until <see cref="Release"/>.</summary>
+    /// <summary>Takes the reserve and keeps it until <see cref="Release"/>.</summary>
     public static void Hold()
     {
         if (OperatingSystem.IsWindows())
             return;
         Look();
 
-        // Whoever in the process meets the lack first, the application included, gets an exception. It is seen here before anybody can
-        // catch it and ask the pool for a thread.
+        // Any code in the process that runs out gets an exception. A first-chance handler sees it before that code can catch it and ask the
+        // pool for a thread.
         AppDomain.CurrentDomain.FirstChanceException += OnException;
     }
 
-    /// <summary>Looks whether one more can be had than is to be held. The answer is <see cref="AreShort"/>.</summary>
+    /// <summary>Checks whether a descriptor is available beyond the reserve, and updates <see cref="AreShort"/>.</summary>
     public static void Look()
     {
         if (OperatingSystem.IsWindows())
@@ -76,7 +77,7 @@ internal static class SpareDescriptors
         }
     }
 
-    /// <summary>Holds none any more.</summary>
+    /// <summary>Releases the reserve.</summary>
     public static void Release()
     {
         AppDomain.CurrentDomain.FirstChanceException -= OnException;

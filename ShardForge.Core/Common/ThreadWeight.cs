@@ -2,17 +2,16 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
-/// <summary>How much of a busy processor a thread gets.</summary>
+/// <summary>Sets the scheduling priority of the current thread.</summary>
 internal static partial class ThreadWeight
 {
     private const int ThisThread = 0, NiceMost = 19;
 
-    /// <summary>
-    /// From now on the calling thread runs where nobody else wants to. For work that helps others and that they can do without.
-    /// </summary>
+    /// <summary>Gives the calling thread the lowest priority, for optional work that should use only idle CPU time.</summary>
     public static void Least()
     {
-        // The framework's priorities do nothing on Linux, where "the process" of this call is the calling thread. Lower is always allowed.
+        // Thread.Priority has no effect on Linux, where setpriority applies to the calling thread. Lowering the priority needs no
+        // privilege.
         if (OperatingSystem.IsLinux())
             _ = SetPriority(ThisThread, 0, NiceMost);
         else

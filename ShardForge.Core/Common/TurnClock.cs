@@ -3,11 +3,14 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Tells work that never has to wait when it has had its thread for long enough, so that it takes a <see cref="PoolTurn"/>.
+/// <summary>
+/// Time slicing for work that never waits: tells it when its time slice is used up, so that it yields with a <see cref="PoolTurn"/>.
 /// </summary>
-/// <remarks>The steps between two looks at the time double from the beginning of a turn: cheap steps pay for few looks, and dear ones are
-/// noticed soon. The first step of a turn is never refused. Threads: of one piece of work.</remarks>
-/// <param name="unwatchedSteps">Before the first look: shorter work never reads the time.</param>
+/// <remarks>
+/// The number of steps between clock reads doubles from the start of each slice, so cheap steps rarely read the clock and expensive ones
+/// are noticed soon. The first step of a slice is always allowed. Not thread-safe.
+/// </remarks>
+/// <param name="unwatchedSteps">The number of steps before the first clock read, so that short work never reads it.</param>
 internal struct TurnClock(int unwatchedSteps)
 {
     private const int StepsBetweenLooksMax = 64;
@@ -18,7 +21,7 @@ internal struct TurnClock(int unwatchedSteps)
     private long _begun;
     private bool _isLong;
 
-    /// <summary>Counts steps. After true, a new turn begins with the next call.</summary>
+    /// <summary>Counts steps and returns true if the slice is over. The next call starts a new slice.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public bool IsOver(int steps = 1) => (_stepsLeft -= steps) <= 0 && Look();
 
@@ -29,7 +32,8 @@ internal struct TurnClock(int unwatchedSteps)
             _begun = now;
         TimeSpan passed = Stopwatch.GetElapsedTime(_begun, now);
 
-        // Each step of another caller's commit waits for a turn of all long work.
+        // Use a shorter slice for long work while others are queued, because each step of another caller's commit waits for one slice of
+        // all long work.
         if (passed < s_turn && !(_isLong && passed >= s_sharedTurn && ThreadPool.PendingWorkItemCount > 0))
         {
             _stepsLeft = _stepsBetweenLooks = Math.Clamp(2 * _stepsBetweenLooks, 1, StepsBetweenLooksMax);

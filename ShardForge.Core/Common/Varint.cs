@@ -2,7 +2,9 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Common;
 
-/// <summary>Numbers in 7-bit groups, low group first, the high bit says that more follows (LEB128).</summary>
+/// <summary>
+/// Variable-length unsigned integers (LEB128): seven bits per byte, low bits first, with the high bit set on all but the last byte.
+/// </summary>
 internal static class Varint
 {
     public const int Bytes32Max = 5, Bytes64Max = 10;
@@ -24,7 +26,7 @@ internal static class Varint
 
     public static int Length(ulong number) => number == 0 ? 1 : (70 - System.Numerics.BitOperations.LeadingZeroCount(number)) / 7;
 
-    /// <summary>False: the bytes end inside the number, or it does not fit.</summary>
+    /// <summary>Reads a number. Returns false if the input is truncated or the number does not fit.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool TryRead(ReadOnlySpan<byte> source, out uint number, out int bytes)
     {
@@ -40,7 +42,7 @@ internal static class Varint
         return read;
     }
 
-    /// <summary>False: the bytes end inside the number, or it does not fit.</summary>
+    /// <summary>Reads a number. Returns false if the input is truncated or the number does not fit.</summary>
     public static bool TryRead(ReadOnlySpan<byte> source, out ulong number, out int bytes)
     {
         number = 0;

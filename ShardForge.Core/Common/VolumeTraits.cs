@@ -1,30 +1,29 @@
 namespace ShardForge.Common;
 
-/// <summary>
-/// What the volume under a directory does with bytes that are written over others. Asked once for a log, when it is opened.
-/// </summary>
-/// <param name="KeepsRoom">
-/// Bytes that were written once can be written over without more room, so zeros written ahead are a reservation. A copy-on-write volume
-/// (btrfs, ZFS) puts the new ones elsewhere: each write may meet a full disk, and a store into a map of the file then ends the process.
-/// </param>
-/// <param name="MapsAgree">What is stored into a map and what is written with calls are one at any moment, and a flush of the file covers
-/// both. Windows promises neither, macOS not the second.</param>
+/// <summary>How a volume handles overwrites and memory maps. A log queries this once, when it is opened.</summary>
+/// <param name="KeepsRoom">True if overwriting needs no new space, so that zero-filling reserves it. False on copy-on-write volumes (btrfs,
+/// ZFS), where any write can hit a full disk and a store into a map would then kill the process.</param>
+/// <param name="MapsAgree">True if maps and write calls are always coherent, and an fsync of the file covers both. Windows guarantees
+/// neither, and macOS not the second.</param>
 internal readonly record struct VolumeTraits(bool KeepsRoom, bool MapsAgree)
 {
     /// <summary>Whether a log may be written through a map.</summary>
     public bool CanMap => KeepsRoom && MapsAgree;
 }
 
-/// <summary>A file system that knows its volumes.</summary>
+/// <summary>A file system that can report the traits of its volumes.</summary>
 internal interface IVolumes
 {
-    /// <summary>Of the volume that holds a directory, which exists.</summary>
+    /// <summary>Returns the traits of the volume that holds an existing directory.</summary>
     VolumeTraits GetTraits(string directory);
 }
 
 internal static class Volumes
 {
-    /// <summary>A file system that says nothing keeps what <see cref="IFile.Preallocate"/> and <see cref="IFile.Map"/> ask of it.</summary>
+    /// <summary>
+    /// Returns a volume's traits. A file system that does not report any is assumed to honor <see cref="IFile.Preallocate"/> and
+    /// <see cref="IFile.Map"/> fully.
+    /// </summary>
     public static VolumeTraits TraitsOf(this IFileSystem files, string directory) =>
         files is IVolumes volumes ? volumes.GetTraits(directory) : new VolumeTraits(KeepsRoom: true, MapsAgree: true);
 }

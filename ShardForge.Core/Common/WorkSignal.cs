@@ -2,8 +2,10 @@ using System.Threading.Tasks.Sources;
 
 namespace ShardForge.Common;
 
-/// <summary>Tells one loop that there is work. Any number of calls between two of its waits count as one.</summary>
-/// <remarks>Threads: any sets; one waits. The loop goes on behind what waits in the pool's queue, which may bring it more work.</remarks>
+/// <summary>An asynchronous auto-reset event that wakes one loop. Any number of signals between two waits count as one.</summary>
+/// <remarks>
+/// Any thread may signal; only one waits. The loop resumes from the back of the thread pool's queue, so more work can accumulate first.
+/// </remarks>
 internal sealed class WorkSignal : IValueTaskSource, IThreadPoolWorkItem
 {
     private ManualResetValueTaskSourceCore<bool> _core;
@@ -22,7 +24,7 @@ internal sealed class WorkSignal : IValueTaskSource, IThreadPoolWorkItem
             ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
     }
 
-    /// <summary>Ends once <see cref="Set"/> was called after the end of the last wait.</summary>
+    /// <summary>Completes once <see cref="Set"/> has been called since the previous wait ended.</summary>
     public ValueTask WaitAsync()
     {
         _core.Reset();
