@@ -69,8 +69,8 @@ public sealed class MessageAssemblerTests
     [Test]
     public void Fragments_that_do_not_fit_together_are_refused()
     {
-        Refused(new(MessageBytesMax), FrameFlags.Last, [1], "continues nothing");
-        Refused(new(MessageBytesMax), FrameFlags.None, [1], "continues nothing");
+        Refused(new(MessageBytesMax), FrameFlags.Last, [1], "without its first fragment");
+        Refused(new(MessageBytesMax), FrameFlags.None, [1], "without its first fragment");
         Refused(new(MessageBytesMax), FrameFlags.First, [1, 2, 3], "of 3 bytes");
         Refused(new(MessageBytesMax), FrameFlags.First, BitConverter.GetBytes(9), "of 4 bytes");
         Refused(new(MessageBytesMax), FrameFlags.Whole | FrameFlags.Abandoned, [], "abandoned");
@@ -79,7 +79,7 @@ public sealed class MessageAssemblerTests
         Refused(Begun(), FrameFlags.None, [], "of 0 bytes");
         Refused(Begun(), FrameFlags.None, [1, 2, 3, 4, 5, 6, 7, 8], "of 8 bytes");
         Refused(Begun(), FrameFlags.Last, [1, 2, 3, 4, 5, 6, 7, 8], "of 8 bytes");
-        Refused(Begun(), FrameFlags.Last, [1], "continues nothing", correlation: 2);
+        Refused(Begun(), FrameFlags.Last, [1], "without its first fragment", correlation: 2);
     }
 
     private static MessageAssembler Begun()

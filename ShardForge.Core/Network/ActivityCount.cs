@@ -1,6 +1,6 @@
 namespace ShardForge.Network;
 
-/// <summary>Counts what is under way, so that an end can wait for it.</summary>
+/// <summary>Counts operations in progress, so that shutdown can wait for them.</summary>
 internal sealed class ActivityCount
 {
     private readonly Lock _gate = new();
@@ -26,7 +26,7 @@ internal sealed class ActivityCount
         idle?.TrySetResult();
     }
 
-    /// <summary>Completes at a moment when nothing is under way.</summary>
+    /// <summary>Completes the next time the count is zero.</summary>
     public Task WhenIdle()
     {
         lock (_gate)

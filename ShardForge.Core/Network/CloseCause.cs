@@ -3,22 +3,22 @@ namespace ShardForge.Network;
 /// <summary>Why a connection ended.</summary>
 internal sealed record CloseCause(RefusalCode Code, string Text, CloseKind Kind)
 {
-    /// <summary>The other side is told.</summary>
+    /// <summary>Whether a goodbye frame tells the peer the reason.</summary>
     public bool SaysGoodbye => Kind is CloseKind.Refused or CloseKind.Stopped or CloseKind.Removed;
 }
 
 internal enum CloseKind
 {
-    /// <summary>It broke, or nothing was heard.</summary>
+    /// <summary>The connection broke or went silent.</summary>
     Lost,
 
-    /// <summary>The other side said goodbye.</summary>
+    /// <summary>The peer sent a goodbye frame.</summary>
     ByPeer,
 
-    /// <summary>The other side broke the protocol.</summary>
+    /// <summary>The peer violated the protocol.</summary>
     Refused,
 
-    /// <summary>The peer's address was removed or changed, or what the connection was for is done.</summary>
+    /// <summary>The peer's address was removed or changed, or the connection has served its purpose.</summary>
     Removed,
 
     /// <summary>This node's network is being disposed.</summary>

@@ -2,8 +2,9 @@ using System.Security.Cryptography;
 
 namespace ShardForge.Network;
 
-/// <summary>Proves to a peer that this node knows the secret of the cluster, without sending it.</summary>
-/// <remarks><code>
+/// <summary>Challenge-response authentication between nodes: proves knowledge of the shared cluster secret without sending it.</summary>
+/// <remarks>
+/// <code>
 /// dialler                                    acceptor
 /// challenge: 32 random bytes d        ─→
 ///                                     ←─     challenge: 32 random bytes a
@@ -11,26 +12,29 @@ namespace ShardForge.Network;
 ///                                     ←─     proof: HMAC-SHA-256(key, 2 | d | a), or refused
 /// hello                               ─→     and so on: see HandshakeFormat
 /// </code>
-/// The dialler proves first, so a stranger who connects gets nothing to try guesses on, and learns no id of the cluster. Both challenges
-/// are new, so a proof that was overheard is of no use. Later frames are not signed: that takes TLS.</remarks>
+/// The dialler proves first, so an unauthenticated client gets no material for offline guessing and learns no cluster ids. Both challenges
+/// are fresh, so a recorded proof cannot be replayed. Later frames are not authenticated; that needs TLS.
+/// </remarks>
 internal sealed class ClusterSecret(string secret, bool isOptional)
 {
     public const int TokenBytes = SHA256.HashSizeInBytes;
 
-    // Slows down guesses against an exchange that was overheard. It is computed once, when the node opens.
+    // PBKDF2 iterations, which slow offline guessing against a recorded exchange. The key is derived once, when the node opens.
     private const int IterationCount = 20_000;
 
     private readonly byte[] _key = Rfc2898DeriveBytes.Pbkdf2(
         secret, "ShardForge cluster secret"u8, IterationCount, HashAlgorithmName.SHA256, TokenBytes);
 
-    /// <summary>Peers that have no secret, or another one, are talked to as well.</summary>
+    /// <summary>Whether peers with no secret, or a different one, are accepted too.</summary>
     public bool IsOptional => isOptional;
 
-    /// <summary>Not from the node's seeded source, since it must be unpredictable.</summary>
+    /// <summary>
+    /// Creates a challenge from the cryptographic generator, not the node's seeded one, because it must be unpredictable.
+    /// </summary>
     public static byte[] CreateChallenge() => RandomNumberGenerator.GetBytes(TokenBytes);
 
-    /// <param name="direction">How the side that proves sees the connection.</param>
-    /// <param name="challenges">That of the dialler, then that of the acceptor.</param>
+    /// <param name="direction">The connection's direction as seen by the proving side.</param>
+    /// <param name="challenges">The dialler's challenge followed by the acceptor's.</param>
     public byte[] Prove(LinkDirection direction, byte[] challenges) =>
         HMACSHA256.HashData(_key, (byte[])[direction == LinkDirection.Outgoing ? (byte)1 : (byte)2, .. challenges]);
 

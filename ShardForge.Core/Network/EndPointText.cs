@@ -3,7 +3,9 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <summary>Addresses as text: <c>10.0.0.1:7000</c>, <c>[::1]:7000</c>, <c>db-1.example:7000</c>; empty for none.</summary>
+/// <summary>
+/// Formats and parses endpoints such as <c>10.0.0.1:7000</c>, <c>[::1]:7000</c> and <c>db-1.example:7000</c>. Empty text means no endpoint.
+/// </summary>
 internal static class EndPointText
 {
     public static string Format(EndPoint? endPoint) => endPoint switch
@@ -13,7 +15,7 @@ internal static class EndPointText
         _ => endPoint.ToString() ?? "",
     };
 
-    /// <summary>Null: none, or not understood.</summary>
+    /// <summary>Returns null if the text is empty or invalid.</summary>
     public static EndPoint? Parse(string text)
     {
         if (IPEndPoint.TryParse(text, out IPEndPoint? ip) && text.Contains(':', StringComparison.Ordinal))

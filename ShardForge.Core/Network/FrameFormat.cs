@@ -5,8 +5,9 @@ using ShardForge.Common;
 
 namespace ShardForge.Network;
 
-/// <summary>What goes over a peer link once its handshake is done.</summary>
-/// <remarks><code>
+/// <summary>The wire format of the frames that a peer link carries after its handshake.</summary>
+/// <remarks>
+/// <code>
 /// frame   | length 4 | crc 4 | version 1 | kind 1 | flags 1 | priority 1 | code 2 | zero 2 | sequence 8 | correlation 8 | payload |
 /// at        0          4       8           9        10        11           12       14       16           24              32
 ///   length       bytes after the crc: 24 and the payload                                             all numbers little-endian
@@ -20,16 +21,17 @@ namespace ShardForge.Network;
 ///   correlation  reply: that of its request; pong: that of its ping
 ///   payload      of a first fragment that is not the last: | length of the whole message 4 | bytes |; else bytes
 /// </code>
-/// The seed is made of the two nonces of the handshake and the direction, so a frame of another connection, or sent back, fails its
-/// checksum; one that comes twice has an old sequence number and is dropped; a gap ends the connection (R22). An unknown version or kind
-/// ends the connection too, never skipped (R42).
-/// One message per priority is in fragments at a time, so a receiver keeps at most four unfinished ones.
+/// The checksum seed is derived from the handshake's two nonces and the direction, so a frame from another connection, or a reflected one,
+/// fails its checksum. A duplicate has an old sequence number and is dropped; a gap closes the connection (R22). An unknown version or kind
+/// also closes it and is never skipped (R42). Only one message per priority is fragmented at a time, so a receiver holds at most four
+/// partial messages.
 /// <code>
 /// version  since
 /// 1        first
-/// 2        the same: the handshake's hello has changed
-/// 3        flag 8
-/// </code></remarks>
+/// 2        same frames; the handshake's hello changed
+/// 3        flag 8: the reply may use the responder's own link
+/// </code>
+/// </remarks>
 internal static class FrameFormat
 {
     public const int HeaderBytes = 32;
@@ -38,21 +40,21 @@ internal static class FrameFormat
     public const int TotalBytes = 4;
     public const int PriorityCount = 4;
 
-    /// <summary>Smallest setting of a frame's largest size: a goodbye has to fit.</summary>
+    /// <summary>The lowest allowed value for the maximum frame size. A goodbye must fit in one frame.</summary>
     public const int FrameBytesMaxLowest = 1_024;
 
     private const int CrcAt = 4, VersionAt = 8, KindAt = 9, FlagsAt = 10, PriorityAt = 11;
     private const int CodeAt = 12, ZeroAt = 14, SequenceAt = 16, CorrelationAt = 24;
 
-    /// <summary>Seed of the checksums of one direction of one connection.</summary>
+    /// <summary>Computes the checksum seed for one direction of one connection.</summary>
     public static uint Seed(ulong dialledNonce, ulong acceptedNonce, LinkDirection sender) =>
         Crc32C.Append(Crc32C.Append(Crc32C.Append(0, dialledNonce), acceptedNonce), sender == LinkDirection.Outgoing ? 1u : 2u);
 
-    /// <summary>Writes one frame; <paramref name="target"/> is exactly its size.</summary>
-    /// <param name="target">Header, <see cref="TotalBytes"/> where <paramref name="total"/> is given, and the payload.</param>
-    /// <param name="seed">The connection's seed of this direction.</param>
-    /// <param name="header">All but the lengths.</param>
-    /// <param name="total">Of a first fragment that is not the last: the message's length.</param>
+    /// <summary>Writes one frame. <paramref name="target"/> must be exactly the frame's size.</summary>
+    /// <param name="target">Receives the header, <see cref="TotalBytes"/> if <paramref name="total"/> is given, and the payload.</param>
+    /// <param name="seed">The checksum seed for this direction.</param>
+    /// <param name="header">The header fields.</param>
+    /// <param name="total">The length of the whole message if this is the first of several fragments; otherwise null.</param>
     /// <param name="payload">This fragment's bytes.</param>
     public static void Write(Span<byte> target, uint seed, in FrameHeader header, int? total, ReadOnlySpan<byte> payload)
     {
@@ -79,15 +81,15 @@ internal static class FrameFormat
         BinaryPrimitives.WriteUInt32LittleEndian(target[CrcAt..], crc);
     }
 
-    /// <summary>Takes the next frame off the front. False: its end is not there yet.</summary>
-    /// <param name="buffer">What came in; without the frame afterwards.</param>
-    /// <param name="seed">The connection's seed of this direction.</param>
-    /// <param name="version">What the handshake agreed on.</param>
+    /// <summary>Reads the next frame from the start of a buffer. Returns false if the frame is incomplete.</summary>
+    /// <param name="buffer">The received bytes, advanced past the frame on success.</param>
+    /// <param name="seed">The checksum seed for this direction.</param>
+    /// <param name="version">The protocol version negotiated in the handshake.</param>
     /// <param name="frameBytesMax">The largest frame, header included.</param>
     /// <param name="header">The frame's header.</param>
-    /// <param name="payload">Valid as long as the buffer.</param>
-    /// <exception cref="PeerProtocolException">The frame is damaged, or of a version or kind that is not known here. Nothing after it can
-    /// be trusted.</exception>
+    /// <param name="payload">The payload, valid as long as the buffer is.</param>
+    /// <exception cref="PeerProtocolException">The frame is corrupt, or has an unknown version or kind. Nothing after it can be
+    /// trusted.</exception>
     public static bool TryRead(
         ref ReadOnlySequence<byte> buffer, uint seed, byte version, int frameBytesMax, out FrameHeader header,
         out ReadOnlySequence<byte> payload)
@@ -196,12 +198,12 @@ internal enum FrameFlags : byte
     Whole = First | Last,
     Abandoned = 4,
 
-    /// <summary>Of a request's last frame: the answer may come over the answering side's own link to the asker.</summary>
+    /// <summary>On a request's last frame: the reply may be sent over the responder's own outgoing link to the requester.</summary>
     AnswerByOwnLink = 8,
     All = First | Last | Abandoned | AnswerByOwnLink,
 }
 
-/// <summary>What became of a request at its receiver. On the wire.</summary>
+/// <summary>The outcome of a request at its receiver. The numeric values are sent on the wire.</summary>
 internal enum ReplyStatus : ushort
 {
     Answered = 0,
@@ -209,14 +211,14 @@ internal enum ReplyStatus : ushort
     /// <summary>The handler threw; the payload is the error's text.</summary>
     HandlerFailed = 1,
 
-    /// <summary>Nobody there for that service. The request was not looked at.</summary>
+    /// <summary>No handler is registered for the service. The request was not processed.</summary>
     NoHandler = 2,
 
-    /// <summary>Too much is running there. The request was not looked at.</summary>
+    /// <summary>Too many requests are running on the receiver. The request was not processed.</summary>
     Overloaded = 3,
 }
 
-/// <summary>The other side broke the protocol: the connection ends, and it is told why.</summary>
+/// <summary>The peer violated the protocol. The connection is closed, and the peer is told why.</summary>
 internal sealed class PeerProtocolException(RefusalCode code, string text) : Exception(text)
 {
     public RefusalCode Code { get; } = code;

@@ -3,32 +3,37 @@ using System.IO.Pipelines;
 
 namespace ShardForge.Network;
 
-/// <summary>Writes what is queued for one connection, many frames at a time.</summary>
-/// <remarks>There is no thread for it: whoever adds to an idle queue writes, so that a lone request costs no hop. Where many are under way,
-/// the work is handed to the pool, and what is queued until its turn comes shares a write.
-/// <para>Lock: the connection's, which also guards its table of calls. Nothing is written under it.</para>
-/// <para>Invariants: one pump at a time; only the pump, or whoever closes the connection while there is none, clears the
-/// queue.</para></remarks>
+/// <summary>Writes a connection's queued frames to its transport, many frames per write.</summary>
+/// <remarks>
+/// There is no dedicated thread: a sender that finds the queue idle does the writing, so a single request needs no thread switch. With many
+/// calls in flight the pump is queued on the thread pool instead, and everything queued until it runs shares one write.
+/// <para>The pump uses the connection's lock, which also guards the pending calls. Nothing is written under it.</para>
+/// <para>Invariants: at most one pump runs at a time. Only the pump clears the queue, or the closing thread if no pump is running.</para>
+/// </remarks>
 internal sealed class FramePump : IThreadPoolWorkItem
 {
-    /// <summary>What one write carries, about: large enough to share its cost, small enough that an urgent frame behind it does not wait
-    /// long.</summary>
+    /// <summary>
+    /// The approximate size of one write: large enough to amortize the system call, and small enough not to delay an urgent frame.
+    /// </summary>
     private const int BatchBytes = 128 * 1024;
 
     private const int BatchFramesMax = 512;
 
-    /// <summary>Writes that a sender does for others before it hands the pump to the pool.</summary>
+    /// <summary>The number of batches that a sender's thread writes before it moves the pump to the thread pool.</summary>
     private const int LoanedBatches = 4;
 
-    /// <summary>Turns in the pool's queue that a pump waits, where others are queued behind it, for what they have to send.</summary>
+    /// <summary>The most times that the pump goes through a busy thread-pool queue to collect more frames before it writes.</summary>
     private const int PumpTurns = 3;
 
-    /// <summary>Calls under way, of this side or of the other, up to which a sender writes itself, for the sake of its latency; where
-    /// others wait for the processors anyway, only a lone one does.</summary>
+    /// <summary>
+    /// Up to this many calls in flight (in either direction), a sender writes at once to minimize latency. If the thread pool has a
+    /// backlog, it does so only for a single call.
+    /// </summary>
     private const int LoneCallsMax = 3;
 
-    /// <summary>Room in the queue beside requests and answers: on a busy machine heartbeats wait there too, and an answer that finds no
-    /// place costs the link.</summary>
+    /// <summary>
+    /// Extra queue slots for heartbeats. On a busy machine they queue up too, and a reply that finds the queue full closes the link.
+    /// </summary>
     private const int HeartbeatsQueuedMax = 64;
 
     private readonly PeerConnection _connection;
@@ -36,20 +41,20 @@ internal sealed class FramePump : IThreadPoolWorkItem
     private readonly ITransportConnection _transport;
     private readonly HandshakeOutcome _handshake;
     private readonly PeerCounters _counters;
-    private readonly SendQueue _queue;                      // this and what follows: under the lock, but for what only the pump uses
-    private readonly List<OutgoingFrame> _batch = [];       // the pump's
-    private ulong _nextSequence;                            // the pump's
+    private readonly SendQueue _queue;                      // this and the fields below are guarded by the lock, unless noted
+    private readonly List<OutgoingFrame> _batch = [];       // used only by the running pump
+    private ulong _nextSequence;                            // used only by the running pump
     private TaskCompletionSource? _ended;
     private bool _isPumping;
-    private int _turnsLeft;                 // of the pump that waits in the pool's queue
+    private int _turnsLeft;                 // passes through the thread-pool queue that the pump may still make
     private bool _saidGoodbye;
 
-    /// <param name="connection">Whose frames these are.</param>
-    /// <param name="gate">Its lock.</param>
-    /// <param name="transport">Where they go.</param>
-    /// <param name="handshake">What was agreed on with the other side.</param>
-    /// <param name="options">Of the node's network.</param>
-    /// <param name="counters">Of the peer.</param>
+    /// <param name="connection">The connection that owns the pump.</param>
+    /// <param name="gate">The connection's lock.</param>
+    /// <param name="transport">The transport to write to.</param>
+    /// <param name="handshake">The parameters negotiated with the peer.</param>
+    /// <param name="options">The node's network options.</param>
+    /// <param name="counters">The peer's counters.</param>
     public FramePump(
         PeerConnection connection, Lock gate, ITransportConnection transport, HandshakeOutcome handshake, PeerNetworkOptions options,
         PeerCounters counters)
@@ -65,24 +70,25 @@ internal sealed class FramePump : IThreadPoolWorkItem
 
     public long QueuedBytesLocked => _queue.Bytes;
 
-    /// <summary>False: the queue is full, and the message remains the caller's.</summary>
+    /// <summary>Queues a message. Returns false if the queue is full, in which case the caller still owns the payload.</summary>
     public bool TryAddLocked(in OutgoingMessage message) => _queue.TryAdd(message);
 
-    /// <summary>The connection was closed: what was not written goes, unless a pump is at it, which then does it.</summary>
+    /// <summary>Drops the unsent messages of a closed connection. If a pump is running, it drops them instead.</summary>
     public void ClearLocked()
     {
         if (!_isPumping)
             _queue.Clear();
     }
 
-    /// <summary>Gets what is queued written: by the pump that runs, or by this thread as far as it goes without waiting, or by the
-    /// pool.</summary>
+    /// <summary>
+    /// Ensures that the queued frames get written: by a running pump, by this thread until a write would wait, or by the thread pool.
+    /// </summary>
     public void Flush(bool isUrgent = false)
     {
         bool isBusy;
         lock (_gate)
         {
-            // One that waits in the pool's queue waits no longer than for its turn there.
+            // A pump that is waiting in the thread-pool queue must write as soon as it runs.
             if (isUrgent)
                 _turnsLeft = 0;
             if (_isPumping || (_connection.IsClosed ? !OwesGoodbyeLocked : _queue.IsEmpty))
@@ -93,17 +99,16 @@ internal sealed class FramePump : IThreadPoolWorkItem
             isBusy = calls > LoneCallsMax || (calls > 1 && ThreadPool.PendingWorkItemCount > 0);
         }
 
-        // A lone request goes out at once. Where many are under way, their answers come in together and so do the next requests: behind
-        // those that are about to run in the pool's queue, the pump finds them all and writes once.
-        // Not awaited: it never fails, and EndedAsync waits for it.
+        // A single request is written at once. With many in flight, replies and the next requests arrive in bursts, so queue the pump after
+        // the work that will send them and write once. The task is not awaited: it never fails, and EndedAsync waits for it.
         if (isBusy && !isUrgent)
             QueuePump();
         else
             _ = PumpAsync();
     }
 
-    // A write costs more than all else that is done for a frame: the system call, and the waking of a thread on the other side. While the
-    // processors have other work in any case, waiting for its results costs no time.
+    // A write (a system call, plus waking a thread on the peer) costs more than all other work on a frame. While the CPUs are busy anyway,
+    // waiting for more frames costs no time.
     private void QueuePump() => ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
 
     void IThreadPoolWorkItem.Execute()
@@ -140,7 +145,7 @@ internal sealed class FramePump : IThreadPoolWorkItem
         }
     }
 
-    /// <summary>False: nothing waits, and the pump has ended.</summary>
+    /// <summary>Takes the next batch of frames. Returns false, and ends the pump, if the queue is empty.</summary>
     private bool TakeBatch()
     {
         TaskCompletionSource? ended;
@@ -217,7 +222,7 @@ internal sealed class FramePump : IThreadPoolWorkItem
         TaskCompletionSource? ended;
         lock (_gate)
         {
-            // The queue stays closed, so nobody starts another; what it holds goes here.
+            // The connection is closed, so no other pump will start to clear the queue.
             _queue.Clear();
             _saidGoodbye = true;
             _isPumping = false;
@@ -227,12 +232,12 @@ internal sealed class FramePump : IThreadPoolWorkItem
         ended?.TrySetResult();
     }
 
-    /// <summary>Completes when the pump has ended; none starts any more. For a connection that is closed and aborted.</summary>
+    /// <summary>Completes when the pump has ended for good. Call it after the connection is closed and aborted.</summary>
     public Task EndedAsync()
     {
         lock (_gate)
         {
-            // Whoever closed it may come only now to write the goodbye: too late for that.
+            // Keep the closing thread from starting a late pump for the goodbye.
             _saidGoodbye = true;
             return _isPumping ? (_ended ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task : Task.CompletedTask;
         }

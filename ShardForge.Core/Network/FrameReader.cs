@@ -5,9 +5,11 @@ using System.Text;
 
 namespace ShardForge.Network;
 
-/// <summary>The reading loop of one connection: bytes to frames, frames to messages, messages to those who wait for them.</summary>
-/// <remarks>Frames carry a number: a doubled one is dropped, a gap ends the connection. Threads: one loop; what it calls must not
-/// wait.</remarks>
+/// <summary>A connection's read loop: parses frames, assembles messages, and passes them to request handlers or waiting calls.</summary>
+/// <remarks>
+/// Frames have sequence numbers: a duplicate is dropped, and a gap closes the connection. There is one loop, and the code that it calls
+/// must not block.
+/// </remarks>
 internal sealed class FrameReader(
     PeerConnection connection, ITransportConnection transport, HandshakeOutcome handshake, PeerNetworkOptions options,
     PeerCounters counters, PeerCalls calls, RequestDispatcher requests) : IDisposable
@@ -18,8 +20,8 @@ internal sealed class FrameReader(
     public void Dispose() => _assembler.Dispose();
 
     /// <summary>Reads until the connection ends.</summary>
-    /// <returns>Why.</returns>
-    /// <exception cref="PeerProtocolException">The other side broke the protocol.</exception>
+    /// <returns>The reason why the connection ended.</returns>
+    /// <exception cref="PeerProtocolException">The peer violated the protocol.</exception>
     public async Task<CloseCause> RunAsync()
     {
         PipeReader input = transport.Input;
@@ -29,7 +31,7 @@ internal sealed class FrameReader(
             if (result.IsCanceled || connection.IsClosed)
             {
                 input.AdvanceTo(result.Buffer.End);
-                return new CloseCause(RefusalCode.None, "It was ended.", CloseKind.Lost);
+                return new CloseCause(RefusalCode.None, "The connection was ended.", CloseKind.Lost);
             }
 
             ReadOnlySequence<byte> buffer = result.Buffer;
@@ -46,7 +48,7 @@ internal sealed class FrameReader(
             if (goodbye is not null)
                 return goodbye;
 
-            // Replies of handlers that were done at once, and pongs, wait for this: one write for all that one read brought.
+            // Pongs and the replies of synchronous handlers are flushed here, in one write per read.
             requests.FlushAnswers();
             if (result.IsCompleted)
             {
@@ -56,7 +58,7 @@ internal sealed class FrameReader(
         }
     }
 
-    /// <returns>Why to end, if the other side said goodbye.</returns>
+    /// <returns>The close cause if the peer sent a goodbye; otherwise null.</returns>
     private CloseCause? Process(ref ReadOnlySequence<byte> buffer)
     {
         long bytes = buffer.Length;
@@ -92,7 +94,7 @@ internal sealed class FrameReader(
         switch (header.Kind)
         {
             case FrameKind.Ping:
-                // Without a place in the queue it is left out: what is queued there tells the other side as much.
+                // If the queue is full the pong is dropped; the queued frames show just as well that this node is alive.
                 connection.TryAdd(new OutgoingMessage(FrameKind.Pong, PeerPriority.Control, 0, header.Correlation, Payload: null));
                 return null;
             case FrameKind.Pong:
@@ -112,7 +114,7 @@ internal sealed class FrameReader(
         bool isAnswer = header.Kind == FrameKind.Reply;
         bool isOutgoing = connection.Direction == LinkDirection.Outgoing;
         if (isAnswer ? !isOutgoing && !requests.HasOwnLink : isOutgoing)
-            throw new PeerProtocolException(RefusalCode.UnknownFrame, $"A {header.Kind} frame does not belong into this direction.");
+            throw new PeerProtocolException(RefusalCode.UnknownFrame, $"A {header.Kind} frame is not allowed in this direction.");
         if (!_assembler.TryComplete(header, payload, out PeerBuffer? message))
             return null;
         if (!isAnswer)

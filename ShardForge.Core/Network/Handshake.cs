@@ -3,20 +3,22 @@ using System.IO.Pipelines;
 
 namespace ShardForge.Network;
 
-/// <summary>Runs the exchange of <see cref="HandshakeFormat"/> on a fresh connection.</summary>
-/// <remarks>The caller sets the time limit by its token, and ends the connection after an error. Bytes behind the handshake stay in the
-/// input.</remarks>
+/// <summary>Runs the handshake (<see cref="HandshakeFormat"/>) on a new connection.</summary>
+/// <remarks>
+/// The caller sets the timeout through its token, and closes the connection after an error. Bytes that follow the handshake stay in the
+/// input.
+/// </remarks>
 internal static class Handshake
 {
-    /// <summary>How long the refusing side waits for the other to read and close. In real time.</summary>
+    /// <summary>How long the refusing side waits, in real time, for the peer to read the refusal and close.</summary>
     private static readonly TimeSpan s_refusalTimeout = TimeSpan.FromMilliseconds(250);
 
     private const int DrainBytesMax = 64 * 1024;
     private const string NoSecret = "One of the two nodes has a ClusterSecret, and the other has none.";
     private const string OtherSecret = "The two nodes have different values of ClusterSecret.";
 
-    /// <summary>The dialling side.</summary>
-    /// <exception cref="PeerRefusedException">One side does not want the other; the other side has been told.</exception>
+    /// <summary>Runs the handshake on the side that connected.</summary>
+    /// <exception cref="PeerRefusedException">One side refused the other, which has been told why.</exception>
     /// <exception cref="IOException">The connection broke.</exception>
     public static async ValueTask<HandshakeOutcome> DialAsync(
         ITransportConnection connection, HandshakeSide local, string expectedNodeId, CancellationToken cancellationToken)
@@ -40,7 +42,7 @@ internal static class Handshake
         return Agree(local, remote, answer, local.Nonce, answer.Parameters.Nonce, LinkDirection.Outgoing);
     }
 
-    /// <summary>The side that was dialled. Errors as of <see cref="DialAsync"/>.</summary>
+    /// <summary>Runs the handshake on the side that accepted. Throws the same errors as <see cref="DialAsync"/>.</summary>
     public static async ValueTask<HandshakeOutcome> AcceptAsync(
         ITransportConnection connection, HandshakeSide local, CancellationToken cancellationToken)
     {
@@ -69,7 +71,9 @@ internal static class Handshake
         return Agree(local, remote, hello, hello.Parameters.Nonce, local.Nonce, LinkDirection.Incoming);
     }
 
-    /// <summary>The dialler's part of the exchange of <see cref="ClusterSecret"/>. It comes before <see cref="DialAsync"/>.</summary>
+    /// <summary>
+    /// Runs the connecting side of the <see cref="ClusterSecret"/> authentication, which precedes <see cref="DialAsync"/>.
+    /// </summary>
     public static async ValueTask ProveAsync(ITransportConnection connection, HandshakeSide local, CancellationToken cancellationToken)
     {
         byte[] own = ClusterSecret.CreateChallenge();
@@ -81,13 +85,13 @@ internal static class Handshake
             throw await DistrustAsync(connection, local, OtherSecret, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Reads the dialler's hello, after its proof of the secret where one is due.</summary>
+    /// <summary>Reads the connecting side's hello, after authenticating it with the secret if that is required.</summary>
     private static async ValueTask<HandshakeMessage> ReadFirstHelloAsync(
         ITransportConnection connection, HandshakeSide local, CancellationToken cancellationToken)
     {
         HandshakeMessage first = await ReadUnprovenAsync(connection, local, HandshakeKind.None, cancellationToken).ConfigureAwait(false);
 
-        // An administrator is let in by a certificate.
+        // An administrator authenticates with a certificate instead.
         if (first.Hello is { } hello && (local.Secret is null or { IsOptional: true } || hello.Purpose == HandshakePurpose.Admin))
             return first;
         if (first.Hello is not null || local.Secret is not { } secret)
@@ -111,7 +115,10 @@ internal static class Handshake
         return (await ReadUnprovenAsync(connection, local, expected, cancellationToken).ConfigureAwait(false)).Token!;
     }
 
-    /// <summary>A peer that has not proved the secret is not believed when it says, for one, that this node was removed.</summary>
+    /// <summary>
+    /// Reads a message from a peer that is not authenticated yet. Its refusals, such as a claim that this node was removed, are reported
+    /// only as a trust failure.
+    /// </summary>
     private static async ValueTask<HandshakeMessage> ReadUnprovenAsync(
         ITransportConnection connection, HandshakeSide local, HandshakeKind expected, CancellationToken cancellationToken)
     {
@@ -222,7 +229,7 @@ internal static class Handshake
         return true;
     }
 
-    /// <summary>Tells the other side, and gives it a moment to read that. Returns what to throw.</summary>
+    /// <summary>Sends a refusal and waits briefly for the peer to read it. Returns the exception to throw.</summary>
     public static async ValueTask<PeerRefusedException> RefuseAsync(
         ITransportConnection connection, HandshakeSide local, string? nodeId, RefusalCode code, string text,
         CancellationToken cancellationToken)
@@ -248,7 +255,7 @@ internal static class Handshake
         }
         catch (Exception error) when (error is IOException or OperationCanceledException or ObjectDisposedException)
         {
-            // The other side was told as well as it could be; the refusal is what counts.
+            // Delivery is best effort; the refusal stands either way.
         }
 
         return refusal;
@@ -262,11 +269,11 @@ internal static class Handshake
     }
 }
 
-/// <summary>What a node brings to one handshake.</summary>
+/// <summary>The local node's inputs to one handshake.</summary>
 internal sealed record HandshakeSide(HandshakeHello Hello, ProtocolRange Protocol, int FrameBytesMax, ulong Nonce, IHandshakePolicy Policy)
 {
     public ClusterSecret? Secret { get; init; }
 }
 
-/// <summary>What both sides know after a handshake.</summary>
+/// <summary>The result of a handshake: the peer's hello and the negotiated parameters.</summary>
 internal sealed record HandshakeOutcome(HandshakeHello Remote, byte Version, uint SendSeed, uint ReceiveSeed, int RemoteFrameBytesMax);

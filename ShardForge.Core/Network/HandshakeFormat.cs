@@ -6,10 +6,11 @@ using ShardForge.Common;
 
 namespace ShardForge.Network;
 
-/// <summary>What goes over a connection before anything else.</summary>
-/// <remarks><code>
+/// <summary>The wire format of the handshake that starts every peer connection.</summary>
+/// <remarks>
+/// <code>
 /// message  | length 4 | crc 4 | magic 4 "SFPL" | kind 1 | lowest 2 | highest 2 | rest |                  all numbers little-endian
-///   length     bytes after the crc; at most 2,040, so that a stranger costs no more
+///   length     bytes after the crc; at most 2,040, which bounds the cost of an unauthenticated client
 ///   crc        CRC-32C of length and all after the crc
 ///   kind       1 hello, 2 accepted, 3 refused, 4 challenge, 5 proof
 ///   lowest, highest   protocol versions that the sender speaks
@@ -23,12 +24,13 @@ namespace ShardForge.Network;
 ///
 /// dialler: hello ─→      acceptor: checks, then hello or refused ─→      dialler: checks, then accepted or refused ─→      frames
 /// </code>
-/// What stands before <c>rest</c> never changes, so that any two versions can at least tell each other why they do not talk.
+/// The fields before <c>rest</c> never change, so that any two versions can at least tell each other why they are incompatible.
 /// <code>
 /// version  since
 /// 1        first
 /// 2        run, log end when it began
-/// </code></remarks>
+/// </code>
+/// </remarks>
 internal static class HandshakeFormat
 {
     public const int MessageBytesMax = 2_048;
@@ -84,9 +86,9 @@ internal static class HandshakeFormat
         WriteMessage(output, body[..(at + 4 + textBytes)]);
     }
 
-    /// <summary>Takes the next message off the front. False: its end is not there yet.</summary>
-    /// <exception cref="PeerProtocolException">It is none, or a hello of which no version is known here (then with
-    /// <see cref="RefusalCode.ProtocolVersion"/>).</exception>
+    /// <summary>Reads the next message from the start of a buffer. Returns false if the message is incomplete.</summary>
+    /// <exception cref="PeerProtocolException">The bytes are not a handshake message, or there is no common protocol version
+    /// (<see cref="RefusalCode.ProtocolVersion"/>).</exception>
     public static bool TryRead(ref ReadOnlySequence<byte> buffer, ProtocolRange protocol, out HandshakeMessage message)
     {
         message = default;
@@ -121,7 +123,7 @@ internal static class HandshakeFormat
         ProtocolRange remote = new(BinaryPrimitives.ReadUInt16LittleEndian(body[1..]), BinaryPrimitives.ReadUInt16LittleEndian(body[3..]));
         ReadOnlySpan<byte> rest = body[5..];
 
-        // A refusal is read whatever its version: it is most likely about versions.
+        // Parse a refusal regardless of its version, since it is most likely about a version mismatch.
         if (kind == HandshakeKind.Refused && rest.Length >= 4)
         {
             int textBytes = Math.Min(BinaryPrimitives.ReadUInt16LittleEndian(rest[2..]), rest.Length - 4);
@@ -239,10 +241,10 @@ internal enum HandshakeKind : byte
     Proof = 5,
 }
 
-/// <summary>The part of a hello that belongs to the connection.</summary>
+/// <summary>The fields of a hello that describe the connection rather than the node.</summary>
 internal readonly record struct HelloParameters(ulong Nonce, int FrameBytesMax, string ExpectedNodeId);
 
-/// <summary>One message of a handshake; the hello's parts, the refusal's, or the token of a challenge or proof.</summary>
+/// <summary>One parsed handshake message. Depending on its kind, it has a hello, a refusal's code and text, or a token.</summary>
 internal readonly record struct HandshakeMessage(
     HandshakeKind Kind, ProtocolRange Protocol, HelloParameters Parameters, HandshakeHello? Hello, RefusalCode Code, string Text,
     byte[]? Token = null);

@@ -2,13 +2,13 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <summary>What a node says of itself before anything else.</summary>
+/// <summary>The identity that a node presents in the handshake.</summary>
 internal sealed record HandshakeHello
 {
-    /// <summary>Longest name or id, in bytes of UTF-8.</summary>
+    /// <summary>The maximum length of a name or id, in UTF-8 bytes.</summary>
     public const int NameBytesMax = 255;
 
-    /// <summary>Empty: the node belongs to no formed cluster yet.</summary>
+    /// <summary>The cluster's id, or empty if the node does not belong to a formed cluster yet.</summary>
     public Guid ClusterId { get; init; }
 
     public required string ClusterName { get; init; }
@@ -18,17 +18,20 @@ internal sealed record HandshakeHello
     /// <summary>Random id of the data directory (R38).</summary>
     public Guid InstanceId { get; init; }
 
-    /// <summary>How often the directory was opened (R38).</summary>
+    /// <summary>The number of times that the data directory has been opened (R38).</summary>
     public ulong OpenCounter { get; init; }
 
-    /// <summary>Random for each opening of a directory: tells copies apart that were opened equally often (R38).</summary>
+    /// <summary>
+    /// A random id for this run of the node, which distinguishes copies of a directory that have the same open counter (R38).
+    /// </summary>
     public ulong Run { get; init; }
 
-    /// <summary>End of the node log, rising for the life of a directory (R38).</summary>
+    /// <summary>The end position of the node log, which only increases during the life of a directory (R38).</summary>
     public ulong LogEnd { get; init; }
 
-    /// <summary>Where it was when this run began: a copy that lacks the end of its log lacks it here, however much it has written since
-    /// (R38).</summary>
+    /// <summary>
+    /// The end of the node log when this run began. A stale copy shows its missing tail here, however much it has written since (R38).
+    /// </summary>
     public ulong LogEndAtStart { get; init; }
 
     /// <summary>Highest cluster feature level that the node knows (R42).</summary>
@@ -36,10 +39,10 @@ internal sealed record HandshakeHello
 
     public PeerRole Role { get; init; } = PeerRole.Peer;
 
-    /// <summary>What the dialling side wants of this connection; the network sets it.</summary>
+    /// <summary>The purpose of the connection, which the network sets on the connecting side.</summary>
     public HandshakePurpose Purpose { get; init; } = HandshakePurpose.Link;
 
-    /// <summary>Where others reach the node; null: it has no listener.</summary>
+    /// <summary>The address at which peers reach the node, or null if it does not listen.</summary>
     public EndPoint? AdvertisedEndPoint { get; init; }
 }
 
@@ -50,30 +53,34 @@ internal enum PeerRole : byte
 
 internal enum HandshakePurpose : byte
 {
-    /// <summary>A lasting link of <c>PeerNetwork.SetAddress</c>.</summary>
+    /// <summary>A long-lived link, started by <c>PeerNetwork.SetAddress</c>.</summary>
     Link = 1,
 
-    /// <summary>One request to an address, from a node that may not know who is there.</summary>
+    /// <summary>A single request to an address, whose node the caller may not know.</summary>
     Call = 2,
 
-    /// <summary>Only to exchange the hellos.</summary>
+    /// <summary>A probe, which only exchanges the hellos.</summary>
     Probe = 3,
 
-    /// <summary>From a program that is no node: under TLS, with an administrator's certificate. Behind the handshake come its own messages,
-    /// and no frames.</summary>
+    /// <summary>
+    /// An administration tool, authenticated by an administrator's TLS certificate. After the handshake it uses its own messages instead of
+    /// frames.
+    /// </summary>
     Admin = 4,
 }
 
-/// <summary>Decides whom this node talks to. Called for both sides of a connection, on any thread; must be quick.</summary>
+/// <summary>
+/// Decides which peers this node accepts. Called for incoming and outgoing connections, on any thread, and must return quickly.
+/// </summary>
 internal interface IHandshakePolicy
 {
-    /// <summary>Called with the other side's hello, after magic, checksum and version were found right.</summary>
-    /// <param name="remote">What the other side says of itself. Its <see cref="HandshakeHello.Purpose"/> is the connection's.</param>
-    /// <param name="direction">Who dialled.</param>
+    /// <summary>Checks a peer's hello, whose magic number, checksum and version are already validated.</summary>
+    /// <param name="remote">The peer's hello. Its <see cref="HandshakeHello.Purpose"/> is that of the connection.</param>
+    /// <param name="direction">Which side connected.</param>
     HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction);
 }
 
-/// <summary>Accept, or a refusal with its reason, which the other side is told.</summary>
+/// <summary>A policy's decision: acceptance, or a refusal with a reason that is sent to the peer.</summary>
 internal readonly record struct HandshakeVerdict(RefusalCode Code, string Text)
 {
     public static HandshakeVerdict Accept => default;

@@ -5,21 +5,21 @@ using System.Threading.Channels;
 
 namespace ShardForge.Network;
 
-/// <summary>The addresses of one in-memory world: nodes that share it reach each other.</summary>
+/// <summary>The address space of an in-memory network. Nodes that share an instance can reach each other.</summary>
 internal sealed class InMemoryNetwork
 {
     private const int FirstPort = 20_000;
     private readonly ConcurrentDictionary<EndPoint, InMemoryTransport.Listener> _listeners = new();
     private int _lastPort = FirstPort;
 
-    /// <summary>A port that nobody else was given.</summary>
+    /// <summary>Allocates an unused port.</summary>
     public int NextPort() => Interlocked.Increment(ref _lastPort);
 
     public bool TryAdd(InMemoryTransport.Listener listener) => _listeners.TryAdd(listener.EndPoint, listener);
 
     public void Remove(InMemoryTransport.Listener listener) => _listeners.TryRemove(new(listener.EndPoint, listener));
 
-    /// <summary>Who listens on that address, or on all addresses with that port.</summary>
+    /// <summary>Finds the listener on an address, or on a wildcard address with the same port.</summary>
     public InMemoryTransport.Listener? Find(EndPoint endPoint)
     {
         if (_listeners.TryGetValue(endPoint, out InMemoryTransport.Listener? listener))
@@ -33,7 +33,7 @@ internal sealed class InMemoryNetwork
     }
 }
 
-/// <summary>Peer links within one process: pipes with back-pressure, no sockets.</summary>
+/// <summary>A transport for nodes in one process, which uses pipes with back-pressure instead of sockets.</summary>
 internal sealed class InMemoryTransport(InMemoryNetwork network) : ITransport
 {
     private const int BufferedBytes = 256 * 1024;
@@ -91,8 +91,10 @@ internal sealed class InMemoryTransport(InMemoryNetwork network) : ITransport
         }
     }
 
-    /// <summary>One end. An abort wakes all four sides by cancelling; each side then completes what is its own, as a pipe wants
-    /// it.</summary>
+    /// <summary>
+    /// One end of a connection. An abort cancels the pending reads and flushes of both ends; each end then completes its own reader and
+    /// writer, as pipes require.
+    /// </summary>
     internal sealed class Connection(Pipe input, Pipe output, EndPoint local, EndPoint remote) : ITransportConnection
     {
         public PipeReader Input => input.Reader;

@@ -3,14 +3,17 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Network;
 
-/// <summary>Puts the fragments of messages together: at most one unfinished message per priority.</summary>
-/// <remarks>Memory grows with what really came in, at most doubled, not with what a first fragment announces. One thread.</remarks>
+/// <summary>Reassembles fragmented messages. Each priority has at most one partial message.</summary>
+/// <remarks>
+/// Memory grows with the bytes actually received (at most twice as much), not with the length that the first fragment announces. Not
+/// thread-safe.
+/// </remarks>
 internal sealed class MessageAssembler(int messageBytesMax) : IDisposable
 {
     private readonly Part[] _parts = new Part[FrameFormat.PriorityCount];
 
-    /// <summary>Takes one frame of a message. True: the message is whole, and its buffer is the caller's.</summary>
-    /// <exception cref="PeerProtocolException">The fragment does not continue what is there, or the message is too large.</exception>
+    /// <summary>Adds a frame. Returns true if it completes a message, whose buffer the caller then owns.</summary>
+    /// <exception cref="PeerProtocolException">The fragment does not continue the partial message, or the message is too large.</exception>
     public bool TryComplete(in FrameHeader header, in ReadOnlySequence<byte> payload, out PeerBuffer? message)
     {
         ref Part part = ref _parts[(int)header.Priority];
@@ -19,7 +22,8 @@ internal sealed class MessageAssembler(int messageBytesMax) : IDisposable
             return header.IsLast ? TakeWhole(header, payload, ref message) : Begin(header, payload, ref part);
 
         if (part.Buffer is null || part.Kind != header.Kind || part.Code != header.Code || part.Correlation != header.Correlation)
-            throw new PeerProtocolException(RefusalCode.Corruption, $"A fragment of message {header.Correlation} continues nothing.");
+            throw new PeerProtocolException(
+                RefusalCode.Corruption, $"A fragment of message {header.Correlation} arrived without its first fragment.");
 
         if (header.IsAbandoned)
         {
@@ -62,7 +66,7 @@ internal sealed class MessageAssembler(int messageBytesMax) : IDisposable
             throw new PeerProtocolException(
                 RefusalCode.Corruption, $"Message {header.Correlation} begins within message {part.Correlation}.");
         if (payload.Length <= FrameFormat.TotalBytes)
-            throw new PeerProtocolException(RefusalCode.Corruption, $"A first fragment of {payload.Length:N0} bytes.");
+            throw new PeerProtocolException(RefusalCode.Corruption, $"A first fragment of {payload.Length:N0} bytes is too short.");
 
         Span<byte> start = stackalloc byte[FrameFormat.TotalBytes];
         payload.Slice(0, FrameFormat.TotalBytes).CopyTo(start);

@@ -4,9 +4,10 @@ using System.Text;
 
 namespace ShardForge.Network;
 
-/// <summary>Pooled bytes with one owner: a payload that is being written, or one that was received.</summary>
-/// <remarks>The owner disposes it or hands it over; disposed twice it goes back once. Forgotten, it is left to the collector. One thread at
-/// a time.</remarks>
+/// <summary>A pooled byte buffer with a single owner, for a payload that is being written or was received.</summary>
+/// <remarks>
+/// The owner disposes the buffer or passes it on. Disposing twice is harmless, and a leaked buffer is garbage-collected. Not thread-safe.
+/// </remarks>
 internal sealed class PeerBuffer : IBufferWriter<byte>, IDisposable
 {
     private const int FirstBytes = 256, TextBytesMax = 512;
@@ -32,7 +33,7 @@ internal sealed class PeerBuffer : IBufferWriter<byte>, IDisposable
         return buffer;
     }
 
-    /// <summary>A buffer with a text for the other side, cut to what a small frame holds.</summary>
+    /// <summary>Creates a buffer with UTF-8 text for the peer, truncated to fit in a small frame.</summary>
     public static PeerBuffer OfText(string text)
     {
         PeerBuffer buffer = new(TextBytesMax);

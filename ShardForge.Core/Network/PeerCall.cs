@@ -2,9 +2,11 @@ using System.Threading.Tasks.Sources;
 
 namespace ShardForge.Network;
 
-/// <summary>A request that waits for its answer: the source of the sender's ValueTask.</summary>
-/// <remarks>The connection's table decides who completes it: whoever takes it out does, once. Its two flags belong to the connection's
-/// lock. The sender goes on with another thread of the pool, never on the link's reading thread.</remarks>
+/// <summary>A pending request, and the source of the ValueTask that its sender awaits.</summary>
+/// <remarks>
+/// The thread that removes the call from the connection's table completes it, exactly once. The connection's lock guards the two flags. The
+/// sender resumes on the thread pool, never on the link's read loop.
+/// </remarks>
 internal sealed class PeerCall : IValueTaskSource<PeerBuffer>
 {
     private ManualResetValueTaskSourceCore<PeerBuffer> _core = new() { RunContinuationsAsynchronously = true };
@@ -17,20 +19,22 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>
         Deadline = deadline;
     }
 
-    /// <summary>In the time provider's ticks.</summary>
+    /// <summary>The deadline, as a timestamp of the time provider.</summary>
     public long Deadline { get; }
 
     public ulong Correlation { get; set; }
 
-    /// <summary>Its last byte was handed to the writer: the peer may see all of it. Guarded by the connection's lock.</summary>
+    /// <summary>
+    /// Whether the request's last byte was passed to the writer, so that the peer may receive it. Guarded by the connection's lock.
+    /// </summary>
     public bool HasLeft { get; set; }
 
-    /// <summary>Nobody waits any more: what was not written need not be. Guarded by the connection's lock.</summary>
+    /// <summary>Whether the caller has stopped waiting, so that the unsent rest can be dropped. Guarded by the connection's lock.</summary>
     public bool IsGivenUp { get; set; }
 
     public ValueTask<PeerBuffer> Answer => new(this, _core.Version);
 
-    /// <summary>Before the sender gets the task.</summary>
+    /// <summary>Registers for cancellation. Must be called before the sender gets the task.</summary>
     public void CancelWith(CancellationToken cancellationToken)
     {
         if (cancellationToken.CanBeCanceled)

@@ -2,13 +2,17 @@ using System.Text;
 
 namespace ShardForge.Network;
 
-/// <summary>The requests of one connection that wait for their answers, and their time limits.</summary>
-/// <remarks>Whoever takes a call out of the table completes it, once.
-/// <para>Lock: the connection's, which also guards its queue, so that a request enters both in one step. No call is completed under
-/// it.</para></remarks>
+/// <summary>The table of a connection's pending requests, by correlation id, with their timeouts.</summary>
+/// <remarks>
+/// The thread that removes a call from the table completes it, exactly once.
+/// <para>The connection's lock guards both this table and the send queue, so a request enters both atomically. No call is completed under
+/// the lock.</para>
+/// </remarks>
 internal sealed class PeerCalls : IDisposable
 {
-    /// <summary>One row for all connections of the process: an answer that comes by another way finds its call, or none.</summary>
+    /// <summary>
+    /// Correlation ids are unique in the process, so a reply that arrives over another connection cannot match the wrong call.
+    /// </summary>
     private static ulong s_lastCorrelation;
 
     private readonly PeerConnection _connection;
@@ -18,9 +22,9 @@ internal sealed class PeerCalls : IDisposable
     private readonly ITimer? _timer;
     private long _timerDue = long.MaxValue;
 
-    /// <param name="connection">Whose they are.</param>
-    /// <param name="gate">Its lock.</param>
-    /// <param name="options">Of the node's network.</param>
+    /// <param name="connection">The connection that owns the table.</param>
+    /// <param name="gate">The connection's lock.</param>
+    /// <param name="options">The node's network options.</param>
     public PeerCalls(PeerConnection connection, Lock gate, PeerNetworkOptions options)
     {
         _connection = connection;
@@ -43,7 +47,7 @@ internal sealed class PeerCalls : IDisposable
         ArmLocked(call.Deadline);
     }
 
-    /// <summary>The connection is closed: takes out all calls, each with whether its request has left.</summary>
+    /// <summary>Removes all calls of a closed connection, each with whether its request was sent.</summary>
     public List<(PeerCall Call, bool HasLeft)> TakeAllLocked()
     {
         List<(PeerCall Call, bool HasLeft)> calls = [];
@@ -55,8 +59,8 @@ internal sealed class PeerCalls : IDisposable
 
     public void Dispose() => _timer?.Dispose();
 
-    /// <summary>An answer came in.</summary>
-    /// <exception cref="PeerProtocolException">It is one to a request that had not left, or of an unknown status.</exception>
+    /// <summary>Completes the call that a reply belongs to.</summary>
+    /// <exception cref="PeerProtocolException">The reply is for a request that was not sent yet, or has an unknown status.</exception>
     public void Complete(in FrameHeader header, PeerBuffer answer)
     {
         PeerCall? call;
@@ -68,7 +72,7 @@ internal sealed class PeerCalls : IDisposable
 
         if (call is null)
         {
-            // Its sender gave up: timed out or cancelled.
+            // The call has timed out or been cancelled.
             answer.Dispose();
             return;
         }
@@ -76,7 +80,7 @@ internal sealed class PeerCalls : IDisposable
         if (!hadLeft)
         {
             call.Fail(new PeerUnavailableException(
-                PeerFailure.LinkLost, mayHaveLeft: false, $"The {_connection} answered a request that had not left."));
+                PeerFailure.LinkLost, mayHaveLeft: false, $"The {_connection} answered a request that was not sent."));
             answer.Dispose();
             throw new PeerProtocolException(RefusalCode.Corruption, $"A reply to request {header.Correlation}, which was not sent yet.");
         }
@@ -110,7 +114,9 @@ internal sealed class PeerCalls : IDisposable
         }
     }
 
-    /// <summary>The peer's link to this node has ended, and perhaps answers with it: whoever waits for one is told.</summary>
+    /// <summary>
+    /// Fails all sent requests, because the peer's link to this node has closed and their replies may have been lost with it.
+    /// </summary>
     public void FailUnanswered()
     {
         List<PeerCall> calls = [];
@@ -131,7 +137,7 @@ internal sealed class PeerCalls : IDisposable
                 $"The link from {_connection.Remote.NodeId}, by which it answers, was lost. The request may have been handled."));
     }
 
-    /// <summary>Nobody waits for the call any more. False: it is being completed otherwise.</summary>
+    /// <summary>Abandons a call. Returns false if another thread is already completing it.</summary>
     public bool TryGiveUp(PeerCall call)
     {
         lock (_gate)
@@ -143,8 +149,8 @@ internal sealed class PeerCalls : IDisposable
         }
     }
 
-    // One timer for all calls of the connection, set to the earliest deadline. A call that is answered leaves it as it is: when it fires,
-    // the next earliest is looked for. Under load that is one scan per time limit, not one timer per call.
+    // One timer serves all calls and is set to the earliest deadline. A reply does not reset it; when it fires, it scans for the next
+    // deadline. Under load that is one scan per timeout period instead of one timer per call.
     private void ArmLocked(long deadline)
     {
         if (deadline >= _timerDue)
@@ -187,8 +193,8 @@ internal sealed class PeerCalls : IDisposable
         foreach ((PeerCall call, bool hasLeft) in overdue)
         {
             string fate = hasLeft
-                ? "The request had left: it may have been handled, or may be still."
-                : "The request had not left, and will not.";
+                ? "The request was sent: it may have been handled, or still may be."
+                : "The request was not sent, and will not be.";
             call.Fail(new PeerUnavailableException(
                 PeerFailure.TimedOut, hasLeft, $"No answer over the {_connection} within the time limit. {fate}"));
         }

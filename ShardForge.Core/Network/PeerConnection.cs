@@ -5,25 +5,30 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <summary>One connection after its handshake: requests one way, their answers the other. Opens and closes its parts.</summary>
-/// <remarks><code>
+/// <summary>
+/// One peer connection after its handshake. Owns the components that carry requests in one direction and replies in the other.
+/// </summary>
+/// <remarks>
+/// <code>
 /// sender ─→ PeerCalls ─→ SendQueue ─→ FramePump ══→ FrameReader ─→ MessageAssembler ─→ RequestDispatcher ─→ handler
 ///    ↑                                                                                        │ answer
 ///    └────── PeerCalls ←────────────── FrameReader ←══ FramePump ←─ SendQueue ←───────────────┘
 /// </code>
-/// <para>The side that dialled sends requests, the other answers them: over its own connection to the asker where both have one, else over
-/// this. So all that one node has for another travels in one stream, and one write carries more: a write costs as much as the work for many
-/// frames. An asker allows it (<see cref="FrameFlags.AnswerByOwnLink"/>) while a connection of the other side is open here; when one ends,
-/// an answer may have been lost with it, and all who wait for one are told.</para>
-/// <para>Threads: one reading loop; one pump at a time, run by whoever adds to an idle queue. Lock: <c>_gate</c>, one for the queue, the
-/// table of calls and the flags here; nothing is completed, written or called under it.</para>
-/// <para>Invariants: a call is in the table until it is completed; after <c>_isClosed</c> nothing is added. At most once (R22): a request
-/// is written to one connection, once; what was in the queue when that broke did not leave.</para></remarks>
+/// <para>The side that connected sends the requests. The responder replies over its own outgoing connection to the requester if it has one,
+/// and otherwise over this one. All traffic from one node to another then shares one stream, which makes writes larger and fewer. The
+/// requester allows this (<see cref="FrameFlags.AnswerByOwnLink"/>) while it has an incoming connection from the peer. If that connection
+/// closes, replies may have been lost, so all sent requests fail.</para>
+/// <para>Threads: one read loop, and at most one pump, run by a sender that finds the queue idle. The lock <c>_gate</c> guards the queue,
+/// the pending calls and the flags; nothing is completed, written or called under it.</para>
+/// <para>Invariants: a call stays in the table until it is completed, and nothing is added after <c>_isClosed</c>. Delivery is at most once
+/// (R22): a request is written once, to one connection, and a request still queued when the connection breaks was not sent.</para>
+/// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Its loops own what it holds and free it when they end.")]
 internal sealed class PeerConnection
 {
-    /// <summary>How long a side that says goodbye waits for the other to close. In real time: a frozen test clock must not hold up a
-    /// dispose.</summary>
+    /// <summary>
+    /// How long the side that sends a goodbye waits for the peer to close. Real time, so that a frozen test clock cannot block disposal.
+    /// </summary>
     private static readonly TimeSpan s_goodbyeTimeout = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _gate = new();
@@ -43,14 +48,14 @@ internal sealed class PeerConnection
     private bool _isClosed;
     private int _quietTicks;
 
-    /// <summary>The connection is taken over: ended and disposed by the loops that <see cref="Start"/> starts.</summary>
-    /// <param name="transport">Open, after the handshake.</param>
-    /// <param name="handshake">Its outcome.</param>
-    /// <param name="direction">Who dialled.</param>
-    /// <param name="options">Of the node's network.</param>
-    /// <param name="handlers">Who answers.</param>
-    /// <param name="counters">Of the peer.</param>
-    /// <param name="ownLink">Of an incoming one: finds this side's own link to the peer, where it has one.</param>
+    /// <summary>Takes ownership of a transport connection. The loops started by <see cref="Start"/> close and dispose it.</summary>
+    /// <param name="transport">The open connection, after its handshake.</param>
+    /// <param name="handshake">The result of the handshake.</param>
+    /// <param name="direction">Which side connected.</param>
+    /// <param name="options">The node's network options.</param>
+    /// <param name="handlers">The request handlers.</param>
+    /// <param name="counters">The peer's counters.</param>
+    /// <param name="ownLink">For an incoming connection, returns this node's outgoing link to the peer, if there is one.</param>
     public PeerConnection(
         ITransportConnection transport,
         HandshakeOutcome handshake,
@@ -80,19 +85,19 @@ internal sealed class PeerConnection
 
     public bool IsClosed => Volatile.Read(ref _isClosed);
 
-    /// <summary>Calls under way, of this side or of the other, whichever are more.</summary>
+    /// <summary>The number of calls in flight: the larger of the pending outgoing and the running incoming requests.</summary>
     internal int CallsUnderWayLocked => Math.Max(_calls.CountLocked, _requests.RunningCount);
 
-    /// <summary>Those that wait for answers, which may come by another connection.</summary>
+    /// <summary>The pending requests, whose replies may arrive over another connection.</summary>
     internal PeerCalls Calls => _calls;
 
-    /// <summary>Ends with the connection.</summary>
+    /// <summary>Cancelled when the connection ends.</summary>
     internal CancellationToken Ended => _ended.Token;
 
     /// <summary>Completes when the connection is closed, its loops have ended and its resources are free. Never fails.</summary>
     public Task Completion => _completion;
 
-    /// <summary>Why it was closed; null while it is open.</summary>
+    /// <summary>The reason why the connection was closed, or null while it is open.</summary>
     public CloseCause? Cause => Volatile.Read(ref _cause);
 
     public int RequestsPending
@@ -113,11 +118,11 @@ internal sealed class PeerConnection
         }
     }
 
-    /// <summary>Sends a request. Its payload is taken over.</summary>
-    /// <param name="service">Who is to answer.</param>
-    /// <param name="payload">At most a message's largest size.</param>
-    /// <param name="priority">What goes first.</param>
-    /// <param name="deadline">In the time provider's ticks.</param>
+    /// <summary>Sends a request, and takes ownership of its payload.</summary>
+    /// <param name="service">The service that handles the request.</param>
+    /// <param name="payload">The request, within the message size limit.</param>
+    /// <param name="priority">The request's priority on the link.</param>
+    /// <param name="deadline">The deadline, as a timestamp of the time provider.</param>
     /// <param name="cancellationToken">Stops the wait.</param>
     public ValueTask<PeerBuffer> CallAsync(
         PeerService service, PeerBuffer payload, PeerPriority priority, long deadline, CancellationToken cancellationToken)
@@ -158,7 +163,7 @@ internal sealed class PeerConnection
         return call.Answer;
     }
 
-    /// <summary>Sends without an answer. False: dropped. The payload is taken over either way.</summary>
+    /// <summary>Sends a one-way message, or returns false if it is dropped. Takes ownership of the payload either way.</summary>
     public bool TrySend(PeerService service, PeerBuffer payload, PeerPriority priority)
     {
         if (!TryAdd(new OutgoingMessage(FrameKind.OneWay, priority, (ushort)service, 0, payload)))
@@ -171,11 +176,15 @@ internal sealed class PeerConnection
         return true;
     }
 
-    /// <summary>The peer's link to this node has ended, and perhaps answers with it: whoever waits for one is told.</summary>
+    /// <summary>
+    /// Fails all sent requests, because the peer's link to this node has closed and their replies may have been lost with it.
+    /// </summary>
     public void FailUnanswered() => _calls.FailUnanswered();
 
-    /// <summary>Queues a message; <see cref="Flush"/> has it written. False: there is no room, or the connection is closed. The payload
-    /// remains the caller's then.</summary>
+    /// <summary>
+    /// Queues a message for the next <see cref="Flush"/>. Returns false if the queue is full or the connection is closed, in which case the
+    /// caller still owns the payload.
+    /// </summary>
     internal bool TryAdd(in OutgoingMessage message)
     {
         lock (_gate)
@@ -186,12 +195,12 @@ internal sealed class PeerConnection
 
     public void Start()
     {
-        // The loops outlive the caller: its ambient context (activity, locals) is not theirs.
+        // The loops outlive the caller, so they must not capture its execution context (activity, async locals).
         using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
         _completion = RunAsync();
     }
 
-    /// <summary>Ends the connection. Pending calls fail now. Only the first call counts.</summary>
+    /// <summary>Closes the connection and fails its pending calls. Only the first call has an effect.</summary>
     public void Close(CloseCause cause)
     {
         List<(PeerCall Call, bool HasLeft)> calls;
@@ -216,9 +225,11 @@ internal sealed class PeerConnection
             _transport.Abort();
     }
 
-    /// <summary>Once per heartbeat interval: pings, and ends a silent link.</summary>
-    /// <remarks>Silence is counted in ticks, not in time: after the process itself stood still, one tick passes, and what has arrived is
-    /// read first. Only whole valid frames count as heard, so a damaged length that swallows what follows ends here too.</remarks>
+    /// <summary>Called once per heartbeat interval to send a ping and to close a silent connection.</summary>
+    /// <remarks>
+    /// Silence is counted in ticks rather than time, so a pause of this process counts as one tick and the waiting input is read first.
+    /// Only complete valid frames reset the count, so a corrupt length that swallows later frames also ends in a timeout.
+    /// </remarks>
     public void Tick(int quietTicksMax)
     {
         int quietTicks = Interlocked.Increment(ref _quietTicks);
@@ -229,29 +240,29 @@ internal sealed class PeerConnection
             return;
         }
 
-        // Also where much is sent: the answers may come by another way, and say nothing of this one.
+        // Ping even under heavy traffic, because replies may arrive over another connection and say nothing about this one.
         if (_direction == LinkDirection.Outgoing)
             Ping();
     }
 
-    /// <summary>A whole valid frame came in.</summary>
+    /// <summary>Records that a complete valid frame arrived.</summary>
     internal void OnHeard() => Volatile.Write(ref _quietTicks, 0);
 
-    /// <summary>Ends the connection at once: it cannot be written to any more.</summary>
+    /// <summary>Closes the connection at once after a write failure.</summary>
     internal void Break(string reason)
     {
         Close(new CloseCause(RefusalCode.None, reason, CloseKind.Lost));
         _transport.Abort();
     }
 
-    /// <summary>Logs an error that no connection should meet.</summary>
+    /// <summary>Logs an unexpected error.</summary>
     internal void Report(Exception error) => NetworkLog.ConnectionFailed(_options.Logger, _name, error);
 
     public override string ToString() => _name;
 
     private void Ping()
     {
-        // The time it was sent comes back in its pong.
+        // The pong echoes the send time, which gives the round-trip time.
         TryAdd(new OutgoingMessage(FrameKind.Ping, PeerPriority.Control, 0, (ulong)Stopwatch.GetTimestamp(), Payload: null));
         _pump.Flush(isUrgent: true);
     }
@@ -296,7 +307,7 @@ internal sealed class PeerConnection
         }
         catch (Exception error)
         {
-            // What is left to do does not depend on the transport or on a handler's cancellation callback.
+            // The remaining cleanup must run even if the transport or a handler's cancellation callback throws.
             Report(error);
         }
 
@@ -305,8 +316,10 @@ internal sealed class PeerConnection
             await _goodbyeTimer.DisposeAsync().ConfigureAwait(false);
     }
 
-    /// <summary>Reads and drops until the other side closes or the goodbye's time is up: closing with unread bytes would reset the
-    /// connection, and the goodbye could be lost.</summary>
+    /// <summary>
+    /// Discards input until the peer closes or the goodbye times out. Closing with unread bytes would reset the connection and could lose
+    /// the goodbye.
+    /// </summary>
     private async Task DrainAsync()
     {
         try
@@ -321,14 +334,14 @@ internal sealed class PeerConnection
         }
         catch (Exception error) when (error is IOException or ObjectDisposedException or OperationCanceledException)
         {
-            // Closed by the other side or by the timer: what the drain waits for.
+            // The peer or the timer closed the connection, which is what the drain waits for.
         }
     }
 
     private PeerUnavailableException LostError(CloseCause cause, bool hasLeft)
     {
         PeerFailure failure = cause.Kind is CloseKind.Stopped or CloseKind.Killed ? PeerFailure.Stopped : PeerFailure.LinkLost;
-        string fate = hasLeft ? "The request had left: it may have been handled." : "The request had not left.";
+        string fate = hasLeft ? "The request was sent: it may have been handled." : "The request was not sent.";
         return new PeerUnavailableException(failure, hasLeft, $"The {_name} was closed: {cause.Text} {fate}");
     }
 }

@@ -1,14 +1,16 @@
 namespace ShardForge.Network;
 
-/// <summary>All open connections of a node, of both directions, whatever they are for.</summary>
+/// <summary>The set of a node's open connections, of both directions and all purposes.</summary>
 internal sealed class PeerConnections
 {
     private readonly Lock _gate = new();
     private readonly HashSet<PeerConnection> _open = [];
     private CloseCause? _closed;
 
-    /// <summary>Starts the connection and keeps it until its loops have ended. If the node is closing, it is closed at once, as the others
-    /// were.</summary>
+    /// <summary>
+    /// Starts a connection and tracks it until it is removed. If the node is shutting down, the connection is closed at once with the same
+    /// cause as the others.
+    /// </summary>
     public void Start(PeerConnection connection)
     {
         CloseCause? closed;
@@ -56,7 +58,7 @@ internal sealed class PeerConnections
         return hellos;
     }
 
-    /// <summary>Heartbeats and alarms of all.</summary>
+    /// <summary>Runs the heartbeat and silence check of every connection.</summary>
     public void Tick(int quietTicksMax)
     {
         foreach (PeerConnection connection in Snapshot())
@@ -73,7 +75,7 @@ internal sealed class PeerConnections
         }
     }
 
-    /// <summary>Closes all, and those that are started from now on.</summary>
+    /// <summary>Closes all connections, including any that are started later.</summary>
     public void CloseAll(CloseCause cause)
     {
         lock (_gate)

@@ -2,20 +2,20 @@ using System.Diagnostics;
 
 namespace ShardForge.Network;
 
-/// <summary>What happened on the connections with one peer. Written by their loops, read by any thread.</summary>
+/// <summary>Traffic counters for all connections with one peer. Thread-safe.</summary>
 internal sealed class PeerCounters
 {
     private const int SmoothingShift = 3;
     private int _incomingCount;
     private long _lastHeard, _roundTripTicks, _bytesSent, _bytesReceived, _framesSent, _framesReceived, _flushes, _duplicates, _connects;
 
-    /// <summary>Whether the peer has a link of its own to this node.</summary>
+    /// <summary>Whether the peer has an open link to this node.</summary>
     public bool IsLinkedBack => Volatile.Read(ref _incomingCount) > 0;
 
-    /// <summary>A value of <see cref="Stopwatch.GetTimestamp"/>; 0: never.</summary>
+    /// <summary>The <see cref="Stopwatch.GetTimestamp"/> of the last valid frame, or 0 if there was none.</summary>
     public long LastHeard => Volatile.Read(ref _lastHeard);
 
-    /// <summary>A link of the peer to this node is open, or has ended.</summary>
+    /// <summary>Records that a link from the peer has opened or closed.</summary>
     public void LinkedBack(bool isOpen) => Interlocked.Add(ref _incomingCount, isOpen ? 1 : -1);
 
     public void Heard(int frames, long bytes)

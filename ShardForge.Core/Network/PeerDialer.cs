@@ -3,17 +3,16 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <summary>Turns an address, or an accepted connection, into one that has its handshake behind it: connect, secure, handshake, each
-/// bounded.</summary>
+/// <summary>Establishes peer connections: connects or accepts, sets up TLS and runs the handshake, all with timeouts.</summary>
 internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken stopping)
 {
     private readonly Lock _gate = new();
     private readonly Random _random = new(options.Seed);
 
-    /// <summary>Opens a connection. It is the caller's.</summary>
-    /// <exception cref="PeerRefusedException">One side does not want the other.</exception>
-    /// <exception cref="IOException">Nobody there, or not in time.</exception>
-    /// <exception cref="OperationCanceledException">By the token, or the network is stopping.</exception>
+    /// <summary>Opens a connection, which the caller owns.</summary>
+    /// <exception cref="PeerRefusedException">One side refused the other.</exception>
+    /// <exception cref="IOException">The address is unreachable, or a step timed out.</exception>
+    /// <exception cref="OperationCanceledException">The token was cancelled, or the network is stopping.</exception>
     public ValueTask<ShakenConnection> DialAsync(
         EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken) =>
         ConnectAsync(endPoint, expectedNodeId, purpose, provesSecret: options.Secret is not null, cancellationToken);
@@ -38,7 +37,7 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         }
         catch (PeerRefusedException error) when (provesSecret && options.Secret!.IsOptional && error.Code == RefusalCode.NotTrusted)
         {
-            // The peer has no secret yet, or another one.
+            // The peer has no secret yet, or a different one. The secret is optional, so retry without it.
             await EndAsync(connection).ConfigureAwait(false);
             return await ConnectAsync(endPoint, expectedNodeId, purpose, provesSecret: false, cancellationToken).ConfigureAwait(false);
         }
@@ -50,7 +49,9 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         }
     }
 
-    /// <summary>The other side of <see cref="DialAsync"/>; errors as there. The connection is taken over: ended if this fails.</summary>
+    /// <summary>
+    /// Sets up an accepted connection, with the same errors as <see cref="DialAsync"/>. Closes the connection on failure.
+    /// </summary>
     public async ValueTask<ShakenConnection> AcceptAsync(ITransportConnection connection)
     {
         using CancellationTokenSource time = new(options.ConnectTimeout, options.TimeProvider);
@@ -70,8 +71,10 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         }
     }
 
-    /// <summary>Wait before the next attempt: doubled for each failure in a row, capped, between half and all of it by chance, so that many
-    /// nodes do not try in step.</summary>
+    /// <summary>
+    /// Returns the delay before the next attempt: capped exponential backoff, with jitter between 50% and 100% so that nodes do not retry
+    /// in step.
+    /// </summary>
     public TimeSpan ReconnectDelay(int failures)
     {
         if (failures == 0)
@@ -104,7 +107,8 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
 
     private ulong NextNonce(HandshakeHello hello)
     {
-        // The seeded source gives the same numbers after every start; instance and open counter make them this start's own.
+        // The seeded source repeats its numbers after every restart. Mixing in the instance id and open counter makes the nonce unique to
+        // this run.
         Span<byte> instance = stackalloc byte[16];
         hello.InstanceId.TryWriteBytes(instance, bigEndian: true, out _);
         ulong own = BinaryPrimitives.ReadUInt64LittleEndian(instance[8..]) ^ (hello.OpenCounter * 0x9E37_79B9_7F4A_7C15);
@@ -112,7 +116,9 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             return own ^ (ulong)_random.NextInt64(long.MinValue, long.MaxValue);
     }
 
-    /// <summary>Null: as it is. A cancellation of ours becomes what it means.</summary>
+    /// <summary>
+    /// Converts this class's own timeout, or a disposed transport, into an I/O error. Returns null to keep the original error.
+    /// </summary>
     private IOException? Translate(Exception error, EndPoint? endPoint, string step, CancellationToken callerToken) => error switch
     {
         OperationCanceledException when !callerToken.IsCancellationRequested && !stopping.IsCancellationRequested =>
@@ -122,5 +128,5 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     };
 }
 
-/// <summary>A connection and what its handshake agreed on.</summary>
+/// <summary>A connection that has completed its handshake, with the negotiated parameters.</summary>
 internal readonly record struct ShakenConnection(ITransportConnection Transport, HandshakeOutcome Outcome);

@@ -1,13 +1,13 @@
 namespace ShardForge.Network;
 
-/// <summary>Who answers which service, and how many answers are being worked on in this node.</summary>
+/// <summary>The node's request handlers by service, and the count of requests that they are processing.</summary>
 internal sealed class PeerHandlers
 {
     public const int ServicesMax = 64;
 
     private readonly IPeerRequestHandler?[] _handlers = new IPeerRequestHandler?[ServicesMax];
 
-    /// <summary>Handlers that went on asynchronously.</summary>
+    /// <summary>The handler calls that did not complete synchronously and are still running.</summary>
     public ActivityCount Running { get; } = new();
 
     public void Set(PeerService service, IPeerRequestHandler handler)

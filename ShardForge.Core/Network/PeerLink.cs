@@ -3,20 +3,25 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <summary>Keeps this node's own connection to one peer: opens it, notices its end, tries again; at its address, and in turn where else
-/// it may be.</summary>
-/// <remarks><code>
+/// <summary>
+/// Maintains this node's outgoing connection to one peer: connects, detects loss and reconnects, sometimes trying an alternative address.
+/// </summary>
+/// <remarks>
+/// <code>
 /// Opening ──→ Open ──→ Opening            a request waits for the first attempt after a start or a loss,
 ///    ↓         ↑                          within its own time limit
 ///   Down ──────┘                          after a failure requests fail at once, until an attempt succeeds
 /// </code>
-/// Threads: one loop; the rest is called by any. Lock: <c>_gate</c> guards the state; nothing is completed or called under it.</remarks>
+/// One loop drives the link; the other members are thread-safe. <c>_gate</c> guards the state, and nothing is completed or called under it.
+/// </remarks>
 [SuppressMessage(
     "Design", "CA1001", Justification = "Stopped by its token source, which holds nothing else; its loop may look at it until the end.")]
 internal sealed class PeerLink
 {
-    /// <summary>Every so-many-th attempt goes where the peer may be as well. Settings grow old, and an address that nobody has any more
-    /// can hang for as long as a connection may take.</summary>
+    /// <summary>
+    /// One attempt in this many goes to the alternative address. Keep it rare, because a stale address can hang for the whole connect
+    /// timeout.
+    /// </summary>
     private const int OtherAddressTurn = 3;
 
     private readonly Lock _gate = new();
@@ -40,7 +45,7 @@ internal sealed class PeerLink
 
     public string NodeId { get; }
 
-    /// <summary>Where the peer is, or is looked for at the moment.</summary>
+    /// <summary>The address that is connected or currently being tried.</summary>
     public EndPoint EndPoint => Volatile.Read(ref _endPoint);
 
     public PeerCounters Counters { get; }
@@ -48,7 +53,7 @@ internal sealed class PeerLink
     /// <summary>The open connection; null while there is none.</summary>
     public PeerConnection? Connection => Volatile.Read(ref _connection) is { IsClosed: false } open ? open : null;
 
-    /// <summary>The latest attempt to open it has failed, and no other has succeeded.</summary>
+    /// <summary>Whether the latest attempt to connect has failed.</summary>
     public bool IsDown
     {
         get
@@ -58,8 +63,9 @@ internal sealed class PeerLink
         }
     }
 
-    /// <summary>Whether nothing would change if it was given that address: it looks there, or was given it and has found the
-    /// peer.</summary>
+    /// <summary>
+    /// Whether setting this address would change nothing: the link is trying it, or was created with it and is connected.
+    /// </summary>
     public bool IsFor(EndPoint endPoint) => EndPoint.Equals(endPoint) || (Connection is not null && _told.Equals(endPoint));
 
     public void Start()
@@ -71,10 +77,10 @@ internal sealed class PeerLink
     /// <summary>Completes when the loop has ended; never fails.</summary>
     public Task Ended => _loop;
 
-    /// <summary>Stops trying. The open connection is closed by the network.</summary>
+    /// <summary>Stops reconnecting. The network closes the open connection.</summary>
     public void Stop() => _stop.Cancel();
 
-    /// <summary>The peer was heard of otherwise: no use to wait any longer before the next attempt.</summary>
+    /// <summary>Skips the rest of the reconnect delay, because the peer has shown signs of life.</summary>
     public void TryNow()
     {
         TaskCompletionSource? delay;
@@ -95,7 +101,7 @@ internal sealed class PeerLink
         PeerConnection? opened;
         lock (_gate)
         {
-            // Again: it may have opened since the look above, and then nobody is opening it.
+            // Check again under the lock: the link may have just opened, and then there is no attempt to wait for.
             opened = Connection;
             opening = _opening;
             lastError = _lastError;
@@ -126,7 +132,7 @@ internal sealed class PeerLink
         catch (TimeoutException error)
         {
             payload.Dispose();
-            string message = $"The link to {NodeId} ({EndPoint}) did not open within the time limit. The request had not left.";
+            string message = $"The link to {NodeId} ({EndPoint}) did not open within the time limit. The request was not sent.";
             throw new PeerUnavailableException(PeerFailure.TimedOut, mayHaveLeft: false, message, error);
         }
         catch (Exception)
@@ -146,7 +152,7 @@ internal sealed class PeerLink
             PeerRefusedException => PeerFailure.Refused,
             _ => PeerFailure.NotConnected,
         };
-        string message = $"No link to {NodeId} ({EndPoint}): {cause?.Message ?? "it is closed."} The request had not left.";
+        string message = $"No link to {NodeId} ({EndPoint}): {cause?.Message ?? "it is closed."} The request was not sent.";
         return new PeerUnavailableException(failure, mayHaveLeft: false, message, cause);
     }
 
@@ -163,7 +169,7 @@ internal sealed class PeerLink
             }
             catch (Exception error)
             {
-                // Whatever the transport or a policy throws: the attempt failed, its waiters are told, the next one comes.
+                // Any exception from the transport or the policy only fails this attempt and its waiters.
                 if (!_stop.IsCancellationRequested)
                     ReportFailure(error, failures++);
                 Fail(error);
@@ -176,7 +182,7 @@ internal sealed class PeerLink
         Fail(new OperationCanceledException("The link was removed."));
     }
 
-    /// <returns>Failures in a row after it: one that was closed as soon as it was open counts as one.</returns>
+    /// <returns>The new count of consecutive failures. A connection that closed soon after opening counts as a failure.</returns>
     private async Task<int> KeepAsync(ShakenConnection opened, int failures)
     {
         TimeProvider time = _network.Options.TimeProvider;
@@ -197,7 +203,7 @@ internal sealed class PeerLink
         NetworkLog.LinkOpened(_network.Options.Logger, _network.NodeId, NodeId, EndPoint.ToString() ?? "");
         _network.RaiseStateChanged(NodeId, isConnected: true);
 
-        // A link that is removed is closed by the network, which knows why; one that is stopped while it was being opened is closed here.
+        // The network closes the connection of a removed link, but misses one that was still being opened.
         if (_stop.IsCancellationRequested)
             connection.Close(PeerNetwork.Removed);
         await connection.Completion.ConfigureAwait(false);
@@ -225,7 +231,7 @@ internal sealed class PeerLink
 
         if (opening?.TrySetException(DownError(error)) == true)
         {
-            // Most of the time nobody waits for it; then the error counts as seen.
+            // Usually nobody awaits the task, so mark its exception as observed.
             _ = opening.Task.Exception;
         }
     }

@@ -4,7 +4,7 @@ using System.Net.Sockets;
 
 namespace ShardForge.Network;
 
-/// <content>Where peers may be besides where they were last, and how they see this node.</content>
+/// <summary><content>Alternative addresses of peers, and how peers reach this node.</content></summary>
 internal sealed partial class PeerNetwork
 {
     private readonly ConcurrentDictionary<string, EndPoint> _otherAddresses = new(StringComparer.Ordinal);
@@ -17,6 +17,6 @@ internal sealed partial class PeerNetwork
 
     public bool IsReachedBy(string nodeId) => _counters.TryGetValue(nodeId, out PeerCounters? counters) && counters.IsLinkedBack;
 
-    /// <summary>Where a peer is looked for while nobody answers at its address; null: nowhere else.</summary>
+    /// <summary>Returns the address to try while a peer is unreachable at its main address, or null if there is none.</summary>
     internal EndPoint? OtherAddressOf(string nodeId) => _otherAddresses.GetValueOrDefault(nodeId);
 }

@@ -3,7 +3,7 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <content>Why there is no talk with others, kept for whoever asks: the attempts go on for as long as it lasts.</content>
+/// <summary><content>Records and reports connection failures and refusals, for diagnostics.</content></summary>
 internal sealed partial class PeerNetwork
 {
     private const int RefusedPeersMax = 256;
@@ -12,12 +12,12 @@ internal sealed partial class PeerNetwork
     private readonly ConcurrentDictionary<EndPoint, Exception> _failures = new();
     private readonly ConcurrentDictionary<(string Peer, RefusalCode Code), long> _refusalsLogged = new();
 
-    /// <summary>Why the latest attempt to reach an address failed; null: it did not, or there was none.</summary>
+    /// <summary>Returns the error of the latest attempt to reach an address, or null if it succeeded or there was none.</summary>
     public Exception? FailureAt(EndPoint endPoint) => _failures.GetValueOrDefault(endPoint);
 
     internal void KeepFailure(EndPoint endPoint, Exception error) => _failures[endPoint] = error;
 
-    /// <summary>It was reached, or is of no interest any more.</summary>
+    /// <summary>Forgets the failure of an address that was reached or is no longer used.</summary>
     internal void ForgetFailure(EndPoint endPoint) => _failures.TryRemove(endPoint, out _);
 
     internal void ReportRefusal(PeerRefusal refusal)
@@ -29,17 +29,19 @@ internal sealed partial class PeerNetwork
         }
         catch (Exception failure)
         {
-            // Links do not hang on who listens.
+            // A failing event handler must not break the link.
             NetworkLog.EventFailed(Options.Logger, NodeId, failure);
         }
     }
 
-    /// <summary>Whoever is refused tries again, several times a second: that is said once a minute.</summary>
+    /// <summary>
+    /// Logs a refusal at most once a minute for each peer and code, because a refused node retries several times a second.
+    /// </summary>
     private void LogRefusal(PeerRefusal refusal)
     {
         PeerRefusedException error = refusal.Error;
         string peer = refusal.NodeId ?? "unknown", address = refusal.Remote?.ToString() ?? "address unknown";
-        // Strangers come from another port each time.
+        // An unidentified client uses a new port each time, so identify it by its IP address only.
         (string, RefusalCode) key = (refusal.NodeId ?? (refusal.Remote as IPEndPoint)?.Address.ToString() ?? address, error.Code);
         long now = Options.TimeProvider.GetTimestamp();
         if (_refusalsLogged.TryGetValue(key, out long before) && Options.TimeProvider.GetElapsedTime(before, now) < s_refusalRepeat)

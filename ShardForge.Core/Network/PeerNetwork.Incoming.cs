@@ -2,7 +2,7 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <content>Those who dial this node: let in, or turned away.</content>
+/// <summary><content>Accepts or refuses incoming connections.</content></summary>
 internal sealed partial class PeerNetwork
 {
     private static readonly TimeSpan s_acceptRetryDelay = TimeSpan.FromMilliseconds(20);
@@ -20,7 +20,7 @@ internal sealed partial class PeerNetwork
                     return;
                 _activity.Enter();
 
-                // Not awaited here: it never fails, and the count of activities waits for it.
+                // Not awaited: the task never fails, and the activity count waits for it.
                 _ = ServeAsync(accepted);
             }
             catch (OperationCanceledException)
@@ -29,7 +29,7 @@ internal sealed partial class PeerNetwork
             }
             catch (Exception error)
             {
-                // Out of handles, most likely: the listener stays, others may go.
+                // The process has most likely run out of file descriptors. Keep listening, since some may be freed.
                 NetworkLog.AcceptFailed(Options.Logger, NodeId, error.Message);
                 await Task.Delay(s_acceptRetryDelay, TimeProvider.System, _stop.Token)
                     .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -42,7 +42,7 @@ internal sealed partial class PeerNetwork
         EndPoint? address = accepted.Remote;
         try
         {
-            // A stranger costs one of a few places, a bounded read and a bounded time; without a place, nothing.
+            // An unauthenticated client costs one handshake slot, a bounded read and a bounded time. Without a free slot it is dropped.
             if (await ShakeAsync(accepted).ConfigureAwait(false) is not ShakenConnection opened)
                 return;
             if (opened.Outcome.Remote.Purpose == HandshakePurpose.Probe)
@@ -64,7 +64,8 @@ internal sealed partial class PeerNetwork
             bool isLink = remote.Purpose == HandshakePurpose.Link;
             if (_links.TryGetValue(remote.NodeId, out PeerLink? link))
             {
-                // Where it says that it is now: others may not know it yet, nor come to know it without this node.
+                // Adopt the peer's advertised address. If it has moved, the cluster may be unable to record that until this node reaches
+                // it.
                 if (isLink && remote.AdvertisedEndPoint is { } present)
                     SetAddress(remote.NodeId, present);
                 link.TryNow();
@@ -77,7 +78,7 @@ internal sealed partial class PeerNetwork
             if (!isLink)
                 return;
 
-            // In this order: who is sent from now on is answered otherwise, and who was sent before is told.
+            // Order matters: new requests stop allowing replies over the peer's link, and then the earlier requests are failed.
             counters.LinkedBack(isOpen: false);
             _links.GetValueOrDefault(remote.NodeId)?.Connection?.FailUnanswered();
         }
@@ -91,7 +92,9 @@ internal sealed partial class PeerNetwork
         }
     }
 
-    /// <summary>Null: no peer, or none that may come in. The connection is ended then.</summary>
+    /// <summary>
+    /// Runs the handshake of an accepted connection. Returns null, and closes the connection, if it fails, is refused or exceeds a limit.
+    /// </summary>
     private async ValueTask<ShakenConnection?> ShakeAsync(ITransportConnection accepted)
     {
         try
@@ -110,7 +113,7 @@ internal sealed partial class PeerNetwork
         }
         catch (Exception error) when (error is IOException or OperationCanceledException)
         {
-            return null;                                                         // it went away, or we do
+            return null;                                                         // the peer left, or this node is stopping
         }
         finally
         {

@@ -3,18 +3,19 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <summary>The peer links of one node.</summary>
-/// <remarks>In the order of a request: <see cref="PeerLink"/> (one per peer, keeps a connection) → <see cref="PeerDialer"/> →
+/// <summary>A node's RPC layer: its listener, and its links to the other nodes.</summary>
+/// <remarks>
+/// A request passes through <see cref="PeerLink"/> (one per peer, which keeps a connection open) → <see cref="PeerDialer"/> →
 /// <see cref="Handshake"/> → <see cref="PeerConnection"/> → <see cref="SendQueue"/> → <see cref="FramePump"/> → <see cref="ITransport"/> ⇒
 /// <see cref="FrameReader"/> → <see cref="MessageAssembler"/> → <see cref="RequestDispatcher"/> → <see cref="PeerHandlers"/>.
-/// <code>
-/// Open: the address is bound     Register: who answers     Start: others are let in     SetAddress: links are dialled     Dispose or Kill
-/// </code>
-/// Locks: none is held while another is taken.</remarks>
+/// <para>Lifecycle: <c>Open</c> binds the address, <c>Register</c> sets the handlers, <c>Start</c> accepts connections, <c>SetAddress</c>
+/// opens links, and <c>DisposeAsync</c> or <c>Kill</c> stops everything.</para>
+/// No lock is held while another is taken.
+/// </remarks>
 internal sealed partial class PeerNetwork : IPeerNetwork
 {
-    /// <summary>Why a connection ends that nobody needs any more.</summary>
-    public static readonly CloseCause Removed = new(RefusalCode.Closing, "It is not needed any more.", CloseKind.Removed);
+    /// <summary>The close cause of a connection that is no longer needed.</summary>
+    public static readonly CloseCause Removed = new(RefusalCode.Closing, "The connection is no longer needed.", CloseKind.Removed);
 
     private static readonly TimeSpan s_timeoutMax = TimeSpan.FromDays(1);
 
@@ -50,11 +51,13 @@ internal sealed partial class PeerNetwork : IPeerNetwork
 
     public PeerDialer Dialer { get; }
 
-    /// <summary>Talks with a program that came as an administrator, until it leaves or the node stops. Null: nobody does.</summary>
+    /// <summary>
+    /// Serves an administration tool's connection until it disconnects or the node stops. If null, such connections are closed.
+    /// </summary>
     public Func<ITransportConnection, Task>? ServeAdministrator { get; set; }
 
-    /// <summary>Binds the address. Nobody is let in, and no heartbeat goes, before <see cref="Start"/>.</summary>
-    /// <exception cref="ConfigurationException">ListenEndPoint: in use, or not of this machine.</exception>
+    /// <summary>Binds the listen address. No connection is accepted and no heartbeat is sent until <see cref="Start"/>.</summary>
+    /// <exception cref="ConfigurationException">ListenEndPoint is in use, or is not an address of this machine.</exception>
     public static PeerNetwork Open(PeerNetworkOptions options)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(options.FrameBytesMax, FrameFormat.FrameBytesMaxLowest);
@@ -63,7 +66,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         return new PeerNetwork(options, options.ListenEndPoint is EndPoint endPoint ? options.Transport.Listen(endPoint) : null);
     }
 
-    /// <summary>Lets others in. Call it when the handlers are registered.</summary>
+    /// <summary>Starts accepting connections and sending heartbeats. Call it after the handlers are registered.</summary>
     public void Start()
     {
         using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
@@ -133,7 +136,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
             return link.CallAsync(service, payload, priority, Deadline(timeout), cancellationToken);
         payload.Dispose();
         return ValueTask.FromException<PeerBuffer>(new PeerUnavailableException(
-            PeerFailure.UnknownNode, mayHaveLeft: false, $"No address of {nodeId} is known to {NodeId}. The request had not left."));
+            PeerFailure.UnknownNode, mayHaveLeft: false, $"No address of {nodeId} is known to {NodeId}. The request was not sent."));
     }
 
     public bool TrySend(string nodeId, PeerService service, PeerBuffer payload, PeerPriority priority)
@@ -174,7 +177,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         {
             connection.Close(Removed);
 
-            // The caller has its answer and does not wait for the goodbye; the count of activities does.
+            // The caller has its reply and does not wait for the goodbye; the activity count does.
             _ = ForgetWhenEndedAsync(connection);
         }
     }
@@ -220,10 +223,10 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         return new ValueTask(_disposing);
     }
 
-    /// <summary>Disposed or killed.</summary>
+    /// <summary>Whether the network has been disposed or killed.</summary>
     internal bool IsStopping => Volatile.Read(ref _isStopping);
 
-    /// <summary>Starts an opened connection, which is to be given to <see cref="Forget"/> at its end.</summary>
+    /// <summary>Starts a connection after its handshake. The caller must pass it to <see cref="Forget"/> when it has ended.</summary>
     internal PeerConnection Adopt(ShakenConnection opened, LinkDirection direction, PeerCounters counters)
     {
         HandshakeHello remote = opened.Outcome.Remote;
@@ -235,7 +238,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         return connection;
     }
 
-    /// <summary>Forgets a connection whose loops have ended, and reports why if it was for a broken protocol.</summary>
+    /// <summary>Stops tracking an ended connection, and reports the cause if it was a protocol violation.</summary>
     internal void Forget(PeerConnection connection)
     {
         _connections.Remove(connection);
@@ -257,7 +260,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         }
         catch (Exception error)
         {
-            // Links do not hang on who listens.
+            // A failing event handler must not break the link.
             NetworkLog.EventFailed(Options.Logger, NodeId, error);
         }
     }
@@ -273,7 +276,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
     private Exception? Refusal(PeerBuffer payload, TimeSpan timeout)
     {
         if (timeout <= TimeSpan.Zero)
-            return new ArgumentOutOfRangeException(nameof(timeout), timeout, "A request's time limit is above zero.");
+            return new ArgumentOutOfRangeException(nameof(timeout), timeout, "A request's timeout must be positive.");
         int limit = Options.MessageBytesMax;
         if (payload.Length <= limit)
             return null;
@@ -334,7 +337,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
             ForgetFailure(other);
         link.Connection?.Close(Removed);
 
-        // Whoever removes a peer does not wait for its loop; the count of activities does.
+        // The caller does not wait for the link's loop; the activity count does.
         _ = CountAsync(link.Ended);
     }
 
@@ -368,7 +371,8 @@ internal sealed partial class PeerNetwork : IPeerNetwork
             links = [.. _links.Values];
         }
 
-        // First what may start others, then the connections with the reason that counts, then the loops that would only know a lesser one.
+        // Stop new connections first. Then close the open ones with the real cause, before stopping the links, which would close them with
+        // a vaguer one.
         _listener?.Dispose();
         _stop.Cancel();
         _connections.CloseAll(cause);
@@ -378,7 +382,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
 
     private async Task WhenEndedAsync()
     {
-        // In this order: the first two start what the others count.
+        // Wait for the two loops first, because they can start more of the counted activities.
         await _accepting.ConfigureAwait(false);
         await _beating.ConfigureAwait(false);
         await _activity.WhenIdle().ConfigureAwait(false);

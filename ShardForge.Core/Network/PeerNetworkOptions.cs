@@ -5,17 +5,17 @@ using ShardForge.Common;
 
 namespace ShardForge.Network;
 
-/// <summary>What a <c>PeerNetwork</c> needs.</summary>
+/// <summary>The settings and dependencies of a <c>PeerNetwork</c>.</summary>
 internal sealed record PeerNetworkOptions
 {
     public required ITransport Transport { get; init; }
 
-    /// <summary>What this node says of itself; asked for every handshake.</summary>
+    /// <summary>Returns this node's current hello. Called for every handshake.</summary>
     public required Func<HandshakeHello> LocalHello { get; init; }
 
     public required IHandshakePolicy Policy { get; init; }
 
-    /// <summary>What is bound; null: no listener.</summary>
+    /// <summary>The address to listen on, or null for no listener.</summary>
     public EndPoint? ListenEndPoint { get; init; }
 
     public IConnectionSecurity? Security { get; init; }
@@ -24,7 +24,7 @@ internal sealed record PeerNetworkOptions
 
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
-    /// <summary>Seed of the jitter of reconnects and of the connections' nonces.</summary>
+    /// <summary>The random seed for reconnect jitter and connection nonces.</summary>
     public int Seed { get; init; }
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
@@ -33,41 +33,45 @@ internal sealed record PeerNetworkOptions
 
     public Limits Limits { get; init; } = Limits.Default;
 
-    /// <summary>Protocol versions of this node; other than the default in tests only.</summary>
+    /// <summary>The protocol versions that this node supports. Only tests change the default.</summary>
     public ProtocolRange Protocol { get; init; } = ProtocolRange.Supported;
 
-    /// <summary>A frame's largest size, header included. Larger messages are cut. Both sides must agree.</summary>
+    /// <summary>
+    /// The maximum frame size, including the header. Larger messages are fragmented. A connection uses the smaller of its two sides'
+    /// values.
+    /// </summary>
     public int FrameBytesMax { get; init; } = 64 * 1024;
 
-    /// <summary>Largest message, over all its fragments.</summary>
+    /// <summary>The maximum size of a whole message.</summary>
     public int MessageBytesMax { get; init; } = 96 * 1024 * 1024;
 
-    /// <summary>Connections that others opened, at most.</summary>
+    /// <summary>The maximum number of incoming connections.</summary>
     public int IncomingConnectionsMax { get; init; } = 1_024;
 
-    /// <summary>Of those, ones that have not finished their handshake.</summary>
+    /// <summary>The maximum number of incoming connections that are still in their handshake.</summary>
     public int HandshakesMax { get; init; } = 64;
 
-    /// <summary>Bound of opening a connection, and of the handshake on it, each.</summary>
+    /// <summary>The timeout for connecting, and separately for the handshake.</summary>
     public TimeSpan ConnectTimeout { get; init; } = TimeSpan.FromSeconds(2);
 
-    /// <summary>How often a quiet link is pinged.</summary>
+    /// <summary>The interval between pings on an outgoing link.</summary>
     public TimeSpan HeartbeatInterval { get; init; } = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>A link on which no valid frame came for so long is torn down.</summary>
+    /// <summary>A connection that receives no valid frame for this long is closed.</summary>
     public TimeSpan SilenceAlarm { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Wait before the second attempt to connect in a row; doubles up to <see cref="ReconnectDelayMax"/>, each with
-    /// jitter.</summary>
+    /// <summary>
+    /// The delay after the first failed attempt to connect. The delay doubles up to <see cref="ReconnectDelayMax"/>, with jitter.
+    /// </summary>
     public TimeSpan ReconnectDelayMin { get; init; } = TimeSpan.FromMilliseconds(20);
 
     public TimeSpan ReconnectDelayMax { get; init; } = TimeSpan.FromMilliseconds(500);
 
-    /// <summary>Bound of a dispose: goodbyes, then running handlers.</summary>
+    /// <summary>How long disposal waits for goodbyes and running handlers.</summary>
     public TimeSpan CloseTimeout { get; init; } = TimeSpan.FromSeconds(2);
 }
 
-/// <summary>Versions of the frame protocol that a node speaks, both ends included.</summary>
+/// <summary>An inclusive range of supported protocol versions.</summary>
 internal readonly record struct ProtocolRange(ushort Lowest, ushort Highest)
 {
     /// <summary>The first version that knows <see cref="FrameFlags.AnswerByOwnLink"/>.</summary>
@@ -77,7 +81,7 @@ internal readonly record struct ProtocolRange(ushort Lowest, ushort Highest)
 
     public override string ToString() => Lowest == Highest ? $"{Lowest}" : $"{Lowest} to {Highest}";
 
-    /// <summary>The highest version that both speak.</summary>
+    /// <summary>Finds the highest version that both sides support.</summary>
     public bool TryAgree(ProtocolRange other, out ushort version)
     {
         version = Math.Min(Highest, other.Highest);

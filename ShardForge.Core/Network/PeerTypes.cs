@@ -1,6 +1,6 @@
 namespace ShardForge.Network;
 
-/// <summary>Whom a request is for. The numbers are on the wire: never give one a second meaning.</summary>
+/// <summary>The service that a request is addressed to. The numeric values are sent on the wire and must never be reused.</summary>
 internal enum PeerService : ushort
 {
     None = 0,
@@ -14,28 +14,28 @@ internal enum PeerService : ushort
     /// <summary>Reads and writes of shards.</summary>
     Shard = 3,
 
-    /// <summary>The metadata group: map, oracle, topology.</summary>
+    /// <summary>The metadata group: the shard map, the timestamp oracle and the topology.</summary>
     Metadata = 4,
 
-    /// <summary>Formation of a cluster and joining one; from nodes that may not be members yet.</summary>
+    /// <summary>Forming or joining a cluster. The sender may not be a member yet.</summary>
     Formation = 5,
 
-    /// <summary>Transactions over shards.</summary>
+    /// <summary>Cross-shard transactions.</summary>
     Transaction = 6,
 
-    /// <summary>What a node says of itself to one that is asked for an overview.</summary>
+    /// <summary>A node's status, requested by the node that builds a cluster overview.</summary>
     Admin = 7,
 
-    /// <summary>Table locks as nodes of feature level 3 know them: DDL asks about the writers of tables, and holds them back.</summary>
+    /// <summary>The table locks of feature level 3: DDL finds a table's writers and blocks them.</summary>
     TableGates = 8,
 
-    /// <summary>The clients of a node's SQL listener: who they are, and signals for them.</summary>
+    /// <summary>Listing and signalling the SQL clients connected to a node.</summary>
     SqlClients = 9,
 
-    /// <summary>A sequence was set: the numbers that a node has taken of it are void.</summary>
+    /// <summary>Invalidates a node's cached values of a sequence after the sequence was set.</summary>
     Sequences = 10,
 
-    /// <summary>The strong table locks of a session, and the question for a node's part of the wait-for graph.</summary>
+    /// <summary>A session's strong table locks, and requests for a node's part of the wait-for graph.</summary>
     TableLocks = 11,
 
     /// <summary>A shard's new leader asks for the row locks that the transactions of a node hold.</summary>
@@ -44,11 +44,13 @@ internal enum PeerService : ushort
     /// <summary>An advisory lock was granted to a session that waits for it.</summary>
     AdvisoryGrants = 13,
 
-    /// <summary>The next numbers of a sequence, and how far a node has got in its block.</summary>
+    /// <summary>The next values of a sequence, and a node's position in its cached block.</summary>
     SequenceNumbers = 14,
 }
 
-/// <summary>What goes first when several things wait for one link. A lower one still gets a turn now and then.</summary>
+/// <summary>
+/// The send priority on a link, most urgent first. Less urgent traffic still gets an occasional frame, so it cannot starve.
+/// </summary>
 internal enum PeerPriority : byte
 {
     Control = 0,
@@ -85,28 +87,28 @@ internal enum PeerFailure
     Stopped,
 }
 
-/// <summary>A request that got no answer from its peer.</summary>
+/// <summary>A request got no reply from its peer. The error is transient only if the request was certainly not sent.</summary>
 internal sealed class PeerUnavailableException(PeerFailure failure, bool mayHaveLeft, string message, Exception? innerException = null)
     : ShardForgeException(message, isTransient: !mayHaveLeft, innerException)
 {
     public PeerFailure Failure { get; } = failure;
 
-    /// <summary>False: the peer's handler did not and will not see the request. True: it may have, or may still.</summary>
+    /// <summary>False if the peer's handler has not seen the request and never will. True if the outcome is unknown.</summary>
     public bool MayHaveLeft { get; } = mayHaveLeft;
 }
 
-/// <summary>One side does not talk to the other; says which and why.</summary>
+/// <summary>One side refused the connection. The properties say which side and why.</summary>
 internal sealed class PeerRefusedException(RefusalCode code, RefusedBy refusedBy, string text, string message, string? nodeId = null)
     : ShardForgeException(message, isTransient: false)
 {
-    /// <summary>The other side's node id, if it got as far as to say it.</summary>
+    /// <summary>The peer's node id, or null if the handshake did not get that far.</summary>
     public string? NodeId { get; } = nodeId;
 
     public RefusalCode Code { get; } = code;
 
     public RefusedBy RefusedBy { get; } = refusedBy;
 
-    /// <summary>The words of the side that refused.</summary>
+    /// <summary>The reason given by the refusing side.</summary>
     public string Text { get; } = text;
 }
 
@@ -116,46 +118,48 @@ internal enum RefusedBy
     Peer,
 }
 
-/// <summary>Why a connection was refused or closed. On the wire: never give a number a second meaning. A number that is not known here is
-/// kept as it is.</summary>
+/// <summary>
+/// The reason why a connection was refused or closed. The numeric values are sent on the wire and must never be reused. An unknown value is
+/// passed on unchanged.
+/// </summary>
 internal enum RefusalCode : ushort
 {
     None = 0,
 
-    /// <summary>What came first is no handshake of a peer.</summary>
+    /// <summary>The first bytes were not a peer handshake.</summary>
     NotAPeer = 1,
 
-    /// <summary>No protocol version that both know.</summary>
+    /// <summary>The two sides have no protocol version in common.</summary>
     ProtocolVersion = 2,
 
-    /// <summary>Another cluster id or name.</summary>
+    /// <summary>The cluster id or name differs.</summary>
     WrongCluster = 3,
 
-    /// <summary>Not a member.</summary>
+    /// <summary>The node is not a member of the cluster.</summary>
     UnknownNode = 4,
 
     /// <summary>Another node answers at that address.</summary>
     WrongNode = 5,
 
-    /// <summary>Two instances of one node (R38).</summary>
+    /// <summary>Two different data directories claim the same node id (R38).</summary>
     InstanceConflict = 6,
 
-    /// <summary>A restored copy of a node's directory (R38).</summary>
+    /// <summary>The node runs on a stale copy of its data directory (R38).</summary>
     StaleCopy = 7,
 
-    /// <summary>A feature level that one of the two does not know (R42).</summary>
+    /// <summary>One side does not support the cluster's feature level (R42).</summary>
     FeatureLevel = 8,
 
     /// <summary>Too many connections.</summary>
     TooManyConnections = 9,
 
-    /// <summary>Role or purpose is not known or not allowed here.</summary>
+    /// <summary>The role or purpose is unknown or not allowed.</summary>
     NotAllowed = 10,
 
-    /// <summary>The node was taken out of the cluster.</summary>
+    /// <summary>The node was removed from the cluster.</summary>
     NodeRemoved = 11,
 
-    /// <summary>TLS does not come about, a certificate is not trusted, or the two do not share a secret.</summary>
+    /// <summary>Authentication failed: the TLS handshake failed, a certificate is not trusted, or the cluster secrets differ.</summary>
     NotTrusted = 12,
 
     /// <summary>A frame's checksum or structure is wrong.</summary>
@@ -167,12 +171,12 @@ internal enum RefusalCode : ushort
     /// <summary>A frame is missing in the sequence (R22).</summary>
     SequenceGap = 34,
 
-    /// <summary>The peer does not read what it is sent.</summary>
+    /// <summary>The peer is not reading its replies.</summary>
     NotReading = 35,
 
-    /// <summary>The node closes; not an error.</summary>
+    /// <summary>The node is shutting down or no longer needs the connection. This is not an error.</summary>
     Closing = 36,
 
-    /// <summary>Nothing was heard for a whole alarm.</summary>
+    /// <summary>No valid frame arrived within the silence timeout.</summary>
     Silent = 37,
 }

@@ -2,15 +2,17 @@ using System.Text;
 
 namespace ShardForge.Network;
 
-/// <summary>Hands the requests that come in by one connection to who is registered for them, and sends the answers.</summary>
-/// <remarks>An answer goes by this side's own connection to the asker where both have one and the asker allows it, else by the one that
-/// brought the request. So all that one node has for another travels in one stream, and a write carries more.
-/// <para>Threads: the reading loop dispatches; answers come from any thread. What is under way has bounds, in requests and bytes; over them
-/// a request is refused, which its sender may repeat.</para></remarks>
-/// <param name="connection">That brings them.</param>
-/// <param name="options">Of the node's network.</param>
-/// <param name="handlers">Who answers.</param>
-/// <param name="ownLink">Of an incoming connection: finds this side's own link to the peer, where it has one.</param>
+/// <summary>Dispatches a connection's incoming requests to their handlers and sends the replies.</summary>
+/// <remarks>
+/// A reply uses this node's own outgoing connection to the requester if there is one and the request allows it, and otherwise the
+/// connection that brought the request. All traffic to a node then shares one stream, which makes writes larger.
+/// <para>The read loop dispatches, and replies can come from any thread. Running requests are limited in number and bytes. Beyond the
+/// limits a request is rejected unprocessed, and its sender may retry.</para>
+/// </remarks>
+/// <param name="connection">The connection that brings the requests.</param>
+/// <param name="options">The node's network options.</param>
+/// <param name="handlers">The request handlers.</param>
+/// <param name="ownLink">For an incoming connection, returns this node's outgoing link to the peer, if there is one.</param>
 internal sealed class RequestDispatcher(
     PeerConnection connection, PeerNetworkOptions options, PeerHandlers handlers, Func<PeerLink?>? ownLink)
 {
@@ -20,8 +22,9 @@ internal sealed class RequestDispatcher(
     /// <summary>Requests that are being handled.</summary>
     public int RunningCount => Volatile.Read(ref _runningCount);
 
-    /// <summary>Whether the peer may send answers by this connection, which it has dialled: where this side asks by one of its
-    /// own.</summary>
+    /// <summary>
+    /// Whether this node has an outgoing link to the peer, in which case the peer may send replies over this incoming connection.
+    /// </summary>
     public bool HasOwnLink => ownLink?.Invoke() is not null;
 
     public void Dispatch(in FrameHeader header, PeerBuffer message)
@@ -49,7 +52,7 @@ internal sealed class RequestDispatcher(
         }
         catch (Exception error)
         {
-            // A handler is a stranger's code: what it throws is an answer, and the link goes on.
+            // A handler's exception becomes an error reply and must not break the link.
             message.Dispose();
             AnswerFailed(header, error);
             return;
@@ -115,13 +118,15 @@ internal sealed class RequestDispatcher(
         Answer(request, ReplyStatus.HandlerFailed, PeerBuffer.OfText(error.Message));
     }
 
-    /// <summary>Of an incoming connection: this side's own one to the same run of the peer. What is sent to a run that is gone would be
-    /// lost.</summary>
+    /// <summary>
+    /// For an incoming connection, this node's outgoing connection to the same run of the peer, or null. A reply sent to an earlier run
+    /// would be lost.
+    /// </summary>
     public PeerConnection? OwnWay =>
         ownLink?.Invoke()?.Connection is { } own && own.Remote.Run == connection.Remote.Run
             && own.Remote.InstanceId == connection.Remote.InstanceId ? own : null;
 
-    /// <summary>Has the answers written that were queued since the last call.</summary>
+    /// <summary>Flushes the queued replies on both connections.</summary>
     public void FlushAnswers()
     {
         connection.Flush();
@@ -147,8 +152,7 @@ internal sealed class RequestDispatcher(
             return;
         message.Payload?.Dispose();
 
-        // A reply cannot be dropped while its link lives: its sender would wait for nothing. So a peer that asks and does not read loses
-        // the link.
+        // Dropping a reply would leave its sender waiting on a live link, so a peer that does not read its replies is disconnected.
         connection.Close(new CloseCause(RefusalCode.NotReading, "The queue of answers is full: they are not read.", CloseKind.Lost));
     }
 }

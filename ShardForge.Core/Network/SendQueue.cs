@@ -1,14 +1,15 @@
 namespace ShardForge.Network;
 
-/// <summary>What waits to be written to one connection, and the order in which it goes.</summary>
-/// <remarks>A decision without I/O: the connection locks around every call and writes what it is given.
-/// Order: the most urgent priority first, but after <see cref="FairnessBytes"/> a less urgent one that waits gets a frame. Within a
-/// priority, a large message gives way to small ones after each fragment, for at most a frame's worth of them; large ones go one after the
-/// other. Invariants: <see cref="Bytes"/> and <see cref="Count"/> are the payloads and messages not yet handed out whole; at most one
-/// message per priority is in fragments.</remarks>
+/// <summary>A connection's outgoing message queue, which schedules frames by priority and fragments large messages.</summary>
+/// <remarks>
+/// The queue does no I/O; the connection holds its lock around every call and writes the frames. The most urgent priority goes first, but
+/// after <see cref="FairnessBytes"/> a waiting lower priority gets one frame. Within a priority, each fragment of a large message is
+/// followed by up to a frame's worth of small messages, and large messages go one at a time. Invariants: <see cref="Bytes"/> and
+/// <see cref="Count"/> cover what has not been fully taken, and at most one message per priority is partly sent.
+/// </remarks>
 internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
 {
-    /// <summary>What urgent priorities may write while a less urgent one waits; then it gets one frame.</summary>
+    /// <summary>The bytes that higher priorities may send before a waiting lower priority gets one frame.</summary>
     internal const int FairnessBytes = 1024 * 1024;
 
     private readonly Lane[] _lanes = [new(), new(), new(), new()];
@@ -21,10 +22,10 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
 
     public bool IsEmpty => Count == 0;
 
-    /// <summary>False: the queue is full, the message remains the caller's.</summary>
+    /// <summary>Queues a message. Returns false if the queue is full, in which case the caller still owns the payload.</summary>
     public bool TryAdd(in OutgoingMessage message)
     {
-        // A single message over the limit still goes if nothing else waits: the limit of a message is another one.
+        // An empty queue accepts a message larger than the queue limit, because messages have their own size limit.
         int bytes = message.Payload?.Length ?? 0;
         if (Count >= countMax || (Bytes + bytes > bytesMax && Count > 0))
             return false;
@@ -32,7 +33,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
         return true;
     }
 
-    /// <summary>Adds whatever the limits say: for the few frames whose number is bounded otherwise.</summary>
+    /// <summary>Queues a message regardless of the limits, for the few frames whose number is bounded in another way.</summary>
     public void Add(in OutgoingMessage message)
     {
         int bytes = message.Payload?.Length ?? 0;
@@ -42,7 +43,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
         Count++;
     }
 
-    /// <summary>The next frame to write. False: nothing waits.</summary>
+    /// <summary>Takes the next frame to write. Returns false if the queue is empty.</summary>
     public bool TryNext(out OutgoingFrame frame)
     {
         while (!IsEmpty)
@@ -57,7 +58,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
         return false;
     }
 
-    /// <summary>Drops all that waits.</summary>
+    /// <summary>Drops all queued messages.</summary>
     public void Clear()
     {
         foreach (Lane lane in _lanes)
@@ -92,7 +93,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
         return first;
     }
 
-    /// <summary>False: what was next was given up by its sender before anything of it was written.</summary>
+    /// <summary>Takes the next frame of one priority. Returns false if the next message was abandoned before any of it was sent.</summary>
     private bool TryNextOf(int priority, out OutgoingFrame frame)
     {
         Lane lane = _lanes[priority];
@@ -160,7 +161,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
     {
         public readonly Queue<OutgoingMessage> Small = new();
 
-        /// <summary>The first one is in fragments once <see cref="SentOfLarge"/> is above zero.</summary>
+        /// <summary>Messages that need several frames. The first is partly sent if <see cref="SentOfLarge"/> is above zero.</summary>
         public readonly Queue<OutgoingMessage> Large = new();
 
         public int SentOfLarge;
@@ -170,18 +171,18 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
     }
 }
 
-/// <summary>A message that waits to be written. Its payload is the queue's.</summary>
+/// <summary>A queued message. The queue owns its payload.</summary>
 internal readonly record struct OutgoingMessage(
     FrameKind Kind, PeerPriority Priority, ushort Code, ulong Correlation, PeerBuffer? Payload, PeerCall? Call = null);
 
-/// <summary>A frame to write. With its last flag the message's payload goes over to whoever took it.</summary>
+/// <summary>A frame to write. The taker of a message's last frame owns the payload.</summary>
 internal readonly record struct OutgoingFrame(OutgoingMessage Message, FrameFlags Flags, int PayloadOffset, int PayloadBytes)
 {
     public bool IsLast => (Flags & FrameFlags.Last) != FrameFlags.None;
 
     public bool IsAbandoned => (Flags & FrameFlags.Abandoned) != FrameFlags.None;
 
-    /// <summary>Of a first fragment that is not the last: the message's length.</summary>
+    /// <summary>The length of the whole message if this is the first of several fragments; otherwise null.</summary>
     public int? TotalBytes => Flags == FrameFlags.First ? Message.Payload!.Length : null;
 
     public ReadOnlySpan<byte> Payload => Message.Payload is null ? default : Message.Payload.Span.Slice(PayloadOffset, PayloadBytes);

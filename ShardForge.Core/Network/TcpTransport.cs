@@ -5,8 +5,10 @@ using System.Net.Sockets;
 namespace ShardForge.Network;
 
 /// <summary>Peer links over TCP.</summary>
-/// <remarks>Pipes directly on the socket, without copying loops between: a read or a write runs on the thread that asks for it, or
-/// continues where the socket completes it.</remarks>
+/// <remarks>
+/// The pipes wrap the socket directly, without copy loops, so reads and writes run on the calling thread or on the socket's completion
+/// thread.
+/// </remarks>
 internal sealed class TcpTransport : ITransport
 {
     private const int Backlog = 512;
@@ -22,7 +24,7 @@ internal sealed class TcpTransport : ITransport
         Socket socket = new(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
         try
         {
-            // All addresses are meant, and most peers have one of IPv4.
+            // [::] means all addresses, so accept IPv4 peers too.
             if (address.Address.Equals(IPAddress.IPv6Any) && Socket.OSSupportsIPv4)
                 socket.DualMode = true;
             socket.Bind(address);
@@ -47,10 +49,10 @@ internal sealed class TcpTransport : ITransport
         {
             await socket.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false);
 
-            // A dial to a free local port can meet itself if the system picks that very port for this side; kept, it would hold the peer's
-            // port.
+            // A connection to a free local port can connect to itself (TCP self-connect) if the OS picks that port as the source. Keeping
+            // it would block the peer's port.
             if (Equals(socket.LocalEndPoint, socket.RemoteEndPoint))
-                throw new IOException($"Nobody listens on {endPoint}: the connection met itself.");
+                throw new IOException($"Nobody listens on {endPoint}: the socket connected to itself.");
             return new TcpConnection(socket);
         }
         catch (SocketException error)
@@ -79,7 +81,7 @@ internal sealed class TcpTransport : ITransport
             if (address is null || (family != AddressFamily.Unspecified && address.AddressFamily != family))
                 return null;
 
-            // Nothing is sent: the system only looks up by which way it would go.
+            // Connecting a UDP socket sends nothing; the OS only looks up the route.
             using Socket socket = new(address.AddressFamily, SocketType.Dgram, ProtocolType.Udp);
             await socket.ConnectAsync(address, cancellationToken).ConfigureAwait(false);
             return (socket.LocalEndPoint as IPEndPoint)?.Address;
@@ -179,7 +181,7 @@ internal sealed class TcpTransport : ITransport
             }
             catch (Exception error) when (error is IOException or SocketException or ObjectDisposedException)
             {
-                // Closed by the other side in the meantime: as it is meant to be.
+                // The peer has already closed the connection, which is fine.
             }
 
             await _stream.DisposeAsync().ConfigureAwait(false);

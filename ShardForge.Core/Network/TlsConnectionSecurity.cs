@@ -8,15 +8,16 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace ShardForge.Network;
 
-/// <summary>Mutual TLS around a connection: no hello is said or read before both certificates are found good.</summary>
+/// <summary>Mutual TLS for peer connections. No hello is sent or read until both certificates have been validated.</summary>
 /// <remarks>
 /// <code>
 /// dialled, or accepted → TLS (the version that the system chooses; protocol name "shardforge") → hello → frames
 /// </code>
-/// What a stranger can cost: one of <see cref="PeerNetworkOptions.HandshakesMax"/> places for at most
-/// <see cref="PeerNetworkOptions.ConnectTimeout"/>, and the buffers of one TLS connection. It learns this node's certificate, and why its
-/// own is not trusted: TLS itself would tell an operator that the connection was closed.
-/// <para>Threads: safe for concurrent use; the options' functions are called for each connection.</para></remarks>
+/// An unauthenticated client costs one of <see cref="PeerNetworkOptions.HandshakesMax"/> slots for at most
+/// <see cref="PeerNetworkOptions.ConnectTimeout"/>, and the buffers of one TLS connection. The client learns this node's certificate and
+/// why its own is not trusted; TLS by itself would tell an operator only that the connection was closed.
+/// <para>Thread-safe. The options' callbacks are called for each connection.</para>
+/// </remarks>
 internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider timeProvider) : IConnectionSecurity
 {
     private const string TargetName = "shardforge-peer";
@@ -30,8 +31,9 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         {
             string? fault = "No certificate was shown";
             bool isAdministrator = false;
-            // Whoever has a faulty one gets through TLS, to be told of it: its connection is not returned.
-#pragma warning disable CA5359 // Looked at below.
+            // Let TLS complete even with a bad certificate, so that the peer can be told why it is refused. Its connection is never
+            // returned.
+#pragma warning disable CA5359 // The result is checked below.
             RemoteCertificateValidationCallback check = (_, certificate, _, _) =>
             {
                 fault = FindFault(certificate);
@@ -48,16 +50,16 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         }
         catch (AuthenticationException error)
         {
-            // The other side talks something else: most likely it has no TLS. Then it understands this.
+            // The peer most likely has no TLS, so send the refusal in plain text.
             PeerRefusedException refusal = await refuse(
-                connection, $"TLS does not come about; all nodes have PeerTls, or none ({error.Message}).").ConfigureAwait(false);
+                connection, $"The TLS handshake failed; set PeerTls on all nodes or on none ({error.Message}).").ConfigureAwait(false);
             await stream.DisposeAsync().ConfigureAwait(false);
             throw refusal;
         }
         catch (Exception error)
         {
             await stream.DisposeAsync().ConfigureAwait(false);
-            // Whatever the options' functions throw: they may do better at the next attempt.
+            // An exception from the options' callbacks becomes an I/O error, so that the connection is retried.
             throw error is PeerRefusedException or OperationCanceledException or IOException or ObjectDisposedException
                 ? error
                 : new IOException($"TLS with {connection.Remote} failed: {error.Message}", error);
@@ -71,10 +73,10 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         {
             TargetHost = TargetName,
             ClientCertificates = [own],
-            // Also one that the server's list of authorities does not name: whether it is trusted is the server's to say.
+            // Send the certificate even if the server's list of authorities omits its issuer. The server decides whether to trust it.
             LocalCertificateSelectionCallback = (_, _, _, _, _) => own,
             ApplicationProtocols = s_protocols,
-            CertificateRevocationCheckMode = X509RevocationMode.NoCheck,        // the check is ours
+            CertificateRevocationCheckMode = X509RevocationMode.NoCheck,        // our own validation checks revocation
             RemoteCertificateValidationCallback = check,
         };
     }
@@ -88,7 +90,7 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         RemoteCertificateValidationCallback = check,
     };
 
-    /// <summary>Why the other side's certificate is not trusted; null: it is.</summary>
+    /// <summary>Returns why the peer's certificate is not trusted, or null if it is trusted.</summary>
     private string? FindFault(X509Certificate? certificate)
     {
         if (certificate is null)
@@ -189,14 +191,14 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
             }
             catch (Exception error) when (error is IOException or ObjectDisposedException or InvalidOperationException)
             {
-                // Closed by the other side in the meantime.
+                // The peer has already closed the connection.
             }
 
-            await _stream.DisposeAsync().ConfigureAwait(false);         // and what is under it
+            await _stream.DisposeAsync().ConfigureAwait(false);         // also disposes the inner connection
         }
     }
 
-    /// <summary>The bytes of a connection as the stream that TLS wants. Owns the connection.</summary>
+    /// <summary>Adapts a connection's pipes to the stream that SslStream needs. Owns the connection.</summary>
     private sealed class PipeStream(ITransportConnection connection) : Stream
     {
         private int _disposed;
@@ -241,7 +243,7 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         public override Task WriteAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
             WriteAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
 
-        public override Task FlushAsync(CancellationToken cancellationToken) => Task.CompletedTask;      // each write is one
+        public override Task FlushAsync(CancellationToken cancellationToken) => Task.CompletedTask;      // every write already flushes
 
         public override void Flush() { }
 

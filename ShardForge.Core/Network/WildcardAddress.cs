@@ -2,7 +2,9 @@ using System.Net;
 
 namespace ShardForge.Network;
 
-/// <summary><c>0.0.0.0</c> and <c>[::]</c>: all addresses of a machine to whoever listens, and nobody's to whoever dials.</summary>
+/// <summary>
+/// Handles the wildcard addresses <c>0.0.0.0</c> and <c>[::]</c>, which a node can listen on but a peer cannot connect to.
+/// </summary>
 internal static class WildcardAddress
 {
     public static bool Is(EndPoint? endPoint) =>
@@ -11,10 +13,11 @@ internal static class WildcardAddress
 
     private static readonly IPAddress s_mappedAny = IPAddress.Any.MapToIPv6();
 
-    /// <summary>What a node says of itself, with the address at which it was met in place of a wildcard.</summary>
-    /// <param name="hello">As it came.</param>
-    /// <param name="metAt">The other end of the connection.</param>
-    /// <param name="isDialled">Whether that is where the node listens; else only its machine is the same.</param>
+    /// <summary>Replaces a wildcard in a hello's advertised address with the address at which the peer was actually reached.</summary>
+    /// <param name="hello">The hello as received.</param>
+    /// <param name="metAt">The remote end of the connection.</param>
+    /// <param name="isDialled">True if this node connected to that address. Otherwise only its IP address is used, with the advertised
+    /// port.</param>
     public static HandshakeHello Replace(HandshakeHello hello, EndPoint? metAt, bool isDialled)
     {
         if (!Is(hello.AdvertisedEndPoint) || metAt is null)
@@ -26,6 +29,6 @@ internal static class WildcardAddress
             : hello;
     }
 
-    /// <summary>An IPv4 address that came in over a socket for both families looks like one of IPv6.</summary>
+    /// <summary>Unwraps an IPv4-mapped address, which is how a dual-mode socket reports an IPv4 peer.</summary>
     public static IPAddress Plain(IPAddress address) => address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address;
 }
