@@ -67,7 +67,8 @@ internal static unsafe partial class HugePages
         "Usage", "CA2201", Justification = "What NativeMemory throws, and arrays: a caller need not know where memory comes from.")]
     [SuppressMessage("Usage", "MA0012", Justification = "The same.")]
     private static void OutOfMemory(nuint bytes) =>
-        throw new OutOfMemoryException($"The operating system could not allocate {bytes:N0} bytes of memory: {Marshal.GetLastPInvokeErrorMessage()}.");
+        throw new OutOfMemoryException(
+            $"The operating system could not allocate {bytes:N0} bytes of memory: {Marshal.GetLastPInvokeErrorMessage()}.");
 
     [LibraryImport("libc", EntryPoint = "mmap", SetLastError = true)]
     private static partial nint Map(nint address, nuint bytes, int protection, int flags, int file, long offset);

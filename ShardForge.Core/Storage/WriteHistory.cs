@@ -133,7 +133,7 @@ internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
     }
 
     private static TransactionConflictException Conflict(ReadOnlySpan<byte> key, long written, long startSequence) =>
-        new($"Key {Convert.ToHexString(key[..Math.Min(key.Length, 16)])} ({key.Length:N0} bytes) was written by another (write {written:N0}) "
+        new($"Key {Convert.ToHexString(key[..Math.Min(key.Length, 16)])} ({key.Length:N0} bytes) was overwritten (write {written:N0}) "
             + $"after the transaction began (write {startSequence:N0}). Nothing was written.");
 
     private long OldestLocked()

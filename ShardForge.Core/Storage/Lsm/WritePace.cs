@@ -3,8 +3,8 @@ namespace ShardForge.Storage.Lsm;
 /// <summary>Write throttling: decides when writers pause, so that they slow down before they have to stall.</summary>
 /// <remarks>
 /// <code>
-/// level 0 SSTables   below the slowdown limit: no pause | up to the stop limit: 4 ms per 1 MiB written, more often near the limit | then: stall
-/// memtables          room for another immutable one: no pause | no room: 20 ms at 1/2 and at 3/4 of the active one | active one full: stall
+/// level 0    below the slowdown limit: no pause | above: 4 ms per 1 MiB written, more often near the stop limit | at that limit: stall
+/// memtables  room for another immutable one: no pause | no room: 20 ms at 1/2 and at 3/4 of the active one | active one full: stall
 /// </code>
 /// A few long pauses are better than many short ones: only one write in thousands waits, so the usual latency percentiles do not move. A
 /// pause ends early when a flush or compaction finishes. The class has no clock or thread, and is called under the write latch.

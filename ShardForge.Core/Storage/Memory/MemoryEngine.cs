@@ -286,7 +286,7 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
         {
             _writer.Fail(error);
             throw new ShardForgeException(
-                $"The image of {_context.Name} could not be written to {_context.Directory}: {error.Message} The previous image and the log "
+                $"The image of {_context.Name} could not be written to {_context.Directory}: {error.Message} The old image and the log "
                     + $"are as they were; no more writes are taken.",
                 isTransient: false, error);
         }

@@ -52,7 +52,7 @@ internal sealed class ManifestState
         foreach ((int level, ulong number, TableSummary summary) in edit.Added)
         {
             if ((uint)level >= LsmOptions.LevelCount || !Tables.TryAdd((level, number), summary))
-                throw new CorruptionException(path, EndOffset, $"an edit adds table {number} to level {level} twice, or the level is invalid.");
+                throw new CorruptionException(path, EndOffset, $"an edit adds table {number} twice or to an invalid level ({level}).");
         }
 
         NextFileNumber = Math.Max(NextFileNumber, edit.NextFileNumber ?? 0);

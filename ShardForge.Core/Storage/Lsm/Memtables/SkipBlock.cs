@@ -14,7 +14,7 @@ namespace ShardForge.Storage.Lsm.Memtables;
 ///   version  odd while the writer changes the block
 ///   skip     bytes that all keys routed to the block have in common
 ///   high     the first entry after the block; null in the last of a level
-///   word     eight bytes of the entry's key from skip on, big-endian, zero-filled, with the sign bit flipped: they compare as signed numbers
+///   word     eight bytes of the entry's key from skip on, big-endian, zero-filled, sign bit flipped: they compare as signed numbers
 ///   entry    level 0: the entries, in order; above: entry i is the first of child i (null: the very first child, below everything)
 /// </code>
 /// A leaf is exactly eight cache lines, which are prefetched together. Unused words hold the maximum value, and unused pointers are null.

@@ -5,7 +5,7 @@ namespace ShardForge.Storage.Lsm.Table;
 /// <summary>The block cache: uncompressed SSTable blocks of all engines of a node, in native memory under one byte budget.</summary>
 /// <remarks>
 /// <code>
-/// cell (8 bytes per block of an open table):  0 nothing │ pointer to a CachedBlock │ 2 × stamp + 1: evicted (stamp: the shard's eviction count)
+/// cell (8 bytes per block of an open table):  0 nothing │ pointer to a CachedBlock │ 2 × stamp + 1: evicted (stamp: eviction count)
 /// </code>
 /// There is no hash table: each open SSTable has one cell per block, so a hit is a single load and takes no latch. Eviction is S3-FIFO
 /// (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023). A new block enters the small queue, a tenth of the budget,

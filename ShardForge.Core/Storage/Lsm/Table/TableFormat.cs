@@ -91,7 +91,8 @@ internal static class TableFormat
         string path, long offset, ReadOnlySpan<byte> frame, ulong magic, ReadOnlySpan<byte> version, uint stored, uint computed)
     {
         if (magic != Magic)
-            throw new CorruptionException(path, offset, $"invalid magic number in the header or footer starting {Convert.ToHexStringLower(frame[..8])}.");
+            throw new CorruptionException(
+                path, offset, $"invalid magic number in the header or footer starting {Convert.ToHexStringLower(frame[..8])}.");
         if (stored != computed)
             throw new CorruptionException(path, offset, $"CRC-32C stored {stored:x8}, computed {computed:x8}.");
         uint number = BinaryPrimitives.ReadUInt32LittleEndian(version);
