@@ -52,4 +52,42 @@ public sealed class SqlUpgradeTests
             },
             sql);
     }
+
+    [Test]
+    public async Task Lock_cycles_through_an_older_node_end()
+    {
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.SqlRelease), ("new", Build.Present));
+        (int oldPort, int newPort) = (await cluster["old"].FindPostgresPortAsync(), await cluster["new"].FindPostgresPortAsync());
+        await using NpgsqlConnection ddl = await SqlCalls.ConnectAsync(newPort), holder = await SqlCalls.ConnectAsync(oldPort);
+        await ddl.RunAsync("create table t (n int)");
+
+        // An advisory lock stands for a row here: beside an older node, a row lock does not survive a leadership transfer.
+        const string Lock = "select 1 from pg_advisory_xact_lock(1)";
+
+        // CREATE INDEX waits for the writer, the writer for the holder, and the holder is queued behind CREATE INDEX.
+        foreach (int port in (int[])[oldPort, newPort])
+        {
+            await using NpgsqlConnection writer = await SqlCalls.ConnectAsync(port);
+            await holder.RunAsync($"begin; {Lock}");
+            await writer.RunAsync("begin; insert into t values (1)");
+            string[] answers = await Task.WhenAll(writer.AnswerAsync($"{Lock}; commit"),
+                ddl.AnswerAsync("set schema_change_wait = '1h'; create index on t (n)"), WriteBehindTheIndexAsync());
+            Assert.That(string.Join(',', answers), Is.EqualTo("1,,"));
+        }
+
+        // Here the holder waits for a lock that was granted, so one of the two has to fail.
+        await holder.RunAsync($"begin; {Lock}");
+        await ddl.RunAsync("set schema_change_wait = '1s'; begin; lock table t");
+        string[] outcomes = await Task.WhenAll(ddl.AnswerAsync(Lock), holder.AnswerAsync("insert into t values (3); commit"));
+        Assert.That(string.Join(',', outcomes), Is.EqualTo("40P01,"));
+        Assert.That(await holder.RunAsync("select sum(n) from t"), Is.EqualTo("9"));
+
+        async Task<string> WriteBehindTheIndexAsync()
+        {
+            await using NpgsqlConnection probe = await SqlCalls.ConnectAsync(oldPort);
+            await probe.RunAsync("set lock_timeout = 1");
+            await MixedCluster.UntilAsync(async () => await probe.AnswerAsync("delete from t where n < 0") == "55P03", "writers queue");
+            return await holder.AnswerAsync("insert into t values (2); commit");
+        }
+    }
 }

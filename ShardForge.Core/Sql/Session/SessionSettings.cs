@@ -283,6 +283,9 @@ internal sealed record SettingsView(
     /// <summary>How long a statement waits for a lock before it looks for a deadlock.</summary>
     public TimeSpan DeadlockTimeout { get; private init; }
 
+    /// <summary>How long a statement with a strong table lock waits for a session on a node below feature level 4.</summary>
+    public TimeSpan SchemaChangeWait { get; private init; }
+
     /// <summary>Of transactions that may write.</summary>
     public TransactionOptions Transactions { get; private init; } = null!;
 
@@ -311,6 +314,7 @@ internal sealed record SettingsView(
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),
             DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
+            SchemaChangeWait = ParseTime(values, "schema_change_wait"),
             Transactions = SessionTransaction.OptionsFor(ParseTime(values, "transaction_timeout")),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),

@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Session.Locks;
 /// all queues, and claims again. Two that claim at once may both be refused; then the earlier ticket wins the next round.</remarks>
 internal sealed class SessionTableLocks : IDisposable
 {
-    private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250), s_timeAside = TimeSpan.FromMilliseconds(100);
 
     private readonly SqlSession _session;
     private readonly ClusterLocks _cluster;
@@ -108,7 +108,7 @@ internal sealed class SessionTableLocks : IDisposable
     private async ValueTask<bool> TakeStrongAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
         StrongLockWish wish = await WishAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
-        bool isHeld = false;
+        bool isHeld = false, stepsAside = false;
         try
         {
             isHeld = await TellAsync(wish, cancellationToken).ConfigureAwait(false);
@@ -119,6 +119,7 @@ internal sealed class SessionTableLocks : IDisposable
                 Table = wanted,
                 IsUpgrade = wish.HeldModes != 0,
                 Promote = () => Task.FromResult(wish = wish with { IsPromoted = true }),
+                StepAside = () => Volatile.Write(ref stepsAside, value: true),
             };
             await _session.Waits.RunAsync(wait, async cancellation =>
             {
@@ -126,6 +127,11 @@ internal sealed class SessionTableLocks : IDisposable
                     || !await TellAsync(wish, cancellation).ConfigureAwait(false))
                 {
                     Shared.Transaction?.CheckInTime();
+                    if (!Interlocked.Exchange(ref stepsAside, value: false))
+                        continue;
+                    Announce();
+                    await Released.WaitAsync(cancellation).ConfigureAwait(false);
+                    await Task.Delay(s_timeAside, cancellation).ConfigureAwait(false);
                 }
             }, cancellationToken).ConfigureAwait(false);
             return isHeld = true;

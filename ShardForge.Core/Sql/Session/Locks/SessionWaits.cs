@@ -1,6 +1,8 @@
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Locks;
 
@@ -26,8 +28,20 @@ internal sealed class SessionWait(WaitKind kind)
     /// <summary>Moves the request to the head of its queue.</summary>
     public Func<Task>? Promote { get; init; }
 
+    /// <summary>Makes a request for a strong lock leave its queues for a moment, so that the sessions behind it can pass.</summary>
+    public Action? StepAside { get; init; }
+
+    /// <summary>The time in this wait after which the request may step aside again.</summary>
+    public TimeSpan StepsAsideAfter { get; set; }
+
+    /// <summary>Whether the last deadlock check found that the wait leads to a node below feature level 4.</summary>
+    public bool LeadsToOlderNode { get; set; }
+
     /// <summary>In microseconds since 2000-01-01 UTC, as is <see cref="CheckAt"/>.</summary>
     public long Since { get; set; }
+
+    /// <summary>The start of the wait on the monotonic clock.</summary>
+    public long BegunAt { get; set; }
 
     public long CheckAt { get; set; }
 
@@ -57,6 +71,7 @@ internal sealed class SessionWaits(SqlSession session)
         TimeProvider clock = session.Engine.Client.Context.TimeProvider;
         what.Since = _lastSince = Math.Max(_lastSince + 1, SqlSession.ToMicroseconds(clock.GetUtcNow()));
         what.CheckAt = what.Since + (long)settings.DeadlockTimeout.TotalMicroseconds;
+        what.BegunAt = clock.GetTimestamp();
         LockingSession shared = session.TableLocks.Shared;
         using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         using Deadline deadline = settings.LockTimeout > TimeSpan.Zero
@@ -124,6 +139,36 @@ internal sealed class SessionWaits(SqlSession session)
             await promote().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         else if (!graph.IsInCycle(self))
             what.HasPassedCheck = true;
+        return CheckOlderNodes(what, graph);
+    }
+
+    /// <summary>Ends the cycles that pass through a node below feature level 4, which does not report its waits (R64).</summary>
+    /// <remarks>Example: CREATE INDEX waits for a writer of its table. That writer waits for a row of a second transaction, which is queued
+    /// behind CREATE INDEX on an older node. The request steps aside at growing intervals, and the second transaction passes. A cycle
+    /// through a lock that is held does not end in this way, so the wait counts as a deadlock after <c>schema_change_wait</c>.</remarks>
+    /// <returns>The description of the presumed deadlock, or null if the wait goes on.</returns>
+    private string? CheckOlderNodes(SessionWait what, WaitForGraph graph)
+    {
+        TransactionContext context = session.Engine.Client.Context;
+        bool isStrong = what.StepAside is not null || graph.Find(session.ProcessId)?.Held.Any(static held => !held.Mode.IsWeak()) == true;
+        bool wasSeenBefore = what.LeadsToOlderNode;
+        what.LeadsToOlderNode = isStrong && !context.Features.AreKnown(FeatureLevels.Locks)
+            && graph.LeadsToUnknownBlocker(session.ProcessId);
+        if (!what.LeadsToOlderNode)
+            return null;
+        TimeSpan waited = context.TimeProvider.GetElapsedTime(what.BegunAt);
+        if (wasSeenBefore && waited > session.Settings.View.SchemaChangeWait)
+        {
+            return $"Process {session.ProcessId} has waited longer than schema_change_wait for a session on a node of an older version, "
+                + "which may be waiting for it.";
+        }
+
+        if (waited >= what.StepsAsideAfter)
+        {
+            what.StepsAsideAfter = waited * 1.5;
+            what.StepAside?.Invoke();
+        }
+
         return null;
     }
 
