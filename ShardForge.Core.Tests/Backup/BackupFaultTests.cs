@@ -121,6 +121,7 @@ public sealed class BackupFaultTests
         await AssertRestoresAsync(store, "full", expected);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_archive_goes_on_through_failures_and_changes_of_its_node()
     {

@@ -77,6 +77,7 @@ public sealed class BrokenChainTests
         Assert.That(await RestoreAsync(store), Is.EqualTo("1"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_lost_segment_is_named_and_no_restore_stops_before_it_silently([Values(0, 1, 2)] int lost)
     {

@@ -31,6 +31,7 @@ public sealed class RestoreFaultTests
         Assert.That(await ScanAsync(cluster[3], KeyRange.All), Is.EqualTo(saved));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_others_tell_of_a_restore_whose_node_has_died_and_go_on_with_it()
     {

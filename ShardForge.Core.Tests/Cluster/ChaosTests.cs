@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Cluster;
 /// </summary>
 /// <remarks>SHARDFORGE_SEEDS=n runs n seeds instead of a few; SHARDFORGE_SEED=n only that one;
 /// SHARDFORGE_WORKLOADS=register,list,account,skew,pair,count,bulk only those.</remarks>
+[Category("Slow")]
 [Parallelizable(ParallelScope.All)]
 public sealed class ChaosTests
 {

@@ -27,6 +27,7 @@ public sealed class MembershipTests
         Assert.That(await ScanAsync(cluster[0], KeyRange.All), Is.EqualTo(await ScanAsync(cluster[2], KeyRange.All)));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_fourth_node_takes_its_share_of_replicas_and_leaders()
     {
@@ -43,6 +44,7 @@ public sealed class MembershipTests
         await writer.CheckAsync(3);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_removed_node_gives_its_replicas_away_and_says_so()
     {
@@ -149,6 +151,7 @@ public sealed class MembershipTests
             "two leaders on each of three nodes");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Joins_and_removals_go_on_under_kills([Values(1, 2)] int seed)
     {

@@ -9,6 +9,7 @@ public sealed class RemovalTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(60);
 
+    [Category("Slow")]
     [Test]
     public async Task A_living_node_is_not_removed_while_it_is_needed_and_the_dead_one_is()
     {
@@ -38,6 +39,7 @@ public sealed class RemovalTests
         await writer.CheckAsync(0);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_removal_that_began_before_another_node_was_lost_waits_and_says_for_whom([Values] bool isLostForGood)
     {

@@ -127,6 +127,7 @@ public sealed class SettingsTests
         Assert.That(Assert.Throws<ConfigurationException>(() => ShardForgeCluster.Open(config))!.Setting, Is.EqualTo("Labels"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task History_goes_once_the_window_is_shorter()
     {

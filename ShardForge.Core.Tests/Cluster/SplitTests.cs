@@ -330,6 +330,7 @@ public sealed class SplitTests
         }
     }
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Engines))]
     public async Task A_shard_that_grows_too_large_is_split_by_itself(string engine)
     {

@@ -145,6 +145,7 @@ public sealed class TestClusterTests
         Assert.That(value, Is.EqualTo("3"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_one_way_block_does_not_stop_the_cluster([Values(0, 1, 2)] int from, [Values(1, 2)] int distance)
     {

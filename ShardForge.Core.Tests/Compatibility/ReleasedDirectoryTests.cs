@@ -16,6 +16,7 @@ public sealed class ReleasedDirectoryTests
 
     public static IEnumerable<string> Engines => ReleasedDirectory.Find("engine");
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Nodes))]
     public async Task A_directory_opens_whole_at_any_age_and_is_written_on(string name)
     {
@@ -42,6 +43,7 @@ public sealed class ReleasedDirectoryTests
         }
     }
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Nodes))]
     public async Task Earlier_moments_inside_the_history_window_are_read_and_watched(string name)
     {

@@ -131,9 +131,15 @@ internal sealed class RaftMembershipTests
             ? throw new ShardForge.Network.PeerUnavailableException(
                 ShardForge.Network.PeerFailure.LinkLost, mayHaveLeft: false, "it is not told")
             : default;
-        // A round that was under way by the former members may fail, and end the leadership; it is asked again then.
-        while (!await ChangeAsync(group, leader, gone, MemberChange.Remove))
+
+        // A replication round of the former members may fail and end the leadership, even after the change is committed. So the test
+        // goes on only after a round that began later.
+        while (!await ChangeAsync(group, leader, gone, MemberChange.Remove)
+            || !await ((RaftGroup)group.Group(leader)).Election.RunRoundAsync(s_limit))
+        {
             await group.WaitUntilAsync(() => group.Group(leader).Status.IsLeader, "it to lead again");
+        }
+
         Term term = group.Group(leader).Status.Term;
         await group.WaitElectionAsync();
         await group.WaitElectionAsync();

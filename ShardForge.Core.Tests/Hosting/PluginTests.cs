@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Hosting;
 /// <summary>A plug-in that has used the database and disposed of it can be unloaded.</summary>
 public sealed class PluginTests
 {
+    [Category("Slow")]
     [Test]
     public async Task Load_context_is_collected_after_keys_and_SQL_were_used()
     {

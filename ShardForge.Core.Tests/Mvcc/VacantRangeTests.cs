@@ -138,6 +138,7 @@ internal sealed class VacantRangeTests
 
     private readonly record struct Step(int Kind, int From, int Count);
 
+    [Category("Slow")]
     [Test]
     public void Scans_with_vacant_ranges_see_what_scans_without_them_see() =>
         Gen.Select(Gen.Int[0, 5], Gen.Int[0, 900], Gen.Int[1, 300], static (kind, from, count) => new Step(kind, from, count)).Array[1, 40].Sample(steps =>

@@ -3,6 +3,7 @@ using System.Diagnostics;
 namespace ShardForge.Tests.Processes;
 
 /// <summary>A host whose threads all wait for the database. In a process of its own, since there is one pool a process.</summary>
+[Category("Slow")]
 [Category("Processes")]
 internal sealed class BlockedPoolTests
 {
@@ -34,7 +35,9 @@ internal sealed class BlockedPoolTests
             foreach (string argument in new[] { "exec", host, session, directory, $"{task}" })
                 start.ArgumentList.Add(argument);
             using Process process = Process.Start(start) ?? throw new InvalidOperationException("The process was not started.");
-            using CancellationTokenSource limit = new(TimeSpan.FromSeconds(120));
+
+            // This only ends a hang. The process judges the writes itself, and its start alone takes seconds of CPU time.
+            using CancellationTokenSource limit = new(TimeSpan.FromMinutes(5));
             try
             {
                 string errors = await process.StandardError.ReadToEndAsync(limit.Token);

@@ -15,6 +15,7 @@ namespace ShardForge.Tests.Processes;
 /// <c>SHARDFORGE_ROUNDS=20 dotnet test --filter FullyQualifiedName~KilledProcess</c>. What varies between runs is drawn from a seed,
 /// which is printed; <c>SHARDFORGE_SEED</c> sets it.
 /// </remarks>
+[Category("Slow")]
 [TestFixture]
 [Category("Processes")]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]

@@ -22,6 +22,7 @@ internal sealed class StorageLivesTests
         ["tiny lsm"] = TinyLsm.Factory,
     };
 
+    [Category("Slow")]
     [Test]
     public async Task Whatever_fails_and_however_a_life_ends_a_prefix_is_there_with_all_that_was_flushed(
         [Values("memory", "lsm", "tiny lsm")] string engine, [Values] bool log)

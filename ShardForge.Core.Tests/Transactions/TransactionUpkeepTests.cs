@@ -139,6 +139,7 @@ internal sealed class TransactionUpkeepTests
         long? CountRecords() => node.GetStatus().Shards.Sum(static shard => shard.Replicas.Single().TransactionRecords);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R18_Records_that_have_to_stay_for_too_long_are_told_of()
     {

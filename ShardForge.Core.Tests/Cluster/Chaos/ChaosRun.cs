@@ -107,6 +107,9 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
         Random random = new(seed);
         foreach (IWorkload workload in _workloads)
             await UntilServedAsync(() => workload.PrepareAsync(cluster[0]));
+
+        // The feed is checked from the beginning. A wall clock that jumps by a day ages the history by a day once the oracle restarts.
+        await UntilServedAsync(() => cluster[0].Settings.SetAsync(ClusterSetting.HistoryWindow, TimeSpan.FromDays(100)));
         _nemesis = new Nemesis(cluster, clocks, options.Faults, random, GoOnAsync, OnFault);
         int asked = 0;
         await using FeedCheck feed = new(

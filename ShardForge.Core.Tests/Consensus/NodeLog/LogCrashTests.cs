@@ -47,6 +47,7 @@ public sealed class LogCrashTests
     }
 
     /// <summary>On Windows a removed name may come back, the end of a log that was closed cleanly among them.</summary>
+    [Category("Slow")]
     [Test]
     public async Task Power_cuts_lose_nothing_on_any_platform([Values("Linux", "MacOS", "Windows")] string platform)
     {

@@ -8,10 +8,12 @@ namespace ShardForge.Tests.Processes;
 /// the process with its error.</remarks>
 internal static class ComputingSession
 {
+    private const string Table = "create table t (id int primary key); insert into t select generate_series(1, 10000)";
+
     private static readonly TimeSpan s_workMax = TimeSpan.FromSeconds(40);
 
     /// <summary>So many loops of the host's own.</summary>
-    public static Task<int> RunLoopsAsync(string[] args) => RunAsync(args[1], (_, ending) => Task.WhenAll(
+    public static Task<int> RunLoopsAsync(string[] args) => RunAsync(args[1], setup: null, (_, ending) => Task.WhenAll(
         Enumerable.Range(0, int.Parse(args[2], CultureInfo.InvariantCulture)).Select(_ => Task.Factory.StartNew(
             () =>
             {
@@ -26,7 +28,7 @@ internal static class ComputingSession
         // Before the node is there: it may raise the minimum as it starts, and no maximum is taken below that.
         ThreadPool.GetMaxThreads(out _, out int completionPorts);
         return ThreadPool.SetMaxThreads(Environment.ProcessorCount, completionPorts)
-            ? RunAsync(args[1], (node, ending) => ExecuteAsync(node, args[2], ending))
+            ? RunAsync(args[1], Table, (node, ending) => ExecuteAsync(node, args[2], ending))
             : throw new InvalidOperationException("The pool could not be bounded.");
     }
 
@@ -44,15 +46,12 @@ internal static class ComputingSession
         }
     }
 
-    private static async Task<int> RunAsync(string directory, Func<ShardForgeCluster, CancellationToken, Task> work)
+    private static async Task<int> RunAsync(string directory, string? setup, Func<ShardForgeCluster, CancellationToken, Task> work)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { DataDirectory = directory, OperationTimeout = TimeSpan.FromSeconds(30) });
-        await using (DbCommand fill = node.Sql.CreateCommand(
-            "create table t (id int primary key); insert into t select generate_series(1, 20000)"))
-        {
-            await fill.ExecuteNonQueryAsync();
-        }
+        if (setup is not null)
+            await ExecuteAsync(node, setup, CancellationToken.None);
 
         // A timer would need a thread of the pool.
         using CancellationTokenSource ending = new();

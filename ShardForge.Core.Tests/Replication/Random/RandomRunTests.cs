@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Replication.Random;
 /// </summary>
 internal sealed class RandomRunTests
 {
+    [Category("Slow")]
     [Test]
     public void Random_histories_are_strictly_serializable()
     {

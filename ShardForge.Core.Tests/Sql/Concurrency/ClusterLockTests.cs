@@ -81,6 +81,7 @@ public sealed class ClusterLockTests
         Assert.That(await _cluster[0].RunAsync("select n from a; select id from b order by id"), Is.EqualTo(left));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_large_update_beside_single_row_writers_ends_and_loses_nothing()
     {

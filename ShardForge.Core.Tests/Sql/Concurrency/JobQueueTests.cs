@@ -7,6 +7,7 @@ using ShardForge.Tests.Sql.Wire;
 namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Nine workers on three nodes take jobs with <c>FOR UPDATE SKIP LOCKED</c>. <c>SHARDFORGE_JOBS</c> says how many.</summary>
+[Category("Slow")]
 public sealed class JobQueueTests
 {
     private const int Workers = 9;

@@ -39,6 +39,7 @@ public sealed class LockSurvivalTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_row_and_table_locks_of_a_killed_node_end_by_themselves([Values] bool leadsTheShard)
     {

@@ -11,6 +11,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// appears, and every index agrees with its table.
 /// </summary>
 /// <remarks><c>SHARDFORGE_SEEDS</c> seeds from <c>SHARDFORGE_FIRST_SEED</c> on run for <c>SHARDFORGE_SECONDS</c> each.</remarks>
+[Category("Slow")]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 [Parallelizable(ParallelScope.All)]
 public sealed class MigrationHistoryTests

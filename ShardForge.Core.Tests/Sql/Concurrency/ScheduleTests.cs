@@ -9,9 +9,11 @@ namespace ShardForge.Tests.Sql.Concurrency;
 [Parallelizable(ParallelScope.All)]
 public sealed class ScheduleTests
 {
+    [Category("Slow")]
     [Test]
     public Task Schedules_on_one_node_run_as_on_PostgreSQL() => CompareClusterAsync(nodes: 1);
 
+    [Category("Slow")]
     [Test]
     public Task Schedules_on_three_nodes_run_as_on_PostgreSQL() => CompareClusterAsync(nodes: 3);
 
@@ -24,6 +26,7 @@ public sealed class ScheduleTests
     }
 
     /// <summary>A difference here is nondeterminism of PostgreSQL that the comparison does not know yet.</summary>
+    [Category("Slow")]
     [Test]
     public Task PostgreSQL_does_not_differ_from_itself() => CompareAsync(static postgres => [postgres.ConnectionString], 30);
 

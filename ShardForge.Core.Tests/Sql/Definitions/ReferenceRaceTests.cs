@@ -10,6 +10,7 @@ public sealed class ReferenceRaceTests
     private const int ParentCount = 6;
     private const int Rounds = 25;
 
+    [Category("Slow")]
     [Test]
     public async Task No_row_refers_to_one_that_was_deleted_meanwhile(
         [Values("alone", "read committed", "repeatable read", "serializable")] string level,

@@ -8,6 +8,7 @@ public sealed class ConcurrencyTests
 {
     private const int AccountCount = 8;
 
+    [Category("Slow")]
     [Test]
     public async Task Transfers_lose_no_money_at_any_isolation_level(
         [Values("read committed", "repeatable read", "serializable")] string level)

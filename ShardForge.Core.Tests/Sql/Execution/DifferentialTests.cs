@@ -14,6 +14,7 @@ public sealed class DifferentialTests
     private const int DifferencesMax = 10;
     private const int ShrinkAttemptsMax = 1_000;
 
+    [Category("Slow")]
     [Test]
     public async Task Generated_statements_give_what_PostgreSQL_gives()
     {
@@ -51,6 +52,7 @@ public sealed class DifferentialTests
         Assert.That(found, Is.Empty, $"SHARDFORGE_SEED={seed}");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Generated_reports_over_three_nodes_give_what_PostgreSQL_gives()
     {
@@ -87,6 +89,7 @@ public sealed class DifferentialTests
         Assert.That(outcome.Header, Is.EqualTo(header));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Constants_of_inner_queries_choose_a_branch_as_in_PostgreSQL()
     {

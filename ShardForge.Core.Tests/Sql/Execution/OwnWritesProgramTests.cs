@@ -14,6 +14,7 @@ public sealed class OwnWritesProgramTests
         "declare c cursor for select * from t where n < 0 or n % 500 = 0 order by id",
     ];
 
+    [Category("Slow")]
     [Test]
     public async Task They_give_what_they_give_after_the_commit([Values("read committed", "serializable")] string level)
     {

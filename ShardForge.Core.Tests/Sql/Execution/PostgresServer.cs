@@ -26,7 +26,7 @@ internal sealed class PostgresServer : IDisposable
             Run("chown", "postgres", _folder);
         string data = Path.Combine(_folder, "data");
         Run(Path.Combine(binaries, "initdb"), "-D", data, "-U", "shardforge", "--auth=trust", "--encoding=UTF8", "--lc-collate=C",
-            "--lc-ctype=C.UTF-8");
+            "--lc-ctype=C.UTF-8", "--no-sync");
         int port = _port = FindPort();
         string options = $"-p {port} -c fsync=off -c listen_addresses=127.0.0.1 -c unix_socket_directories={_folder} -c timezone=UTC";
         Run(Path.Combine(binaries, "pg_ctl"), "-D", data, "-l", Path.Combine(_folder, "log"), "-o", options, "-w", "start");

@@ -115,6 +115,7 @@ public sealed class ProgramTests
         Assert.That(await node.RunAsync($"select count(*), sum(id) from ({query}) q"), Is.EqualTo(expected));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Pages_that_take_many_turns_give_the_same_rows_while_others_write([Values(1, 3)] int nodes)
     {
@@ -134,6 +135,7 @@ public sealed class ProgramTests
         Assert.That(quick, Has.Length.EqualTo(3200).And.All.EndWith("|7603050"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_table_answers_as_the_same_rows_do_without_shards()
     {

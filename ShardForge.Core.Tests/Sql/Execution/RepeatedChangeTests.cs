@@ -27,6 +27,7 @@ public sealed class RepeatedChangeTests
         "begin", "begin isolation level repeatable read", "commit", "commit", "commit", "rollback", "savepoint s", "rollback to s",
     ];
 
+    [Category("Slow")]
     [Test]
     public async Task A_text_that_comes_again_gives_what_a_new_one_gives([Values(1, 2)] int seed)
     {

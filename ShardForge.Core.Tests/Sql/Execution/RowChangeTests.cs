@@ -28,6 +28,7 @@ public sealed class RowChangeTests
         "savepoint s", "rollback to s",
     ];
 
+    [Category("Slow")]
     [Test]
     public async Task A_text_that_comes_again_gives_what_a_new_one_gives([Values(1, 2)] int seed)
     {

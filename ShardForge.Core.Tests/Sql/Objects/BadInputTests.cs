@@ -12,6 +12,7 @@ public sealed partial class BadInputTests
 
     /// <summary>Each file runs in its order, so that the damaged forms of a statement meet the objects that it is about.</summary>
     /// <remarks><c>SHARDFORGE_SEED</c> and <c>SHARDFORGE_STATEMENTS</c> give other and longer runs.</remarks>
+    [Category("Slow")]
     [Test]
     public async Task Statements_that_are_cut_doubled_and_mixed_end_with_an_SQLSTATE()
     {

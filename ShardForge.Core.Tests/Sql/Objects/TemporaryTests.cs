@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Objects;
 /// <summary>Temporary objects belong to one session, and go with it.</summary>
 public sealed class TemporaryTests
 {
+    [Category("Slow")]
     [Test]
     public async Task Sessions_have_their_own_tables_which_go_with_the_session_or_its_node()
     {

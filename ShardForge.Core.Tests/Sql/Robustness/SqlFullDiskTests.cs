@@ -33,6 +33,7 @@ public sealed class SqlFullDiskTests
         "begin; drop view shown; commit",
     ];
 
+    [Category("Slow")]
     [Test]
     public async Task Every_writing_statement_fails_with_53100_until_there_is_room([Values(1, 3)] int nodes)
     {

@@ -19,6 +19,7 @@ public sealed partial class SqlFuzzTests
 
     /// <summary>The statements of the golden files are the corpus. A file runs in its order, so that the mutants of a statement meet the
     /// tables, types and functions that it is about.</summary>
+    [Category("Slow")]
     [Test]
     public async Task Mutants_of_the_golden_statements_end_with_an_SQLSTATE()
     {

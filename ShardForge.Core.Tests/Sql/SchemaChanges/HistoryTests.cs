@@ -26,6 +26,7 @@ public sealed class HistoryTests
     private static int Number(string name, int otherwise) =>
         int.TryParse(Environment.GetEnvironmentVariable(name), CultureInfo.InvariantCulture, out int given) ? given : otherwise;
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Seeds), new object[] { 3 })]
     public Task Histories_hold_under_kills_splits_and_schema_changes(int seed) => RunAsync(seed, s_levels[seed % 3], hasFaults: true);
 

@@ -20,6 +20,7 @@ public sealed class KilledChangeTests
         ? [[0, nameof(RebuildPhase.CatchingUp)], [1, nameof(RebuildPhase.Committing)]]
         : Enum.GetNames<RebuildPhase>().SelectMany(static phase => s_changes.Select((_, i) => new object[] { i, phase }));
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Cases))]
     public async Task R74_the_statement_is_rolled_back_so_that_its_client_applies_it_once(int change, string phase)
     {

@@ -14,6 +14,7 @@ internal sealed unsafe class BlockTests
 
     private static readonly Gen<(byte[] Key, ulong Trailer)> s_entry = Gen.Select(s_key, Gen.ULong[1, 600]);
 
+    [Category("Slow")]
     [Test]
     public void Search_and_cursor_find_what_a_sorted_list_has([Values(1, 3, 8, 16)] int interval)
     {

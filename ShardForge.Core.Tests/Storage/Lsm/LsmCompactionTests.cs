@@ -153,6 +153,7 @@ internal sealed class LsmCompactionTests
         Assert.That(after.CompactionBytesWritten, Is.Zero);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Writers_never_wait_for_ever_for_a_shorter_level_0([Values] LsmCompactionStyle style)
     {

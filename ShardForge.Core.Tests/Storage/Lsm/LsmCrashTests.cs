@@ -16,6 +16,7 @@ internal sealed class LsmCrashTests
 {
     private static bool IsLong => Environment.GetEnvironmentVariable("SHARDFORGE_LONG") == "1";
 
+    [Category("Slow")]
     [Test]
     public async Task After_a_power_cut_a_prefix_is_there_with_all_that_was_flushed([Values] bool log, [Values] LsmCompactionStyle style)
     {
@@ -66,6 +67,7 @@ internal sealed class LsmCrashTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task After_a_failed_operation_and_a_power_cut_a_prefix_is_there(
         [Values] bool log, [Values(FileFault.Error, FileFault.DiskFull)] FileFault fault)

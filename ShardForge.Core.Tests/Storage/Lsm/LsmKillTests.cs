@@ -29,6 +29,7 @@ internal sealed class LsmKillTests : IDisposable
             Directory.Delete(_directory, recursive: true);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task What_a_killed_process_leaves_is_a_prefix_with_all_that_was_acknowledged([Values] LsmCompactionStyle style)
     {

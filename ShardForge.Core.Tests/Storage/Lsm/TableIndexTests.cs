@@ -15,6 +15,7 @@ internal sealed unsafe class TableIndexTests
     private static readonly Gen<byte[]> s_clustered = Gen.Select(Gen.Int[0, 40], Gen.OneOf(s_crowded, Gen.Byte.Array[0, 3]))
         .Select(static (shared, rest) => (byte[])[.. "version/table-108/index-1/"u8[..Math.Min(shared, 26)], .. rest]);
 
+    [Category("Slow")]
     [Test]
     public void The_block_of_a_key_is_the_first_whose_separator_is_not_before_it([Values("crowded", "even", "clustered")] string keys)
     {
