@@ -13,11 +13,11 @@ internal sealed class CallGraph
 
     private readonly Dictionary<MethodBase, HashSet<MethodBase>> _callees = [];
 
-    public CallGraph(Assembly assembly, string space)
+    public CallGraph(string space)
     {
-        Type[] types = [.. assembly.GetTypes().Where(type => type.Namespace?.StartsWith(space, StringComparison.Ordinal) == true)];
+        Type[] types = [.. Library.Types.Where(type => type.Namespace?.StartsWith(space, StringComparison.Ordinal) == true)];
         ILookup<MethodBase, MethodBase> overrides = types.SelectMany(OverridesIn)
-            .Where(pair => pair.Declared.Module.Assembly == assembly)
+            .Where(static pair => Library.Contains(pair.Declared.DeclaringType!))
             .ToLookup(static pair => DefinitionOf(pair.Declared), static pair => DefinitionOf(pair.Body));
         foreach (MethodBase method in types.SelectMany(static type =>
             type.GetMethods(Declared).Concat<MethodBase>(type.GetConstructors(Declared))))

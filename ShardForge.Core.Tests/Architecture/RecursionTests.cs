@@ -23,7 +23,7 @@ public sealed class RecursionTests
     [Test]
     public void Every_recursion_over_syntax_plans_and_documents_checks_the_stack()
     {
-        CallGraph graph = new(typeof(ShardForgeCluster).Assembly, "ShardForge.Sql");
+        CallGraph graph = new("ShardForge.Sql");
         HashSet<MethodBase> guards = [.. graph.Methods.Where(static method => CallGraph.NameOf(method)
             is "StackGuard.Check" or "StackGuard.Descend" or "TreeHeight.Open" or "BoundExpression.CheckStack")];
 

@@ -12,7 +12,7 @@ public sealed class RuleTests
     [TestCase("ShardForge.Transactions")]
     public void A_rule_is_a_switch_or_a_constant_and_never_both(string layer)
     {
-        Assembly assembly = typeof(ShardForgeCluster).Assembly;
+        Assembly assembly = typeof(ShardForgeTransaction).Assembly;
         Type? switches = assembly.GetType($"{layer}.{layer.Split('.')[1].TrimEnd('s')}Rules"), constants = assembly.GetType($"{layer}.Rules");
 #if RULE_SWITCHES
         Assert.That(switches, Is.Not.Null);

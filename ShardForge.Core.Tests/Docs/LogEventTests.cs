@@ -65,7 +65,7 @@ public sealed class LogEventTests
     private static IEnumerable<(MethodInfo Method, LoggerMessageAttribute Log)> Events()
     {
         const BindingFlags All = BindingFlags.Static | BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly;
-        foreach (Type type in typeof(ShardForgeCluster).Assembly.GetTypes())
+        foreach (Type type in Architecture.Library.Types)
         {
             foreach (MethodInfo method in type.GetMethods(All))
             {

@@ -2,6 +2,7 @@ using System.Data.Common;
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Runtime.Loader;
+using ShardForge.Tests.Architecture;
 using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Hosting;
@@ -30,7 +31,8 @@ public sealed class PluginTests
     private static WeakReference RunInPlugin(string folder)
     {
         AssemblyLoadContext context = new("plug-in", isCollectible: true);
-        context.LoadFromAssemblyPath(typeof(ShardForgeCluster).Assembly.Location);
+        foreach (Assembly assembly in Library.Assemblies)
+            context.LoadFromAssemblyPath(assembly.Location);
         context.LoadFromAssemblyPath(typeof(PluginTests).Assembly.Location).GetType(typeof(PluginTests).FullName!)!
             .GetMethod(nameof(UseDatabase), BindingFlags.NonPublic | BindingFlags.Static)!.Invoke(null, [folder]);
         context.Unload();
@@ -39,7 +41,7 @@ public sealed class PluginTests
 
     private static void UseDatabase(string folder) => Task.Run(async () =>
     {
-        Assert.That(typeof(ShardForgeCluster).Assembly.IsCollectible, Is.True);
+        Assert.That(Library.Assemblies.Select(static assembly => assembly.IsCollectible), Is.All.True);
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { DataDirectory = folder, ShardCount = 2, OperationTimeout = TimeSpan.FromHours(1) });
         await node.PutAsync("a", "b");

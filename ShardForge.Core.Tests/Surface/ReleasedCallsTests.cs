@@ -1,7 +1,6 @@
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using ShardForge.Tests.Architecture;
-using ShardForge.Tests.Docs;
 
 namespace ShardForge.Tests.Surface;
 
@@ -15,7 +14,8 @@ public sealed class ReleasedCallsTests
     public void No_call_of_a_released_program_is_taken_over_by_a_later_overload()
     {
         const BindingFlags All = BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.Instance | BindingFlags.Static | BindingFlags.DeclaredOnly;
-        HashSet<string> released = [.. File.ReadLines(Path.Combine(RepositoryFiles.Root, "ShardForge.Core", "PublicAPI.Shipped.txt"))];
+        HashSet<string> released = [.. Library.ProjectFiles.Select(Path.GetDirectoryName)
+            .SelectMany(static folder => Directory.GetFiles(folder!, "PublicAPI.Shipped.txt")).SelectMany(File.ReadLines)];
         HashSet<string> later = [];
         int calls = 0;
         Queue<Type> types = new([typeof(ReleasedCalls)]);
@@ -27,10 +27,10 @@ public sealed class ReleasedCallsTests
             {
                 foreach (MethodBase called in LayerTests.MembersIn(method, method.GetMethodBody()?.GetILAsByteArray() ?? []).OfType<MethodBase>())
                 {
-                    if (called.DeclaringType!.Assembly != typeof(ShardForgeCluster).Assembly)
+                    if (!Library.Contains(called.DeclaringType!))
                         continue;
                     calls++;
-                    if (!released.Contains(called.DeclaringType.FullName!) && !called.DeclaringType.IsNested
+                    if (!released.Contains(called.DeclaringType!.FullName!) && !called.DeclaringType.IsNested
                         || called.GetCustomAttribute<OverloadResolutionPriorityAttribute>() is { Priority: < 0 })
                         later.Add($"{called.DeclaringType.Name}: {called}");
                 }

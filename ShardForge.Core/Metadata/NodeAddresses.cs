@@ -66,7 +66,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
 
         if (IPAddress.IsLoopback(found.Address))
         {
-            throw new ConfigurationException(nameof(ShardForgeConfig.AdvertisedEndPoint),
+            throw new ConfigurationException("AdvertisedEndPoint",
                 $"Node {options.NodeId} listens on all addresses ({Own}) and reaches the cluster by {found.Address}, "
                 + "which other machines would take for themselves. Set AdvertisedEndPoint to what the others are to dial. The node has "
                 + "not joined.");
@@ -114,7 +114,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         }
     }
 
-    /// <summary>A loop: while no member is connected, asks which node is at each address of <see cref="ShardForgeConfig.Join"/>. The others
+    /// <summary>A loop: while no member is connected, asks which node is at each address of <c>ShardForgeConfig.Join</c>. The others
     /// may be there by now.</summary>
     public async Task LookForMovedAsync()
     {

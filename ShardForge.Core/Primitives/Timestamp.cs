@@ -5,7 +5,7 @@ namespace ShardForge;
 /// node.
 /// </summary>
 /// <remarks><code>| milliseconds since 1970, by the cluster's clock 46 | counter 18 |</code>
-/// The timestamp of a commit (<see cref="ShardForgeTransaction.CommitTimestamp"/>) can be stored, compared, and read at
+/// The timestamp of a commit (<see cref="P:ShardForge.ShardForgeTransaction.CommitTimestamp"/>) can be stored, compared, and read at
 /// (<see cref="ReadOptions.AtTimestamp"/>): such a read sees everything committed at or below it. Zero is before everything.
 /// </remarks>
 /// <param name="Value">The timestamp as a number, to store it.</param>

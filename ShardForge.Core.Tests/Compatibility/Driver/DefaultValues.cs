@@ -20,7 +20,8 @@ internal static class DefaultValues
     public static IReadOnlyList<string> Lines()
     {
         List<string> lines = [];
-        foreach (Type type in typeof(ShardForgeConfig).Assembly.GetExportedTypes())
+        Assembly core = typeof(ShardForgeConfig).Assembly;
+        foreach (Type type in core.GetExportedTypes().Concat(core.GetForwardedTypes()))
         {
             if (!IsOptions(type))
                 continue;

@@ -8,12 +8,12 @@ namespace ShardForge.Sql;
 /// <summary>Where and to whom a node speaks PostgreSQL's protocol, so that psql, Npgsql and their kin can use it.</summary>
 public sealed record PostgresListenerOptions
 {
-    /// <summary>Its name in <see cref="ShardForgeConfig"/>.</summary>
+    /// <summary>Its name in <see cref="T:ShardForge.ShardForgeConfig"/>.</summary>
     internal const string Section = "Postgres";
 
     private const int UnixPathBytesMax = 107;
 
-    /// <summary>The address at which clients connect; port 0: any that is free, see <see cref="ShardForgeCluster.PostgresEndPoint"/>.
+    /// <summary>The address at which clients connect; port 0: any that is free, see <see cref="P:ShardForge.ShardForgeCluster.PostgresEndPoint"/>.
     /// Default 127.0.0.1:5432.</summary>
     public IPEndPoint EndPoint { get; init; } = new(IPAddress.Loopback, 5432);
 

@@ -8,7 +8,7 @@ internal static class DataFile
     /// <summary>Without comments.</summary>
     public static IEnumerable<string> ReadLines(string name)
     {
-        using Stream stream = typeof(DataFile).Assembly.GetManifestResourceStream($"{typeof(DataFile).Namespace}.{name}")
+        using Stream stream = typeof(DataFile).Assembly.GetManifestResourceStream(name)
             ?? throw new InvalidOperationException($"The assembly lacks {name}.");
         using StreamReader reader = new(stream);
         while (reader.ReadLine() is { } line)

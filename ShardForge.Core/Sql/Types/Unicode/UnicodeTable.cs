@@ -15,7 +15,7 @@ internal sealed class UnicodeTable
 
     public UnicodeTable(string name)
     {
-        using Stream stream = typeof(UnicodeTable).Assembly.GetManifestResourceStream($"{typeof(UnicodeTable).Namespace}.{name}")
+        using Stream stream = typeof(UnicodeTable).Assembly.GetManifestResourceStream(name)
             ?? throw new InvalidOperationException($"The assembly lacks {name}.");
         using StreamReader reader = new(stream);
         List<string> section = [];

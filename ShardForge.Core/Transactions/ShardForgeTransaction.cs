@@ -12,13 +12,13 @@ namespace ShardForge;
 /// <remarks>
 /// <para>Concurrency control is optimistic: nothing is locked unless you ask for it
 /// (<see cref="GetForUpdateAsync(ReadOnlyMemory{byte}, CancellationToken)"/>). If two transactions write the same key, the second to commit
-/// fails with <see cref="TransactionConflictException"/>, and can be retried. <see cref="ShardForgeCluster.RunInTransactionAsync"/> does
+/// fails with <see cref="TransactionConflictException"/>, and can be retried. <c>ShardForgeCluster.RunInTransactionAsync</c> does
 /// that for you.</para>
 /// <para>End it with <see cref="CommitAsync"/>, or dispose it to roll it back. After a commit, successful or not, every other call throws
 /// <see cref="InvalidOperationException"/>; only <see cref="RollbackAsync"/> and <see cref="DisposeAsync"/> are allowed, and do
 /// nothing.</para>
 /// <para>A read-only transaction never conflicts. A transaction whose keys are all in one shard (see
-/// <see cref="ShardForgeConfig.PartitionRule"/>) commits as fast as a single write. A cross-shard commit takes a little longer, because it
+/// <c>ShardForgeConfig.PartitionRule</c>) commits as fast as a single write. A cross-shard commit takes a little longer, because it
 /// briefly locks the keys (two-phase commit).</para>
 /// <para>Use it from one thread at a time; it may move between threads.</para>
 /// </remarks>
@@ -66,7 +66,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
     /// <returns>The newest value, or what this transaction has written to the key; null if the key is absent.</returns>
     /// <exception cref="TransactionConflictException">Somebody has written the key since this transaction began, and the transaction has
     /// already read something else from its snapshot; or others held the lock for the whole of
-    /// <see cref="ShardForgeConfig.OperationTimeout"/>. The key is not locked, and the transaction is still open. Transient: retry the
+    /// <c>ShardForgeConfig.OperationTimeout</c>. The key is not locked, and the transaction is still open. Transient: retry the
     /// transaction.</exception>
     /// <exception cref="DeadlockException">This transaction is the youngest in a deadlock and was chosen as its victim. Transient: roll it
     /// back, so that the others can proceed, and retry it.</exception>
@@ -140,7 +140,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
     /// <param name="cancellationToken">Cancels the call, in which case nothing is deleted.</param>
     /// <returns>The number of keys deleted.</returns>
     /// <exception cref="LimitExceededException">The keys together are longer than <see cref="Limits.TransactionBytesMax"/>. Nothing is
-    /// deleted, and the transaction continues. <see cref="ShardForgeCluster.DeleteRangeAsync"/> deletes any number of keys.</exception>
+    /// deleted, and the transaction continues. <c>ShardForgeCluster.DeleteRangeAsync</c> deletes any number of keys.</exception>
     /// <remarks>
     /// A key that another transaction inserts into the range before the commit (a phantom) is not deleted. In a serializable transaction it
     /// causes a conflict instead.
