@@ -6,13 +6,15 @@ using ShardForge.Sql.Procedures;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Calls that are steps of the plan run before their expression. This keeps those in a branch of CASE, COALESCE or OR
-/// from running when the branch is not taken, on which a function that calls itself relies to end.</summary>
+/// <summary>
+/// Guards function calls in the branches of CASE, COALESCE and OR. A call that is a plan step runs before the expression that uses it, so
+/// without a guard it would run even if its branch is not taken, and a recursive function would never end.
+/// </summary>
 internal sealed class BranchGuards(Scope scope)
 {
     private readonly List<BoundExpression> _passed = [];
 
-    /// <summary>Binds what is computed only if all earlier branches were passed, and <paramref name="condition"/> holds.</summary>
+    /// <summary>Binds a branch that is evaluated only if no earlier branch was taken and <paramref name="condition"/> is true.</summary>
     public BoundExpression Bind(Func<BoundExpression> bind, BoundExpression? condition = null)
     {
         int first = scope.Subqueries.Count;
@@ -20,11 +22,12 @@ internal sealed class BranchGuards(Scope scope)
         if (scope.Subqueries.Count == first || (_passed.Count == 0 && condition is null))
             return bound;
 
-        // Steps in the arguments of a window function are not among these: other rows need their values.
+        // Steps in the arguments of a window function get no guard, because other rows need their values.
         LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
         foreach (Subquery step in new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]))
         {
-            // A volatile guard might say something else when the expression itself is computed. A number drawn in vain does no harm.
+            // A volatile guard might give a different answer when the expression itself is evaluated. An unused sequence value does no
+            // harm.
             if (!VolatilityCheck.IsVolatile(guard))
                 scope.Subqueries[scope.Subqueries.IndexOf(step)] = step with { Guards = [guard, .. step.Guards] };
             else if (step.Query.Node is not SequenceNode && Calls(step.Query.Node))
@@ -34,7 +37,7 @@ internal sealed class BranchGuards(Scope scope)
         return bound;
     }
 
-    /// <summary>Later branches are reached only where <paramref name="passed"/> holds.</summary>
+    /// <summary>Records that later branches are reached only if <paramref name="passed"/> is true.</summary>
     public void Pass(BoundExpression passed) => _passed.Add(passed);
 
     public BoundExpression[] BindInTurn(IReadOnlyList<Expression> operands, Func<Expression, BoundExpression> bind, Func<BoundExpression,

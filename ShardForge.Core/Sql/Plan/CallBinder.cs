@@ -13,7 +13,7 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Binds calls of functions and aggregates, and values that are called without brackets.</summary>
+/// <summary>Binds function calls, aggregate calls, and SQL value functions such as <c>current_date</c>.</summary>
 internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
 {
     public BoundExpression Bind(FunctionCall call, Scope scope)
@@ -58,7 +58,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
         if (arguments.Length == 1 && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).All(static each => each.Arguments.Count > 1)
             && SqlTypes.TryGet(call.Name.Name, out SqlType? type) && !type.IsPseudo)
         {
-            // date(x) is a cast, as every name of a type with one argument.
+            // A type name called with one argument, as in date(x), is a cast.
             return plan.Types.Cast(arguments[0], new TypeReference(call.Position, call.Name, [], 0));
         }
 
@@ -95,7 +95,10 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
         _ => "ORDER BY",
     };
 
-    /// <summary>The aggregate gets a place of the row, which the grouping step fills; the expression reads it.</summary>
+    /// <summary>
+    /// Binds an aggregate call. The aggregation operator stores the result in a slot of the row, and the returned expression reads that
+    /// slot.
+    /// </summary>
     private SlotValue BindAggregate(FunctionCall call, Scope scope)
     {
         StackGuard.Check();
@@ -106,7 +109,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
         scope.Subqueries.RemoveRange(firstInner, inner.Count);
         if (level.TakeOuter() is { } outer)
         {
-            // What inner queries of the arguments read, they read before the rows are grouped.
+            // Subqueries in the arguments read their outer references before the rows are grouped.
             int firstReference = outer.InnerReferences.Count;
             SlotValue result = plan.TryReplan() ? BindAggregate(call, outer) : throw StackGuard.TooDeep();
             outer.InnerReferences.RemoveRange(firstReference, outer.InnerReferences.Count - firstReference);
@@ -125,13 +128,13 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
 
     private (AggregateCall Call, SqlType Type) BindAggregateCall(FunctionCall call, Scope scope)
     {
-        // Arguments see the rows before they are grouped, and no other aggregate.
+        // The arguments see the rows before grouping, and must not contain another aggregate.
         (AggregateList? list, WindowList? windows, SetCallList? sets, GroupList? groups) =
             (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups);
         (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups) = (null, null, null, null);
         try
         {
-            // What is sorted WITHIN GROUP comes behind the other arguments.
+            // The WITHIN GROUP sort expressions follow the direct arguments.
             BoundExpression[] arguments = [.. call.Arguments.Select(argument => argument.Value).Concat(
                 call.WithinGroup.Select(static item => item.Value)).Select(value => expressions.Bind(value, scope))];
             bool isHypothetical = HypotheticalRank.Has(call.Name.Name);
@@ -142,7 +145,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             if (call.IsDistinct)
                 CheckDistinct(call, arguments, order);
 
-            // Equal values are found by sorting in PostgreSQL, which shows in lists.
+            // PostgreSQL implements DISTINCT by sorting, which is visible in the order of array_agg and string_agg.
             if (call.IsDistinct && order.Length == 0 && call.Name.Name != "count" && arguments is [{ Type.Format.HasOrder: true }, ..])
                 order = [new SortKey(arguments[0], IsDescending: false, IsNullsFirst: false)];
             AggregateCall aggregate = new()
@@ -168,7 +171,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
     {
         for (int i = 0; i < call.OrderBy.Count; i++)
         {
-            // A string has no type there, so it is not the argument that looks the same.
+            // A string literal in ORDER BY is still untyped, so it does not match an argument that looks the same.
             if (call.OrderBy[i].Value is StringLiteral
                 || !Array.Exists(arguments, argument => IsSame(Strip(argument), Strip(order[i].Value))))
             {
@@ -177,7 +180,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             }
         }
 
-        // Of constants nothing is left of a change from one type of strings to another.
+        // Constant folding removes casts between string types, so string constants are compared by their text.
         static bool IsSame(BoundExpression left, BoundExpression right) => left.Matches(right)
             || (left is ConstantValue { Type.IsString: true, Value: var one }
                 && right is ConstantValue { Type.IsString: true, Value: var other }
@@ -197,7 +200,10 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             : $"{call.Name.Name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", call.Position);
     }
 
-    /// <summary>Each given value is compared with the sorted one of the same place.</summary>
+    /// <summary>
+    /// Binds a hypothetical-set aggregate such as <c>rank(3) within group (order by a)</c>. Each direct argument and the sort expression at
+    /// the same position are cast to their common type.
+    /// </summary>
     private (ResolvedFunction Function, BoundExpression[] Arguments) BindHypothetical(FunctionCall call, BoundExpression[] arguments)
     {
         int count = call.WithinGroup.Count;
@@ -219,7 +225,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
         return (new ResolvedFunction(function, [], function.Result), cast);
     }
 
-    /// <summary>Finds the signature that the call means, and brings the arguments into its types.</summary>
+    /// <summary>Resolves the overload, and casts the arguments to its parameter types.</summary>
     public (ResolvedFunction Function, BoundExpression[] Arguments) BindArguments(FunctionCall call, BoundExpression[] arguments)
     {
         if (call.Name.Name == "count" && arguments.Length == 0 && !call.IsStar)
@@ -259,7 +265,7 @@ internal sealed class CallBinder(PlanContext plan, ExpressionBinder expressions)
             new(SqlTypes.Name, TypeModifier.None, value.Kind.ToString(), context => Cell.Text(read(context)));
     }
 
-    /// <summary>What the clock of the session shows at the begin of the transaction.</summary>
+    /// <summary>Returns the transaction's start time as a value of <paramref name="type"/>, in the session's time zone.</summary>
     private static ContextValue FromNow(SqlType type, int precision)
     {
         if (!CastTable.TryFind(SqlTypes.TimestampTz, type, CastContext.Explicit, out SqlCast? cast))

@@ -11,7 +11,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Plans UPDATE and DELETE, and what INSERT shares with them.</summary>
+/// <summary>
+/// Plans UPDATE and DELETE. Also binds the parts that INSERT shares with them: assignments, defaults, constraints and RETURNING.
+/// </summary>
 internal sealed class ChangePlanner(PlanContext plan)
 {
     public QueryPlan PlanUpdate(Update update, Scope? around = null)
@@ -49,7 +51,10 @@ internal sealed class ChangePlanner(PlanContext plan)
         return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
     }
 
-    /// <summary><paramref name="around"/>: of the statement in whose WITH this one stands; null: it stands alone.</summary>
+    /// <summary>
+    /// Creates the statement's scope and binds its CTEs. <paramref name="around"/> is the scope of the enclosing statement if this
+    /// statement is a data-modifying CTE, and null at the top level.
+    /// </summary>
     public Scope CreateScope(WithClause? with, Scope? around)
     {
         Scope scope = new(around);
@@ -77,7 +82,9 @@ internal sealed class ChangePlanner(PlanContext plan)
         return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
     }
 
-    /// <summary>The row with the primary key that the cursor stands on when the statement runs.</summary>
+    /// <summary>
+    /// Binds WHERE CURRENT OF as a comparison with the primary key of the row that the cursor is on when the statement runs.
+    /// </summary>
     private IEnumerable<BoundExpression> BindCurrentRow(ChangeTarget target, CurrentRowOf current)
     {
         Table table = target.IsView ? throw SqlException.NotSupported("WHERE CURRENT OF on a view", current.Position) : target.Item.Table;
@@ -85,7 +92,7 @@ internal sealed class ChangePlanner(PlanContext plan)
             $"{current.Cursor}[{i}]", context => context.Server!.Session.Cursors.Get(current.Cursor).KeyIn(table)[i]), current.Position));
     }
 
-    /// <summary>Without RETURNING there are no columns, and the rows are only counted.</summary>
+    /// <summary>Binds RETURNING. Without that clause the plan has no columns, and its rows are only counted.</summary>
     public QueryPlan AddReturning(PlanNode node, IReadOnlyList<SelectItem> returning, Scope scope)
     {
         if (returning.Count == 0)
@@ -96,7 +103,7 @@ internal sealed class ChangePlanner(PlanContext plan)
         return new QueryPlan(SubqueryBinder.Apply(node, scope), columns, IsCorrelated: false);
     }
 
-    // ---- columns that are given values
+    // ---- assignments and defaults
 
     public BoundExpression?[] BindAssignments(ChangeTarget target, IReadOnlyList<Assignment> assignments, Scope scope)
     {
@@ -148,7 +155,7 @@ internal sealed class ChangePlanner(PlanContext plan)
             }
         }
 
-        // A domain is checked when all parts have their values.
+        // Domain constraints are checked after all assigned fields and elements have their values.
         foreach (int ordinal in partial)
             values[ordinal] = BindStored(table.Columns[ordinal], values[ordinal]!, position: 0);
         return values;
@@ -160,7 +167,7 @@ internal sealed class ChangePlanner(PlanContext plan)
             : $"Column \"{column.Name}\" is an identity column defined as GENERATED ALWAYS.",
     };
 
-    /// <summary>A value in the type of the column that it is stored in.</summary>
+    /// <summary>Applies the assignment cast to the column's type, or throws if there is none.</summary>
     public BoundExpression BindStored(Column column, BoundExpression value, int position) =>
         plan.Types.Convert(value, column.DeclaredType, column.Modifier, CastContext.Assignment, position)
             ?? throw new SqlException(
@@ -170,12 +177,18 @@ internal sealed class ChangePlanner(PlanContext plan)
                 Hint = "You will need to rewrite or cast the expression.",
             };
 
-    /// <summary>Also that of a column with a sequence, as a step of the plan.</summary>
+    /// <summary>
+    /// Binds a column's default. Unlike <c>BindDefault</c>, also handles serial and identity columns, with a plan step that calls the
+    /// sequence.
+    /// </summary>
     public BoundExpression BindAnyDefault(Column column, Scope scope) => column.SequenceId is null ? BindDefault(column, scope)!
         : BindStored(column, NextValueNode.Bind(plan, column, scope), position: 0);
 
-    /// <summary><paramref name="steps"/> gets the calls that must run before the value is computed; null: it is only checked.</summary>
-    /// <returns>Null: a sequence gives it.</returns>
+    /// <summary>Binds a column's default expression.</summary>
+    /// <remarks>
+    /// <paramref name="steps"/> receives the calls that must run before the value is computed. Pass null to only validate the default.
+    /// </remarks>
+    /// <returns>The default, or null for a hidden column or a column that takes its value from a sequence.</returns>
     public BoundExpression? BindDefault(Column column, Scope? steps = null)
     {
         if (steps is not null && column is { SequenceId: { } sequence, Identity: IdentityKind.None })
@@ -192,10 +205,13 @@ internal sealed class ChangePlanner(PlanContext plan)
         return bound;
     }
 
-    /// <summary>Whoever writes a row applies both: the rules, and then the checks that have to wait for a function.</summary>
+    /// <summary>
+    /// Binds a table's CHECK constraints and generated columns. A writer must apply both results: first the rules, then the checks that
+    /// call a function asynchronously.
+    /// </summary>
     public (RowRules Rules, StepChecks? Steps) BindRules(Table table, ScopeTable names) => plan.BindStoredText(() =>
     {
-        // A view may know the columns by other names.
+        // A view may have renamed the columns, so the expressions are bound against the table's own names.
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable(table.Name, [.. table.Columns.Select((column, i) =>
             new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)

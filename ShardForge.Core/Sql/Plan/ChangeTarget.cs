@@ -10,14 +10,17 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>What INSERT, UPDATE or DELETE changes: a table, or a table behind simple views, whose conditions then count too.</summary>
+/// <summary>
+/// The target of INSERT, UPDATE or DELETE: a table, or an automatically updatable view of a table. The WHERE conditions of the views apply
+/// as well.
+/// </summary>
 internal sealed class ChangeTarget
 {
     private const string NotStored = "View columns that are not columns of their base relation are not updatable.";
 
     private readonly PlanContext _plan;
 
-    // Of a view: its definition, and what it reads.
+    // Set only if the target is a view: the view's definition, and the relation that it selects from.
     private readonly View? _view;
     private readonly ChangeTarget? _inner;
 
@@ -48,13 +51,16 @@ internal sealed class ChangeTarget
 
     public bool IsView => _view is not null;
 
-    /// <returns>Null: a row of the view is not one row of one relation.</returns>
+    /// <summary>Returns the view's SELECT if each row of the view is one row of a single relation, and null otherwise.</summary>
     public static SelectBody? FindSimple(View view) =>
         view is { IsMaterialized: false, Sources.Count: > 0, Query: { With: null, Limit: null, Offset: null } }
         && view.Query.Body is SelectBody { From: [NamedTable], IsDistinct: false, DistinctOn: [], GroupBy: [], Having: null } select
             ? select : null;
 
-    /// <summary><paramref name="column"/>: counted from 0; null: any.</summary>
+    /// <summary>
+    /// Returns whether the view is automatically updatable. If <paramref name="column"/> (zero-based) is given, that column must be
+    /// updatable too.
+    /// </summary>
     public static bool IsUpdatable(View view, EvaluationContext context, int? column = null)
     {
         try
@@ -93,7 +99,9 @@ internal sealed class ChangeTarget
         }
     }
 
-    /// <summary>The column of the table that a name means, if the user and the owners of the views may write it.</summary>
+    /// <summary>
+    /// Resolves an assigned column to its ordinal in the table, and checks that the user and the owners of the views may write it.
+    /// </summary>
     public int Find(AssignmentTarget target, Privileges wanted)
     {
         ScopeColumn column = Names.Columns.FirstOrDefault(each => each.IsShown && each.Name == target.Column)
@@ -118,7 +126,7 @@ internal sealed class ChangeTarget
         return _view is null ? place : Inside(() => _inner!.Find(column.Original!, wanted));
     }
 
-    /// <summary>The conditions of the views, innermost first. Their inner queries go to <paramref name="scope"/>.</summary>
+    /// <summary>Binds the WHERE conditions of the views, innermost first. Their subqueries are added to <paramref name="scope"/>.</summary>
     public List<BoundExpression> BindConditions(Scope scope) => _view is null ? []
         : _view.Has("security_barrier") ? throw SqlException.NotSupported("UPDATE or DELETE through a view with security_barrier")
         : [.. _inner!.BindConditions(scope), .. BindCondition(scope) is { } own ? Conjunction.Split(own) : []];
@@ -133,7 +141,7 @@ internal sealed class ChangeTarget
         return condition;
     }
 
-    /// <summary>Another row of the table, with the columns that the statement sees.</summary>
+    /// <summary>Gives another row of the table, such as EXCLUDED, the column names that the statement sees through the views.</summary>
     public ScopeTable Rename(ScopeTable row) => _inner?.Rename(row) is not { } inner ? row : new ScopeTable(row.Name,
         [.. Names.Columns.Select(column => new ScopeColumn(_plan.Layout, column.Name, column.DeclaredType, column.Modifier)
         {
@@ -141,8 +149,10 @@ internal sealed class ChangeTarget
             Original = inner.Columns.Where((_, i) => _inner.Names.Columns[i] == column.Original).FirstOrDefault(),
         })]);
 
-    /// <summary>Rows are found in the table, which has no value for a column that a view computes.</summary>
-    /// <remarks><paramref name="names"/>: made by <see cref="Rename"/>; null: its own.</remarks>
+    /// <summary>
+    /// Throws if the statement reads a column that a view computes. Target rows are read from the table, which has no such column.
+    /// </summary>
+    /// <remarks><paramref name="names"/> is an additional row to check, created by <see cref="Rename"/>.</remarks>
     public void RequireStoredColumns(ScopeTable? names = null)
     {
         if (names is not null)
@@ -153,7 +163,10 @@ internal sealed class ChangeTarget
         _inner?.RequireStoredColumns();
     }
 
-    /// <summary>Behind the change: WITH CHECK OPTION if <paramref name="hasNewRows"/>, and the computed columns for RETURNING.</summary>
+    /// <summary>
+    /// Adds the operators that run after the write: WITH CHECK OPTION if <paramref name="hasNewRows"/> is true, and the view's computed
+    /// columns for RETURNING.
+    /// </summary>
     public PlanNode Finish(PlanNode node, bool hasNewRows, bool isCascaded = false)
     {
         if (_view is null)

@@ -1,5 +1,7 @@
 namespace ShardForge.Sql.Plan;
 
-/// <summary>The column of a table or view that a result shows unchanged, as <c>pg_attribute</c> names it; zeros: there is none. Drivers
-/// look up keys and nullability by it.</summary>
+/// <summary>
+/// The table or view column that a result column comes from, identified as in <c>pg_attribute</c>. Both numbers are zero for a computed
+/// column. Drivers use the origin to look up keys and nullability.
+/// </summary>
 internal readonly record struct ColumnOrigin(uint Relation, int Number);

@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Binds ON CONFLICT. <paramref name="scope"/> has the names of the target.</summary>
+/// <summary>Binds ON CONFLICT. <paramref name="scope"/> contains the columns of the INSERT's target.</summary>
 internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, ChangeTarget target, Scope scope)
 {
     public ConflictAction Bind(RowRules rules, StepChecks? checks)
@@ -56,7 +56,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Ch
         });
     }
 
-    /// <returns>Null: the clause names none.</returns>
+    /// <summary>Infers the arbiter indexes from the conflict target. Returns null if the clause has no conflict target.</summary>
     private List<TableIndex>? FindIndexes()
     {
         Table table = target.Item.Table;

@@ -2,13 +2,16 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>A condition as the parts that must all hold.</summary>
+/// <summary>Splits conditions into conjuncts (the operands of AND), and derives simpler conditions from them.</summary>
 internal static class Conjunction
 {
     public static List<BoundExpression> Split(BoundExpression condition) =>
         condition is LogicValue { IsAnd: true } ? [.. condition.Operands.SelectMany(Split)] : [condition];
 
-    /// <summary><c>(a and b) or (a and c)</c> as <c>a</c> and <c>b or c</c>, so that a join or an index can use <c>a</c>.</summary>
+    /// <summary>
+    /// Factors common conjuncts out of an OR. <c>(a and b) or (a and c)</c> becomes <c>a</c> and <c>b or c</c>, so that a join or an index
+    /// can use <c>a</c>.
+    /// </summary>
     public static List<BoundExpression> Factor(BoundExpression condition)
     {
         if (condition is not LogicValue { IsAnd: false })
@@ -23,8 +26,11 @@ internal static class Conjunction
             : [.. common, new LogicValue(isAnd: false, [.. choices.Select(static choice => Of(choice))])];
     }
 
-    /// <summary>What an OR asks of some places alone: <c>a = 1 or a = 2</c> of <c>(a = 1 and b) or (a = 2 and c)</c>.</summary>
-    /// <returns>A test that cannot fail; null: one of its choices asks nothing of them.</returns>
+    /// <summary>
+    /// Derives a weaker condition that reads only the slots for which <paramref name="isMeant"/> is true. For example, <c>(a = 1 and b) or
+    /// (a = 2 and c)</c> implies <c>a = 1 or a = 2</c>.
+    /// </summary>
+    /// <returns>A condition that cannot raise an error, or null if some branch of the OR does not restrict those slots.</returns>
     public static BoundExpression? Weaken(BoundExpression condition, Func<int, bool> isMeant)
     {
         if (condition is not LogicValue logic)
@@ -43,7 +49,7 @@ internal static class Conjunction
     public static BoundExpression Of(IReadOnlyList<BoundExpression> parts) =>
         parts is [var only] ? only : new LogicValue(isAnd: true, parts);
 
-    /// <summary>Whether the condition cannot hold when all of certain places are NULL.</summary>
+    /// <summary>Returns whether the condition cannot be true when all slots selected by <paramref name="isNull"/> are NULL.</summary>
     public static bool RejectsNulls(BoundExpression condition, Func<int, bool> isNull) => condition switch
     {
         LogicValue { IsAnd: true } => condition.Operands.Any(operand => RejectsNulls(operand, isNull)),

@@ -7,17 +7,17 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Throws if a value breaks a constraint of its domain.</summary>
+/// <summary>Throws if a value violates a constraint of its domain.</summary>
 internal delegate void ValueCheck(SqlValue value, StatementRun run);
 
-/// <summary>Binds the constraints of domains, also of those that are elements of an array or fields of a composite type.</summary>
+/// <summary>Binds domain constraints, including those of domains that are array elements or fields of a composite type.</summary>
 internal sealed class DomainBinder(PlanContext plan)
 {
-    /// <summary><paramref name="value"/> has the base type already.</summary>
+    /// <summary>Wraps a value in the constraint checks of <paramref name="type"/>. The value must already have the base type.</summary>
     public BoundExpression Constrain(BoundExpression value, SqlType type) =>
         GetCheck(type) is var check && (check is not null || type.Parent is not null) ? new DomainValue(type, value, check) : value;
 
-    /// <summary>For a function that makes values of these types out of others.</summary>
+    /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>
     public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)
     {
         ValueCheck?[] checks = Array.ConvertAll(columns, GetCheck);
@@ -35,7 +35,7 @@ internal sealed class DomainBinder(PlanContext plan)
         }
     }
 
-    /// <returns>Null: every value will do.</returns>
+    /// <summary>Returns the check for values of a type, or null if the type has no constraints.</summary>
     private ValueCheck? GetCheck(SqlType type)
     {
         if (!type.IsUserDefined)
@@ -54,13 +54,15 @@ internal sealed class DomainBinder(PlanContext plan)
         }
         finally
         {
-            // After an error the caller may bind in another way, and must not find a check that lets everything pass.
+            // After an error the caller may try another binding, and must not find the placeholder, which accepts every value.
             if (!isBound)
                 plan.DomainChecks.Clear();
         }
     }
 
-    /// <summary>Errors name <paramref name="outermost"/>, also for a constraint that it has from another domain.</summary>
+    /// <summary>
+    /// Binds the constraints of a type. Errors name the <paramref name="outermost"/> domain, even for an inherited constraint.
+    /// </summary>
     private ValueCheck? BindCheck(SqlType type, SqlType outermost)
     {
         StackGuard.Check();
@@ -97,7 +99,9 @@ internal sealed class DomainBinder(PlanContext plan)
         };
     }
 
-    /// <summary>The condition reads the value from the first place of the row; <paramref name="plan"/> must be unused.</summary>
+    /// <summary>
+    /// Binds a domain's CHECK condition, which reads VALUE from slot 0. <paramref name="plan"/> must not have allocated any slots.
+    /// </summary>
     public static BoundExpression BindCondition(PlanContext plan, string condition, SqlType type)
     {
         Scope scope = new(outer: null);

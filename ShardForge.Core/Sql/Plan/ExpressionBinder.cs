@@ -9,7 +9,7 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Gives the names and operators of an expression their meaning, from the inside out.</summary>
+/// <summary>Turns an expression's syntax tree into a bound expression: resolves names, operators and types, from the leaves up.</summary>
 internal sealed class ExpressionBinder
 {
     private readonly PlanContext _plan;
@@ -23,11 +23,11 @@ internal sealed class ExpressionBinder
 
     private TypeBinder Types => _plan.Types;
 
-    /// <summary>A condition of WHERE, ON, HAVING, CHECK.</summary>
+    /// <summary>Binds a boolean condition, as in WHERE, ON, HAVING or CHECK.</summary>
     public BoundExpression BindCondition(Expression expression, Scope scope, string clause) =>
         Types.ToBoolean(Bind(expression, scope), clause, expression.Position);
 
-    /// <summary>A value that must have a type in the end.</summary>
+    /// <summary>Binds an expression whose context does not supply a type. An untyped literal or parameter gets its default type.</summary>
     public BoundExpression BindValue(Expression expression, Scope scope) => Types.Settle(Bind(expression, scope));
 
     public BoundExpression[] BindAll(IReadOnlyList<Expression> expressions, Scope scope)
@@ -38,7 +38,9 @@ internal sealed class ExpressionBinder
         return bound;
     }
 
-    /// <summary>The type may still be <see cref="SqlTypes.Unknown"/>: then the surroundings say it.</summary>
+    /// <summary>
+    /// Binds an expression. Its type may still be <see cref="SqlTypes.Unknown"/>, in which case the context determines the type.
+    /// </summary>
     public BoundExpression Bind(Expression expression, Scope scope)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_plan.Evaluation.GetCancellation());
@@ -105,7 +107,7 @@ internal sealed class ExpressionBinder
 
     // ---- values
 
-    /// <summary>A column, else the whole row of a table, else a variable.</summary>
+    /// <summary>Resolves a name as a column, then as a whole-row reference to a table, and then as a routine variable.</summary>
     private BoundExpression? BindName(ColumnReference name, Scope scope)
     {
         BoundExpression? column = scope.TryResolve(name, _plan.Names)
@@ -175,7 +177,9 @@ internal sealed class ExpressionBinder
         return operand;
     }
 
-    /// <summary>As an aggregate, it belongs to the innermost query whose columns its arguments name.</summary>
+    /// <summary>
+    /// Binds GROUPING(). Like an aggregate, the call belongs to the innermost query whose columns its arguments reference.
+    /// </summary>
     private BoundExpression BindGrouping(GroupingCall grouping, Scope scope)
     {
         StackGuard.Check();
@@ -230,13 +234,15 @@ internal sealed class ExpressionBinder
         return TypeBinder.Fold(new FunctionValue(WithActualTypes(resolved, cast), cast));
     }
 
-    /// <summary>A function that takes "any" works by the types that it is given.</summary>
+    /// <summary>Replaces each parameter of the pseudo-type "any" with the type of the actual argument.</summary>
     public static ResolvedFunction WithActualTypes(ResolvedFunction resolved, BoundExpression[] arguments) => resolved with
     {
         Arguments = [.. resolved.Arguments.Select((type, i) => type == SqlTypes.Any ? arguments[i].Type : type)],
     };
 
-    /// <summary><c>(a, b) = (1, 2)</c> field by field, so that each can be looked up in an index.</summary>
+    /// <summary>
+    /// Expands a row comparison such as <c>(a, b) = (1, 2)</c> into field comparisons, so that an index can be used for each field.
+    /// </summary>
     private BoundExpression BindRowComparison(BinaryOperation operation, RowConstructor left, RowConstructor right, Scope scope) =>
         CompareRows(operation.Operator, new RowBinder(_plan).BindFields(left, scope), new RowBinder(_plan).BindFields(right, scope));
 
@@ -254,7 +260,7 @@ internal sealed class ExpressionBinder
         if (symbol is not ("<" or "<=" or ">" or ">="))
             throw SqlException.NotSupported($"Operator {symbol} between rows", name.Position);
 
-        // (a, b) < (c, d): a < c, or a = c and b < d.
+        // (a, b) < (c, d) means a < c or (a = c and b < d).
         OperatorName strict = name with { Symbol = symbol[..1] };
         BoundExpression result = Operate(name, lefts[^1], rights[^1]);
         for (int i = lefts.Length - 2; i >= 0; i--)
@@ -325,8 +331,13 @@ internal sealed class ExpressionBinder
         return list.IsNegated ? new NotValue(within) : within;
     }
 
-    /// <summary>Several values that name no column get the type that they have in common with the operand, if there is one.</summary>
-    /// <remarks>So a <c>real</c> is in <c>(0.1, 0.2)</c>, although it equals neither as a <c>double precision</c>.</remarks>
+    /// <summary>
+    /// Binds the values of an IN list. If several reference no column, they are cast to their common type with the operand, if there is
+    /// one.
+    /// </summary>
+    /// <remarks>
+    /// So <c>0.1::real in (0.1, 0.2)</c> is true, although the operand equals neither value as a <c>double precision</c>.
+    /// </remarks>
     private BoundExpression[] BindList(InList list, SqlType operand, Scope scope)
     {
         BoundExpression[] values = new BoundExpression[list.Values.Count];
@@ -366,7 +377,7 @@ internal sealed class ExpressionBinder
                 ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position), resolved, comparison.IsAll);
     }
 
-    // ---- choices
+    // ---- conditional expressions
 
     private BoundExpression[] ToCommonType(string construct, BoundExpression[] values, int position)
     {
@@ -380,7 +391,9 @@ internal sealed class ExpressionBinder
         return modifiers.Length == 1 ? modifiers[0] : TypeModifier.None;
     }
 
-    /// <summary>Which branch counts is known row by row, so no function there can give rows.</summary>
+    /// <summary>
+    /// Binds with set-returning functions forbidden, because the branch of a conditional expression is chosen row by row.
+    /// </summary>
     private static BoundExpression WithoutSets(Scope scope, Func<BoundExpression> bind)
     {
         SetCallList? sets = scope.SetFunctions;
@@ -403,7 +416,7 @@ internal sealed class ExpressionBinder
             guards.Pass(new BooleanTestValue(conditions[index], expected: true, isNegated: true));
         }
 
-        // As PostgreSQL has it, the last result comes first where a common type is looked for.
+        // As in PostgreSQL, the ELSE result comes first when the common type is resolved.
         BoundExpression otherwise = guards.Bind(() => Bind(@case.Else ?? new NullLiteral(0), scope));
         BoundExpression[] results = ToCommonType("CASE", [otherwise, .. values], @case.Position);
         List<BoundExpression> branches = [];
@@ -432,7 +445,7 @@ internal sealed class ExpressionBinder
             OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, "=", left.Type, right.Type, nullIf.Position);
         BoundExpression equality = Call(resolved, [left, right], nullIf.Position);
 
-        // The value has the type in which it was compared.
+        // The result has the type that the first argument was cast to for the comparison.
         SqlType type = resolved.Arguments[0].IsPseudo ? left.Type : resolved.Arguments[0];
         return TypeBinder.Fold(new NullIfValue(Types.CastImplicitly(left, type, nullIf.Position), equality));
     }
@@ -452,7 +465,7 @@ internal sealed class ExpressionBinder
         return TypeBinder.Fold(new ArrayValue(values[0].Type.IsArray ? values[0].Type : values[0].Type.Array, values));
     }
 
-    /// <summary>Under a cast each element is cast by itself, so the elements need no common type.</summary>
+    /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>
     private BoundExpression BindArray(ArrayConstructor array, SqlType type, Scope scope)
     {
         StackGuard.Check();

@@ -8,13 +8,15 @@ using ShardForge.Sql.SystemCatalog.Planning;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Turns what stands behind FROM into items that can be joined in any order, and makes their names known.</summary>
+/// <summary>Binds the FROM clause: turns it into items that can be joined in any order, and adds their names to the scope.</summary>
 internal sealed class FromBinder(PlanContext plan)
 {
-    /// <summary>FOR UPDATE and its kin of the query that the items belong to.</summary>
+    /// <summary>The locking clauses (FOR UPDATE, FOR SHARE and so on) of the query that is being bound.</summary>
     public IReadOnlyList<RowLock> Locks { get; init; } = [];
 
-    /// <summary>Conditions of inner joins are as good as those of WHERE: <paramref name="conditions"/> gets them.</summary>
+    /// <summary>
+    /// Binds a FROM list. Inner join conditions are equivalent to WHERE conditions, and are added to <paramref name="conditions"/>.
+    /// </summary>
     public List<JoinItem> Bind(IReadOnlyList<TableSource> sources, Scope scope, List<BoundExpression> conditions)
     {
         List<JoinItem> items = [];
@@ -72,8 +74,10 @@ internal sealed class FromBinder(PlanContext plan)
         return BindTarget(source, Privileges.Select);
     }
 
-    /// <summary>A real table, which a statement may also change. <paramref name="needed"/>: what the user must be allowed to do with
-    /// it.</summary>
+    /// <summary>
+    /// Binds a base table, which the statement may also modify. <paramref name="needed"/> gives the privileges that the user must have on
+    /// it.
+    /// </summary>
     public TableItem BindTarget(NamedTable source, Privileges needed) => new RelationBinder(plan).BindTable(source, needed);
 
     public static void CheckAliases(TableAlias? alias, int columnCount, string name)
@@ -87,7 +91,7 @@ internal sealed class FromBinder(PlanContext plan)
 
     private DerivedItem BindQuery(QueryTable source, Scope scope)
     {
-        // Only LATERAL sees the items before it.
+        // Only a LATERAL subquery sees the preceding FROM items.
         Scope outer = source.IsLateral ? scope : scope.WithoutTables();
         int firstReference = scope.InnerReferences.Count;
         QueryPlan query = plan.Queries.Plan(LockedRows.PushInto(source.Query, source.Alias?.Name, Locks), outer);
@@ -162,7 +166,9 @@ internal sealed class FromBinder(PlanContext plan)
         }
     }
 
-    /// <summary>A join in brackets with a name: it hides the names in it, and its columns have new ones.</summary>
+    /// <summary>
+    /// Binds a parenthesized join with an alias. The alias hides the table names inside the join, and may rename its columns.
+    /// </summary>
     private JoinItem BindNamedJoin(Join join, TableAlias alias, Scope scope)
     {
         Scope inner = scope.WithoutTables();

@@ -14,7 +14,7 @@ internal sealed class InsertPlanner(PlanContext plan)
 {
     private readonly ChangePlanner _changes = new(plan);
 
-    /// <summary>The rows of COPY, in place of a source in the statement.</summary>
+    /// <summary>The source rows of COPY or MERGE, which replace the statement's own source.</summary>
     public QueryPlan? CopiedRows { get; init; }
 
     public QueryPlan Plan(Insert insert, Scope? outer = null)
@@ -37,7 +37,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         foreach (int i in missing)
             values[i] = _changes.BindDefault(table.Columns[i], defaults);
 
-        // Defaults that ask sequences see what the columns before them took, as in currval('orders_id_seq').
+        // A default that calls a sequence function, such as currval('orders_id_seq'), must see the values that earlier columns drew.
         if (defaults.Subqueries.Count > 0 && missing.Any(i => table.Columns[i].SequenceId is not null))
         {
             defaults = new Scope(outer: null);
@@ -45,7 +45,7 @@ internal sealed class InsertPlanner(PlanContext plan)
                 values[i] = _changes.BindAnyDefault(table.Columns[i], defaults);
         }
 
-        // Such a default also has to run before the next row of a VALUES list takes its number.
+        // Such a default must also run before the next VALUES row draws its number, so the numbers cannot be drawn in a batch.
         if (defaults.Subqueries.Count > 0 && source is NumberedValuesNode numbered)
             source = numbered.Inputs[0];
         (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
@@ -90,13 +90,17 @@ internal sealed class InsertPlanner(PlanContext plan)
         return [.. ordinals];
     }
 
-    /// <returns>As <c>a[1]</c> or <c>c.f</c>; null: the target in that place is a whole column.</returns>
+    /// <summary>
+    /// Returns the target at an index if it is an element or field, such as <c>a[1]</c> or <c>c.f</c>, and null if it is a whole column.
+    /// </summary>
     private static Expression? PartOf(Insert insert, int place) =>
         place < insert.Columns.Count && insert.Columns[place].Path is not ColumnReference and var path ? path : null;
 
-    /// <summary>The parts of one column are given their values one after the other, beginning with NULL.</summary>
-    /// <returns>For each target that is a part, the column so far: the last one of a column has the whole. Null for other
-    /// targets.</returns>
+    /// <summary>
+    /// Binds targets that are array elements or fields. The column starts as NULL, and its parts are assigned one after another.
+    /// </summary>
+    /// <returns>An expression for each such target, and null for the other targets. The last target of a column has the column's complete
+    /// value.</returns>
     private BoundExpression?[] BindParts(Table table, int[] ordinals, Insert insert, Func<int, BoundExpression> bindValue, Scope scope)
     {
         BoundExpression?[] wholes = new BoundExpression?[insert.Columns.Count];

@@ -10,7 +10,7 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>FOR UPDATE and its kin: which tables of a query have their rows locked.</summary>
+/// <summary>The bound locking clauses (FOR UPDATE, FOR SHARE and so on) of a query: the tables whose rows are locked, and how.</summary>
 internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> tables)
 {
     public bool IsEmpty => tables.Count == 0;
@@ -58,7 +58,9 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
         return new LockedRows(locked);
     }
 
-    /// <summary>A clause that covers a view or an inner query behind FROM applies to the tables in it.</summary>
+    /// <summary>
+    /// Copies the locking clauses that cover a view or a subquery in FROM into its query, so that they apply to its tables.
+    /// </summary>
     public static Query PushInto(Query query, string? name, IReadOnlyList<RowLock> locks) => query.Body is ValuesBody ? query : query with
     {
         Locks = [.. query.Locks, .. locks.Where(each => Covers(each, name)).Select(static each => each with { Tables = [] })],
@@ -68,7 +70,10 @@ internal sealed class LockedRows(IReadOnlyList<(TableItem Item, RowLock Lock)> t
 
     private static IEnumerable<JoinItem> Leaves(JoinItem item) => item.Parts.Count == 0 ? [item] : item.Parts.SelectMany(Leaves);
 
-    /// <summary>A table that several clauses name gets the strongest mode of them, and NOWAIT before SKIP LOCKED.</summary>
+    /// <summary>
+    /// Adds the row-locking operator. A table that several clauses cover gets the strongest mode, and NOWAIT takes precedence over SKIP
+    /// LOCKED.
+    /// </summary>
     public PlanNode Apply(PlanNode node, PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions,
         IReadOnlyList<Subquery> computed, bool isRowByRow)
     {

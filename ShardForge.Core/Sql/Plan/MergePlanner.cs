@@ -9,7 +9,9 @@ using ShardForge.Sql.Security;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Plans MERGE: the source is joined with the target, and each branch is an INSERT, UPDATE or DELETE of its share.</summary>
+/// <summary>
+/// Plans MERGE. The source is joined with the target, and each WHEN branch runs as an INSERT, UPDATE or DELETE of the rows that it selects.
+/// </summary>
 internal sealed class MergePlanner(PlanContext plan, Merge merge)
 {
     private readonly ChangePlanner _changes = new(plan);

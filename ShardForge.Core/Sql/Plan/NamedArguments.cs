@@ -4,10 +4,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Brings <c>make_interval(days => 3)</c> into the order that the function has.</summary>
+/// <summary>Converts named arguments of built-in functions, as in <c>make_interval(days => 3)</c>, to positional arguments.</summary>
 internal static class NamedArguments
 {
-    /// <exception cref="SqlException">42883: no function of this name has such arguments.</exception>
+    /// <exception cref="SqlException">42883: no overload of the function has these argument names.</exception>
     public static FunctionCall Arrange(FunctionCall call)
     {
         int first = call.Arguments.Count;
@@ -44,7 +44,7 @@ internal static class NamedArguments
         }
     }
 
-    /// <returns>Null: the function does not take them.</returns>
+    /// <summary>Returns the arguments in parameter order, with defaults filled in, or null if they do not fit this overload.</summary>
     private static List<FunctionArgument>? Place(FunctionCall call, int first, SqlFunction function)
     {
         FunctionArgument?[] placed = new FunctionArgument?[function.Arguments.Count];

@@ -3,9 +3,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>The parameters of a statement: which types they have, given or found out from where they stand.</summary>
-/// <remarks><paramref name="types"/>: of $1, $2 …; <see cref="SqlTypes.Unknown"/>: the statement says it. More may be used than are given.
-/// <paramref name="names"/>: which number a named one has; null: there are none.</remarks>
+/// <summary>A statement's parameters and their types, which are either given by the client or inferred from context.</summary>
+/// <remarks>
+/// <paramref name="types"/> has the types of $1, $2 and so on, with <see cref="SqlTypes.Unknown"/> for a type to infer. The statement may
+/// use more parameters than are given. <paramref name="names"/> maps named parameters to their numbers, and is null if there are none.
+/// </remarks>
 internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDictionary<string, int>? names)
 {
     private const int CountMax = 65_535;
@@ -16,7 +18,7 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
 
     public VariableNames? Variables => names as VariableNames;
 
-    /// <summary><paramref name="number"/>: from 1.</summary>
+    /// <summary>Returns a parameter's type. <paramref name="number"/> is one-based.</summary>
     public SqlType TypeOf(int number, int position)
     {
         if (number < 1 || number > (Variables is null ? CountMax : _types.Count))
@@ -30,6 +32,8 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
         ? number
         : throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter @{name}", position);
 
-    /// <summary>The first place that needs a type decides. <paramref name="index"/>: from 0.</summary>
+    /// <summary>
+    /// Records the type inferred for a parameter. The first use that needs a type decides. <paramref name="index"/> is zero-based.
+    /// </summary>
     public void Settle(int index, SqlType type) => _types[index] = type;
 }

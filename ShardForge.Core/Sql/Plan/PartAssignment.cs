@@ -7,8 +7,10 @@ using ShardForge.Sql.Types.Functions;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Binds <c>a[2] = x</c>, <c>a[2:3] = x</c>, <c>j['k'] = x</c> and <c>c.f = x</c> as the whole value with that part
-/// replaced.</summary>
+/// <summary>
+/// Binds an assignment to part of a value (<c>a[2] = x</c>, <c>a[2:3] = x</c>, <c>j['k'] = x</c> or <c>c.f = x</c>) as an expression that
+/// returns the whole value with that part replaced.
+/// </summary>
 internal sealed class PartAssignment(PlanContext plan, Scope scope)
 {
     private readonly SubscriptBinder _subscripts = new(plan);
@@ -65,7 +67,7 @@ internal sealed class PartAssignment(PlanContext plan, Scope scope)
         return Call(old, part, [.. lowers, .. uppers], (arguments, _) => PartChanges.SetArray(arguments, element, isSlice));
     }
 
-    /// <summary>A bound that is left out is the array's own.</summary>
+    /// <summary>Binds a slice bound. An omitted bound defaults to the array's own bound.</summary>
     private BoundExpression BindBound(Expression? bound, BoundExpression array, string function, int dimension) =>
         _subscripts.BindIndex(bound, scope)
         ?? plan.Expressions.Call(OverloadResolver.ResolveFunction(FunctionCatalog.BuiltIn, function, [array.Type, SqlTypes.Int4], 0),

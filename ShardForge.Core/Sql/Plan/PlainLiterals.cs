@@ -6,10 +6,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Reads literals that fit their columns as they stand. Most of a long INSERT needs no cast to be looked for.</summary>
+/// <summary>
+/// Converts literals that fit their columns without a cast directly to values. This lets most of a long INSERT skip expression binding.
+/// </summary>
 internal static class PlainLiterals
 {
-    /// <summary>Null: it has to be bound, which also tells what is wrong with it.</summary>
+    /// <summary>Returns the literal's value, or null if it must be bound normally, which also reports any error.</summary>
     public static SqlValue? TryRead(Expression literal, Column column) => literal switch
     {
         NumberLiteral number => TryReadNumber(number.Text, column.DeclaredType),
@@ -17,7 +19,7 @@ internal static class PlainLiterals
         _ => null,
     };
 
-    /// <returns>The values of each column; null: one has to be bound.</returns>
+    /// <summary>Returns the values by column, or null if any literal must be bound normally.</summary>
     public static SqlValue[][]? TryRead(LiteralRows rows, Column[] columns)
     {
         SqlValue[][] values = new SqlValue[rows.Width][];
@@ -37,7 +39,7 @@ internal static class PlainLiterals
     private static SqlValue? TryRead(ReadOnlySpan<char> literal, Column column) => literal switch
     {
         ['\'', .. var text, _] => Fits(text.Length, column) ? SqlValue.From(text.ToString()) : null,
-        ['n' or 'N', ..] => column.DeclaredType == column.DeclaredType.Base ? SqlValue.Null : null,       // a domain may refuse it
+        ['n' or 'N', ..] => column.DeclaredType == column.DeclaredType.Base ? SqlValue.Null : null,       // a domain may forbid NULL
         _ => TryReadNumber(literal, column.DeclaredType),
     };
 

@@ -12,10 +12,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>What all parts of one statement's planning share.</summary>
+/// <summary>The state shared by all binders and planners while one statement is planned.</summary>
 internal sealed class PlanContext
 {
-    // A view that reads another one twice doubles the work with each level, so their number has a bound as their depth has.
+    // Views that each reference another view twice double the work with each level, so both the depth and the number of expansions are
+    // limited.
     private const int StoredDepthMax = 100;
     private const int ViewsMax = 10_000;
     private const int ReplansMax = 1_000;
@@ -50,12 +51,17 @@ internal sealed class PlanContext
 
     public long WorkBytes => field > 0 ? field : field = Evaluation.Server?.Session.Memory.WorkBytes ?? long.MaxValue;
 
-    /// <summary>Counts volatile calls and locking clauses as they are bound. A query has some if it grows meanwhile.</summary>
+    /// <summary>
+    /// Counts volatile calls and locking clauses as they are bound. A query has side effects if the count grows while it is bound.
+    /// </summary>
     public int SideEffects { get; set; }
 
     public bool LocksRows { get; set; }
 
-    /// <summary>Nested queries multiply the plans that are tried, so conditions are pushed down only a bounded number of times.</summary>
+    /// <summary>
+    /// Takes one unit from the replanning budget, and returns false once it is spent. Nested subqueries multiply the plans that are tried,
+    /// so conditions are pushed down only a limited number of times.
+    /// </summary>
     public bool TryReplan() => ++_replanCount <= ReplansMax;
 
     public TypeBinder Types { get; }
@@ -66,47 +72,59 @@ internal sealed class PlanContext
 
     public QueryPlanner Queries { get; }
 
-    /// <summary>Statements in WITH that change rows. They run whether somebody reads their rows or not.</summary>
+    /// <summary>The data-modifying CTEs, which run whether or not their rows are read.</summary>
     public List<PlanNode> Changes { get; } = [];
 
-    /// <summary>The statement reads a table between its writes to it, so it has to read from a frozen view.</summary>
+    /// <summary>
+    /// Whether the statement reads a table between its writes to that table. Such reads must use a frozen view without the statement's own
+    /// writes.
+    /// </summary>
     public bool ReadsWhileWriting { get; set; }
 
-    /// <summary>The inner queries and calls of the scope run between the writes of the statement, and must not see them.</summary>
+    /// <summary>
+    /// Notes that the scope's subqueries and function calls run between the statement's writes, and must not see those writes.
+    /// </summary>
     public void HideWritesFrom(Scope scope) => ReadsWhileWriting |= scope.Subqueries.Exists(
         query => query.Arguments is null ? MayReadTarget : query.Query.Node is RoutineCallNode { IsVolatile: false });
 
-    // The target itself is among the relations once.
+    // The target is always in Relations once, so a second entry is a read. A view may read the target too.
     private bool MayReadTarget =>
         Relations.Count(read => Targets.Contains(read.Id)) > 1
             || Relations.Exists(read => Catalog.TryGetView(read.Schema, read.Name, out _));
 
-    /// <summary>Ids of the tables whose rows are written or locked.</summary>
+    /// <summary>The ids of the tables whose rows are written or locked.</summary>
     public List<long> Targets { get; } = [];
 
-    /// <summary>The part of a query, as <c>a subquery</c>, in which a recursive query may not use its own rows; null: it may.</summary>
+    /// <summary>
+    /// Names the construct being bound, such as <c>a subquery</c>, if a recursive CTE reference is forbidden in it. Null where such a
+    /// reference is allowed.
+    /// </summary>
     public string? NoRecursionIn { get; set; }
 
-    /// <summary>Tables and views that were read, for who keeps the query.</summary>
+    /// <summary>The tables and views that the statement references. A stored definition records them as dependencies.</summary>
     public List<UsedRelation> Relations { get; } = [];
 
-    /// <summary>Tables and views whose rows come from a function behind FROM, with the columns that it was given for them.</summary>
+    /// <summary>The tables and views whose row type a function in FROM returns, with the columns bound for them.</summary>
     public List<UsedRowType> RowTypes => field ??= [];
 
-    /// <summary>Tables of which a grouped query shows more than it groups by, since it groups by their primary keys.</summary>
+    /// <summary>The tables whose primary key a grouped query relies on in order to select columns that are not in GROUP BY.</summary>
     public HashSet<long> GroupedByKey => field ??= [];
 
-    /// <summary>User-defined types and routines that were named.</summary>
+    /// <summary>The user-defined types and routines that the statement references.</summary>
     public List<UsedObject> Objects { get; } = [];
 
-    /// <summary>Collects what names mean, for a text that the catalog keeps. Null for other statements, and inside other texts.</summary>
+    /// <summary>
+    /// Collects name bindings for a definition that the catalog stores as text. Null for other statements, and while a nested stored
+    /// definition is bound.
+    /// </summary>
     public UsedNames? Names { get => IsInStoredText ? null : field; set; }
 
-    /// <summary>The relations that the statement uses, in the order in which it names them, each with its table lock.</summary>
+    /// <summary>The table locks that the statement needs, in the order in which it names the relations.</summary>
     public List<TableLock> TableLocks { get; } = [];
 
     /// <summary>
-    /// What the statement does depends on who holds its rows, or must not be done twice, so it cannot rely on validation.
+    /// Whether the statement must take row locks and cannot rely on optimistic validation, because its result depends on who holds its rows
+    /// or it must not run twice.
     /// </summary>
     public bool NeedsLocks { get; set; }
 
@@ -126,29 +144,36 @@ internal sealed class PlanContext
 
     public bool CallsVolatileRoutine { get; set; }
 
-    /// <summary>Functions that are computed in place, each bound once; null: it runs as a step of the plan.</summary>
+    /// <summary>
+    /// The bound bodies of inlined functions, so that each is bound once. A null entry means that the function runs as a plan step.
+    /// </summary>
     public Dictionary<string, BoundExpression?> FunctionBodies { get => field ??= []; private init; }
 
-    /// <summary>The user-defined routines that are called, also from the bodies of functions that are computed in place.</summary>
+    /// <summary>The user-defined routines that the statement calls, including calls from inlined function bodies.</summary>
     public List<Routine> CalledRoutines { get => field ??= []; private init; }
 
-    /// <summary>The query of the cursor that is declared; null: none is.</summary>
+    /// <summary>The query of the cursor being declared, or null for other statements.</summary>
     public Query? CursorQuery { get; init; }
 
-    /// <summary>The table whose primary key follows the columns of <see cref="CursorQuery"/>; null: its rows are not those of
-    /// one table.</summary>
+    /// <summary>
+    /// The table whose primary key is appended to the columns of <see cref="CursorQuery"/> for WHERE CURRENT OF. Null if the cursor's rows
+    /// are not those of a single table.
+    /// </summary>
     public Table? CursorTable { get; set; }
 
-    /// <summary>The view whose text is being bound; null: that of the statement.</summary>
+    /// <summary>The view whose definition is being bound, or null while the statement's own text is bound.</summary>
     public View? View { get; private set; }
 
     /// <summary>The id of the materialized view that the statement fills.</summary>
     public long RefreshedView { get; init; }
 
-    /// <summary>The name of a materialized view that is read and has no rows yet. Only running the statement is an error.</summary>
+    /// <summary>
+    /// The name of an unpopulated materialized view that the statement reads. Planning such a statement is allowed, but running it is an
+    /// error.
+    /// </summary>
     public string? UnpopulatedView { get; set; }
 
-    /// <summary>For an expression with a row of its own, such as the check of a domain.</summary>
+    /// <summary>Creates a context with its own row layout, for an expression such as a domain's CHECK.</summary>
     public PlanContext CreateInner(EvaluationContext? evaluation = null, ParameterTable? parameters = null) =>
         new(Catalog, evaluation ?? Evaluation, parameters ?? new ParameterTable([], names: null))
         {
@@ -157,10 +182,12 @@ internal sealed class PlanContext
             DomainChecks = DomainChecks,
         };
 
-    /// <summary>The constraints of user-defined types by their oids, each bound once; see <see cref="DomainBinder"/>.</summary>
+    /// <summary>The bound constraints of user-defined types by OID, so that each is bound once; see <see cref="DomainBinder"/>.</summary>
     public Dictionary<uint, ValueCheck?> DomainChecks { get => field ??= []; private init; }
 
-    /// <summary>Binds a text of the catalog. What it names is not named by the statement.</summary>
+    /// <summary>
+    /// Binds a definition stored in the catalog. The objects that it references are not recorded as dependencies of the statement.
+    /// </summary>
     public T BindStoredText<T>(Func<T> bind)
     {
         StackGuard.Check();
@@ -195,16 +222,21 @@ internal sealed class PlanContext
         return bound;
     }
 
-    /// <summary>Where a name is looked for. A view has its names with schemas, so the search path of who reads it has no say.</summary>
+    /// <summary>
+    /// Returns the schemas to search for a name. A view's definition has qualified names, so the reader's search path does not apply inside
+    /// it.
+    /// </summary>
     public IReadOnlyList<string> SchemasOf(ObjectName name) =>
         name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
 
-    /// <summary>A temporary function is found only with its schema, so that it cannot take the place of another one.</summary>
+    /// <summary>
+    /// Finds the routines with a name. A temporary function must be schema-qualified, so that it cannot shadow another function.
+    /// </summary>
     public IReadOnlyList<Routine> FindRoutines(ObjectName name) =>
         Catalog.Defined.FindRoutines(name.Name,
             SchemasOf(name).Where(schema => name.Schema is not null || !TemporarySchemas.IsOne(schema)));
 
-    /// <returns>Null: there is none, or a table comes before it.</returns>
+    /// <summary>Finds a view by name. Returns null if there is none, or if a table earlier in the search path shadows it.</summary>
     public View? FindView(ObjectName name)
     {
         foreach (string each in SchemasOf(name))
@@ -218,7 +250,7 @@ internal sealed class PlanContext
         return null;
     }
 
-    /// <summary>By the name that a statement gives, in its schema or those of the search path.</summary>
+    /// <summary>Finds a table in the given schema or the search path. Returns null if there is none, or if a view shadows it.</summary>
     public Table? FindTable(ObjectName name)
     {
         foreach (string each in SchemasOf(name))
@@ -230,7 +262,7 @@ internal sealed class PlanContext
         return null;
     }
 
-    /// <exception cref="SqlException">42P01: there is none.</exception>
+    /// <exception cref="SqlException">42P01: the table does not exist.</exception>
     public Table GetTable(ObjectName name) => FindTable(name) ?? throw (FindView(name) is null
         ? MissingRelation(name)
         : ObjectFinder.WrongKind(ObjectKind.Table, name));

@@ -7,34 +7,37 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>A column of a result.</summary>
+/// <summary>A result column: its name, and the expression that computes it from the plan's row.</summary>
 internal sealed record OutputColumn(string Name, BoundExpression Value);
 
-/// <summary>How a query is run, and what each of its rows is read as.</summary>
-/// <remarks><paramref name="IsCorrelated"/>: it looks at the row of a query around it.</remarks>
+/// <summary>A planned query: the operator tree, and the expressions that compute the result columns from its rows.</summary>
+/// <remarks><paramref name="IsCorrelated"/> is true if the query reads the row of an outer query.</remarks>
 internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Columns, bool IsCorrelated)
 {
     private const double RowsDefault = 100;
 
-    // Pushed through layers of "select a + a as a", a condition doubles with each layer. It stays outside once it grows by more nodes.
+    // Pushed through layers of "select a + a as a", a condition doubles with each layer. It is not pushed down if it would grow by more
+    // than this many nodes.
     private const int PushedGrowthMax = 1_000;
 
     public QueryPlan(QuerySource source, IReadOnlyList<OutputColumn> columns, bool isCorrelated)
         : this(source.Whole.Node, columns, isCorrelated) => Source = source;
 
-    /// <summary>Plans it again with more conditions. A copy with another <see cref="Node"/> has none.</summary>
+    /// <summary>
+    /// The bound query, which can be planned again with more conditions. Null in a copy that has a different <see cref="Node"/>.
+    /// </summary>
     public QuerySource? Source
     {
         get => StackGuard.Descend(field)?.Whole.Node == Node ? field : null;
         private init;
     }
 
-    /// <summary>It locks rows or calls volatile functions.</summary>
+    /// <summary>Whether the query locks rows or calls volatile functions.</summary>
     public bool HasSideEffects { get; init; }
 
     public Access Access => Source?.Whole ?? new Access(Node, Node.Estimate?.Rows ?? RowsDefault, Node.Estimate?.Cost ?? RowsDefault);
 
-    /// <summary>For a reader who looks at some columns only: inner queries that the others would need do not run.</summary>
+    /// <summary>Prunes the columns that the consumer does not read, so that subqueries which only those columns need do not run.</summary>
     public QueryPlan KeepOnly(PlanContext plan, Func<int, bool> isRead)
     {
         List<OutputColumn> kept = [.. Columns.Select((column, i) =>
@@ -42,8 +45,12 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
         return !HasSideEffects && Source?.Showing(kept) is { } source && plan.TryReplan() ? new QueryPlan(source, kept, IsCorrelated) : this;
     }
 
-    /// <summary>Pushes as many conditions of a reader into the query as it accepts, and gives the others back.</summary>
-    /// <remarks><paramref name="valueOf"/>: the column of the query that the reader has in a place; null: none.</remarks>
+    /// <summary>
+    /// Pushes down the consumer's conditions that the query accepts, and returns the new plan with the remaining conditions.
+    /// </summary>
+    /// <remarks>
+    /// <paramref name="valueOf"/> maps a slot of the consumer to the query's column expression, or to null for any other slot.
+    /// </remarks>
     public (Access Access, List<BoundExpression> Others) Narrow(
         PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal, Func<int, BoundExpression?> valueOf)
     {

@@ -10,20 +10,22 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Plans queries: WITH, then the body, then order and limit of the whole.</summary>
+/// <summary>Plans a query: first WITH, then the body (SELECT, VALUES or a set operation), and then its ORDER BY and LIMIT.</summary>
 internal sealed class QueryPlanner(PlanContext plan)
 {
     private readonly SelectPlanner _select = new(plan);
 
-    /// <summary><paramref name="outer"/>: of the query around this one; null: there is none.
-    /// <paramref name="keepsLiterals"/>: a string in the select list takes the type of the column that it is stored in; else it is
-    /// text.</summary>
+    /// <summary>Plans a query. <paramref name="outer"/> is the scope of the enclosing query, or null at the top level.</summary>
+    /// <remarks>
+    /// If <paramref name="keepsLiterals"/> is true, a string literal in the select list stays untyped, so that it can take the type of the
+    /// column that it is stored in. Otherwise it becomes text.
+    /// </remarks>
     public QueryPlan Plan(Query query, Scope? outer, bool keepsLiterals = false)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
         StackGuard.Check();
 
-        // Names of WITH are seen by everything in the query, and see those before them.
+        // CTEs get a scope of their own, which the whole query can see.
         Scope around = new(outer);
         int sideEffects = plan.SideEffects;
         if (query.With is { } with)
@@ -81,13 +83,13 @@ internal sealed class QueryPlanner(PlanContext plan)
         return new QueryPlan(node.Expect(rows.Length, rows.Length), columns, scope.IsCorrelated);
     }
 
-    // ---- UNION and its kin
+    // ---- UNION, INTERSECT and EXCEPT
 
     private QueryPlan PlanSetOperation(SetOperation operation, Scope around)
     {
         StackGuard.Check();
 
-        // No name of a recursive query may be looked for where a row can take another one away.
+        // A recursive CTE reference is forbidden where one row can cancel another.
         string? forbidden = plan.NoRecursionIn;
         if (operation.Kind == SetOperationKind.Intersect && operation.IsAll)
             plan.NoRecursionIn = "INTERSECT";
@@ -143,7 +145,9 @@ internal sealed class QueryPlanner(PlanContext plan)
             side with { Columns = [.. side.Columns.Select((column, i) => column with { Value = values[i] })] };
     }
 
-    /// <summary>Of a query that is no SELECT: its columns have names and numbers, and nothing else is there to order by.</summary>
+    /// <summary>
+    /// Adds ORDER BY and LIMIT to a set operation or VALUES, which can be ordered only by output column names and numbers.
+    /// </summary>
     public QueryPlan AddOrderAndLimit(QueryPlan query, Query syntax, Scope around)
     {
         if (syntax.Locks.Count > 0)
@@ -190,10 +194,10 @@ internal sealed class QueryPlanner(PlanContext plan)
     }
 }
 
-/// <summary>Finds what ORDER BY, GROUP BY and DISTINCT ON mean by a number, or by a name alone.</summary>
+/// <summary>Resolves an output column number or a bare output column name in ORDER BY, GROUP BY or DISTINCT ON.</summary>
 internal static class OutputNames
 {
-    /// <returns>Null: it is neither.</returns>
+    /// <summary>Returns the output column's expression, or null if the item is neither a column number nor an output name.</summary>
     public static BoundExpression? Find(Expression item, IReadOnlyList<OutputColumn> columns, string clause)
     {
         if (item is NumberLiteral number)

@@ -3,17 +3,21 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Finds the places of the row on which the result of a planned query depends.</summary>
-/// <remarks>Views and inner queries name more columns than their readers want, and <c>exists (select * …)</c> wants none. These are
-/// neither decoded nor hashed, and an index that has the others is enough.</remarks>
+/// <summary>Column pruning: finds the slots that the result of a planned query depends on.</summary>
+/// <remarks>
+/// Views and subqueries often select more columns than their consumers read, and <c>exists (select * …)</c> reads none. Unread columns are
+/// neither decoded nor stored in hash tables, and an index that covers the other columns is enough.
+/// </remarks>
 internal static class ReadPlaces
 {
-    /// <returns>Null: all that were named, as far as is known.</returns>
+    /// <summary>Returns the slots that the query reads, or null if every referenced column must be assumed to be read.</summary>
     public static HashSet<int>? Of(QueryPlan query) =>
         query.Node.Inputs.Count > 0 && query.Node.AndAllBelow().Any(static node => node is DerivedNode or SubqueryNode)
             ? Find(query.Node, query.Columns.Select(static column => column.Value)) : null;
 
-    /// <summary>For a reader who computes <paramref name="shown"/>. Null: a step does not tell what it reads.</summary>
+    /// <summary>
+    /// Returns the slots needed to compute <paramref name="shown"/>, or null if some operator does not report what it reads.
+    /// </summary>
     public static HashSet<int>? Find(PlanNode root, IEnumerable<BoundExpression> shown)
     {
         List<PlanNode> nodes = [.. root.AndAllBelow()];

@@ -4,7 +4,9 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Finds the conditions of a statement that have to be checked again when a row that it locks has changed.</summary>
+/// <summary>
+/// Finds the conditions that must be checked again when a row changes while the statement waits to lock it (EvalPlanQual in PostgreSQL).
+/// </summary>
 internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> locked)
 {
     private readonly List<RecheckStep> _steps = [];
@@ -12,8 +14,8 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
 
     public static LockedTable Describe(TableItem item) => new(item.Table, item.Names, item.KeySlot, item.ValueSlot);
 
-    /// <param name="items">What is joined.</param>
-    /// <param name="conditions">What all joined rows have to meet.</param>
+    /// <param name="items">The joined items.</param>
+    /// <param name="conditions">The conditions that every joined row must satisfy.</param>
     /// <param name="later">See <see cref="RowRecheck"/>.</param>
     public RowRecheck Plan(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> later)
     {
@@ -21,7 +23,7 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
             Visit(item);
         Add(conditions, nullable: null);
 
-        // They run after the statement has written other rows.
+        // Rechecked subqueries run after the statement has written other rows, and must not see those writes.
         plan.ReadsWhileWriting |= later.Count > 0 || _steps.Exists(static step => step.Queries.Count > 0);
         return new RowRecheck(_steps, later);
     }

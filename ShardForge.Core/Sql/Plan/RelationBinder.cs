@@ -8,14 +8,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>A table or view that a statement names, with its columns by their ids.</summary>
+/// <summary>A table or view that a statement references, with its bound columns and their ids.</summary>
 internal sealed record UsedRelation(NamedTable Source, long Id, string Schema, string Name,
     IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
 
-/// <summary>The columns of a table or view that a statement has, by their ids, however it came by its rows.</summary>
+/// <summary>A table or view whose row type a statement uses, with the bound columns and their ids.</summary>
 internal sealed record UsedRowType(long Id, IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
 
-/// <summary>Makes the columns of a table or view known to a statement, as far as its user may see them.</summary>
+/// <summary>Binds the columns of a table or view for a statement, and checks the user's privileges on them.</summary>
 internal sealed class RelationBinder(PlanContext plan)
 {
     public TableItem BindTable(NamedTable source, Privileges needed)
@@ -47,7 +47,9 @@ internal sealed class RelationBinder(PlanContext plan)
         });
     }
 
-    /// <summary>Inside a view, a relation has the columns and the names that it had when the view was created.</summary>
+    /// <summary>
+    /// Binds a relation's columns. Inside a view, the relation has the columns and names that it had when the view was created.
+    /// </summary>
     public ScopeColumn[] BindColumns(NamedTable source, long relation, string schema, IReadOnlyList<Column> columns, Privileges needed)
     {
         ViewSource[]? known = relation == plan.RefreshedView ? null : plan.View?.Reads.Where(each => each.Relation == relation).ToArray();

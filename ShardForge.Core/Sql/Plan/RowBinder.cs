@@ -9,7 +9,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Rows as values: <c>row(a, b)</c>, the whole row of a table, fields of both, and their conversion to a composite type.</summary>
+/// <summary>Binds composite values: row constructors, whole-row references, field selections, and casts to a composite type.</summary>
 internal sealed class RowBinder(PlanContext plan)
 {
     public RowValue Bind(RowConstructor row, Scope scope)
@@ -21,7 +21,7 @@ internal sealed class RowBinder(PlanContext plan)
         { Written = written };
     }
 
-    /// <summary><c>row(t.*, 1)</c> has a field for each column of the table.</summary>
+    /// <summary>Binds the fields of a row constructor. In <c>row(t.*, 1)</c> the star expands to the table's columns.</summary>
     public BoundExpression[] BindFields(RowConstructor row, Scope scope) => BindList(row.Fields, scope);
 
     public static bool HasStar(IReadOnlyList<Expression> list) => list.Any(static each => each is AllColumns or AllFields);
@@ -31,7 +31,7 @@ internal sealed class RowBinder(PlanContext plan)
         ? BindAllFields(plan.Expressions.Bind(field, scope), field.Position).Select(static column => column.Value)
         : [plan.Expressions.Bind(field, scope)])];
 
-    /// <returns>Null: no table has that name.</returns>
+    /// <summary>Binds a whole-row reference, or returns null if no table in scope has that name.</summary>
     public BoundExpression? TryBindWhole(IReadOnlyList<string> name, int position, Scope scope, bool hasStar = false)
     {
         if (name.Count == 0 || scope.FindOwner(name) is not { } owner)
@@ -50,14 +50,17 @@ internal sealed class RowBinder(PlanContext plan)
         if (!table.IsNullable)
             return row;
 
-        // Where an outer join found no partner, the whole row is NULL, and not a row of NULLs.
+        // In a row that an outer join null-extended, the whole-row value is NULL, and not a row of NULLs.
         BoundExpression isMissing = new NullTestValue(table.NeverNull is { } marker ? Read(marker) : row, isNegated: false);
         return new CaseValue(type, TypeModifier.None, [isMissing, new ConstantValue(type, SqlValue.Null), row]);
 
         BoundExpression Read(ScopeColumn column) => scope.ReadForWholeRow(owner, table, column, position);
     }
 
-    /// <summary>A field that the text names, <paramref name="offset"/> tokens after the position.</summary>
+    /// <summary>
+    /// Binds a field selection. The field's name is <paramref name="offset"/> tokens after <paramref name="position"/>, which a rename
+    /// needs to know.
+    /// </summary>
     public BoundExpression BindField(BoundExpression row, string name, int position, int offset)
     {
         BoundExpression field = FindViewFields(row)?.FirstOrDefault(each => each.Name == name)?.Value ?? GetField(row, name, position);
@@ -65,7 +68,7 @@ internal sealed class RowBinder(PlanContext plan)
         return field;
     }
 
-    /// <summary>The fields of a written <c>(value).*</c>.</summary>
+    /// <summary>Binds <c>(value).*</c>, and records the fields that it uses.</summary>
     public IEnumerable<OutputColumn> BindAllFields(BoundExpression row, int position)
     {
         OutputColumn[] fields = [.. FindViewFields(row) ?? Expand(row, position)];
@@ -73,8 +76,10 @@ internal sealed class RowBinder(PlanContext plan)
         return fields;
     }
 
-    /// <summary>Inside a view, a row type has the fields that it had when the view was created. Those of a table also keep their names;
-    /// a renamed attribute of a composite type is rewritten in the text instead.</summary>
+    /// <summary>
+    /// Returns the fields that a row type had when the view being bound was created, or null if the view did not record them. A table's
+    /// fields also keep their old names. A renamed attribute of a composite type is rewritten in the view's text instead.
+    /// </summary>
     private IEnumerable<OutputColumn>? FindViewFields(BoundExpression row)
     {
         uint oid = CatalogTypes.SourceOf(row.Type.Oid);
@@ -86,7 +91,7 @@ internal sealed class RowBinder(PlanContext plan)
             (then, now) => new OutputColumn(relation.Kind == 'c' ? now.Item.Name : then.Name, FieldAt(row, now.Index)));
     }
 
-    /// <summary>What <c>(value).*</c> stands for.</summary>
+    /// <summary>Returns an expression for each field of a composite value.</summary>
     public static IEnumerable<OutputColumn> Expand(BoundExpression row, int position) =>
         row.Type.Fields?.Select((field, i) => new OutputColumn(field.Name, FieldAt(row, i)))
         ?? throw new SqlException(SqlState.WrongObjectType, row.Type.IsRow

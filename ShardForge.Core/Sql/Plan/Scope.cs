@@ -8,11 +8,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Gives out the places of a statement's rows.</summary>
-/// <remarks>A statement has one kind of row, from its scans to its result: each column that is used anywhere, and each value that a step
-/// computes, has a place of its own in it. A step
-/// copies the row that it is given and fills in its places. So an inner query sees the outer row without any more ado, and so does the
-/// inner side of a join.</remarks>
+/// <summary>Allocates the slots of a statement's row.</summary>
+/// <remarks>
+/// A statement uses one row layout from its scans to its result. Each referenced column and each computed value has its own slot. An
+/// operator copies its input row and fills in its own slots, so a correlated subquery or the inner side of a join sees the outer row
+/// without any parameter passing.
+/// </remarks>
 internal sealed class RowLayout
 {
     private HashSet<int>? _unread;
@@ -23,11 +24,13 @@ internal sealed class RowLayout
 
     public bool IsUnread(int slot) => _unread?.Contains(slot) == true;
 
-    /// <summary>Of those that were given out so far; see <see cref="ReadPlaces"/>.</summary>
+    /// <summary>
+    /// Marks every slot allocated so far as unread, except those in <paramref name="read"/>; see <see cref="ReadPlaces"/>.
+    /// </summary>
     public void KeepOnly(HashSet<int> read) => _unread = [.. Enumerable.Range(0, Count).Where(slot => !read.Contains(slot))];
 }
 
-/// <summary>A column that a name can mean. It gets its place when it is first used, so scans read only what somebody wants.</summary>
+/// <summary>A column that is in scope. Its slot is allocated on first use, so scans decode only the referenced columns.</summary>
 internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, int modifier)
 {
     private int _slot = -1;
@@ -40,23 +43,29 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     public int Modifier { get; } = type.ModifierOr(modifier);
 
-    /// <summary>It is part of <c>*</c> and of the whole row.</summary>
+    /// <summary>Whether the column is included in <c>*</c> and in the whole row.</summary>
     public bool IsShown => !IsHidden;
 
-    /// <summary>The statement itself reads it, and not only a check or an index of its table.</summary>
+    /// <summary>Whether the statement itself reads the column, as opposed to a constraint or index of its table.</summary>
     public bool IsNamed { get; private set; }
 
-    /// <summary>It is read by itself, and not only as part of a whole row. A view that does so keeps it from being dropped.</summary>
+    /// <summary>
+    /// Whether the column is read individually, and not only as part of a whole row. A view that does so prevents dropping the column.
+    /// </summary>
     public bool IsNeeded { get; private set; }
 
-    /// <summary>It was added after the view that is being bound. Only the whole row shows it.</summary>
+    /// <summary>
+    /// Whether the column was added after the view being bound was created. Only a whole-row reference includes such a column.
+    /// </summary>
     public bool IsNewerThanView { get; init; }
 
-    /// <summary>The message for a statement that reads it; null: the user may.</summary>
+    /// <summary>The permission error for reading the column, or null if the user may read it.</summary>
     public string? Denial { get; set; }
 
-    /// <summary>Every way in which a statement can name a column leads here.</summary>
-    /// <exception cref="SqlException">42501.</exception>
+    /// <summary>
+    /// Returns an expression that reads the column. Every column reference goes through this method, which checks privileges.
+    /// </summary>
+    /// <exception cref="SqlException">42501: the user may not read the column.</exception>
     public SlotValue Read(string? table, int position = 0, bool isStored = false, bool isOfWholeRow = false)
     {
         for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
@@ -78,58 +87,67 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     public InnerColumn? Definition { get; set; }
 
-    /// <summary>A hidden column that its name means all the same, as <c>xmin</c>. It stands behind the columns of its table.</summary>
+    /// <summary>
+    /// Whether this is a system column such as <c>xmin</c>, which is hidden but can be referenced by name. It follows the table's own
+    /// columns.
+    /// </summary>
     public bool IsSystem { get; private init; }
 
     public static ScopeColumn OfSystem(RowLayout layout, string name, SqlType type) =>
         new(layout, name, type, TypeModifier.None) { IsHidden = true, IsSystem = true };
 
-    /// <summary>The key of a table that was given none: no name means it.</summary>
+    /// <summary>
+    /// Whether the column is hidden from <c>*</c> and from name lookup, like the generated key of a table without a primary key.
+    /// </summary>
     public bool IsHidden { get; init; }
 
-    /// <summary>One of two that USING made one: its name alone means the other.</summary>
+    /// <summary>Whether USING merged this column into another column, to which the unqualified name now refers.</summary>
     public bool IsMerged { get; set; }
 
-    /// <summary>Another name for a column; null: it is one itself.</summary>
+    /// <summary>The column that this column is an alias of, or null if it is not an alias.</summary>
     public ScopeColumn? Original { get; set; }
 
-    /// <summary>-1: nobody has asked.</summary>
+    /// <summary>The column's slot, or -1 if the column has not been referenced.</summary>
     public int UsedSlot => Original is null ? _slot : StackGuard.Descend(Original).UsedSlot;
 
-    /// <summary>The same once the statement is planned; -1: also if all who have asked turned out not to need it.</summary>
+    /// <summary>
+    /// The slot that a scan must fill, or -1 if the column was never referenced or was pruned. Valid once the statement is planned.
+    /// </summary>
     public int FilledSlot => layout.IsUnread(UsedSlot) ? -1 : UsedSlot;
 
     public int Slot => Original is not null ? StackGuard.Descend(Original).Slot : _slot >= 0 ? _slot : _slot = layout.Allocate();
 }
 
-/// <summary>A table, or what stands for one, under the name that the query gives it.</summary>
+/// <summary>
+/// A table, subquery or function that is in scope, under the name that the query gives it (a range table entry in PostgreSQL).
+/// </summary>
 internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns)
 {
     public string Name { get; } = name;
 
     public string? Schema { get; init; }
 
-    /// <summary>Of the table or view whose row type it has; 0: its rows are records.</summary>
+    /// <summary>The OID of the table or view that defines the row type, or 0 if the rows are anonymous records.</summary>
     public uint RelationOid { get; set; }
 
-    /// <summary>It is a function that gives one value a row, and its name means that value.</summary>
+    /// <summary>Whether this is a function that returns a scalar, so that the table's name refers to that value.</summary>
     public bool IsScalar { get; set; }
 
-    /// <summary>A hidden column that holds the whole row, or null if that is put together from the columns.</summary>
+    /// <summary>A hidden column that holds the whole row, or null if the whole row is assembled from the columns.</summary>
     public ScopeColumn? WholeRow { get; init; }
 
-    /// <summary>An outer join may give rows without it.</summary>
+    /// <summary>Whether the table is on the nullable side of an outer join.</summary>
     public bool IsNullable { get; set; }
 
-    /// <summary>A column that is NULL only in such rows; null: none is known.</summary>
+    /// <summary>A column that is NULL only in null-extended rows, or null if no such column is known.</summary>
     public ScopeColumn? NeverNull { get; init; }
 
     public IReadOnlyList<ScopeColumn> Columns { get; } = columns;
 
-    /// <summary>The columns of USING of the joins that begin with this table, which <c>*</c> shows before its own.</summary>
+    /// <summary>The USING columns of the joins that start with this table. <c>*</c> lists them before the table's own columns.</summary>
     public List<ScopeColumn> Leading { get; } = [];
 
-    /// <returns>The number of the column in that place; -1: none.</returns>
+    /// <summary>Returns the index of the column that has a slot, or -1 if there is none.</summary>
     public int FindSlot(int slot)
     {
         int i = Columns.Count - 1;
@@ -138,11 +156,11 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
         return i;
     }
 
-    /// <summary>Where <c>xmin</c> goes; -1: nobody has asked.</summary>
+    /// <summary>The slot of <c>xmin</c>, or -1 if that column is not referenced.</summary>
     public int TransactionSlot => Columns is [.., { IsSystem: true, Name: "xmin" } last] ? last.UsedSlot : -1;
 }
 
-/// <summary>The names that expressions of one query can use; behind them those of the queries around it.</summary>
+/// <summary>The names that the expressions of one query level can reference. Lookup continues in the scopes of the outer queries.</summary>
 internal sealed class Scope(Scope? outer)
 {
     private Scope? _whole;
@@ -151,37 +169,37 @@ internal sealed class Scope(Scope? outer)
 
     public Scope? Outer { get; } = outer;
 
-    /// <summary>How often something in it has looked at a query around it.</summary>
+    /// <summary>The number of references from this query to outer queries.</summary>
     public int OuterUses { get; private set; }
 
-    /// <summary>How often its own columns were named, by itself or by inner queries.</summary>
+    /// <summary>The number of references to this query's columns, including those from subqueries.</summary>
     public int ColumnUses { get; private set; }
 
-    /// <summary>Something in it looked at the row of a query around it, so it must run for each of them.</summary>
+    /// <summary>Whether this query references an outer query, and so must run for each outer row.</summary>
     public bool IsCorrelated => OuterUses > 0;
 
-    /// <summary>Where aggregates of this query are collected; null: they are not allowed here.</summary>
+    /// <summary>Collects this query's aggregate calls. Null where aggregates are not allowed.</summary>
     public AggregateList? Aggregates { get; set; }
 
-    /// <summary>The same for window functions.</summary>
+    /// <summary>Collects this query's window function calls. Null where they are not allowed.</summary>
     public WindowList? Windows { get; set; }
 
-    /// <summary>Functions of the select list that give rows; null: they are not allowed here.</summary>
+    /// <summary>Collects the select list's set-returning function calls. Null where they are not allowed.</summary>
     public SetCallList? SetFunctions { get; set; }
 
-    /// <summary>Of GROUP BY, while what is shown of the groups is bound; null: rows are not grouped, or not yet.</summary>
+    /// <summary>The GROUP BY clause, while the output of a query with grouping sets or GROUPING() is bound. Null otherwise.</summary>
     public GroupList? Groups { get; set; }
 
-    /// <summary>GROUPING was called before the groups were known, so its expression is bound again.</summary>
+    /// <summary>Whether GROUPING() was bound before GROUP BY was known, so that the select list must be bound again.</summary>
     public bool AsksForGrouping { get; set; }
 
-    /// <summary>Columns of this query that inner queries look at.</summary>
+    /// <summary>The columns of this query that subqueries reference.</summary>
     public List<SlotValue> InnerReferences { get; } = [];
 
-    /// <summary>Inner queries of the expressions that were bound and are not part of a plan yet.</summary>
+    /// <summary>The subqueries of the expressions bound so far that have not been placed in a plan yet.</summary>
     public List<Subquery> Subqueries { get; private init; } = [];
 
-    /// <summary>Names from WITH.</summary>
+    /// <summary>The CTEs defined at this level, by name.</summary>
     public Dictionary<string, CommonTableEntry> CommonTables { get; } = new(StringComparer.Ordinal);
 
     public CommonTableEntry? FindCommonTable(string name, int position)
@@ -199,7 +217,7 @@ internal sealed class Scope(Scope? outer)
         return null;
     }
 
-    /// <summary>The same without the tables of this query, for what stands beside them.</summary>
+    /// <summary>Returns a scope at the same level without this query's tables, for a FROM item that must not see its siblings.</summary>
     public Scope WithoutTables()
     {
         Scope beside = new(Outer) { _whole = this };
@@ -208,7 +226,9 @@ internal sealed class Scope(Scope? outer)
         return beside;
     }
 
-    /// <summary>The same with the tables from a place on: a join's condition sees no others.</summary>
+    /// <summary>
+    /// Returns a scope with only the tables from <paramref name="firstTable"/> on. A join condition sees only the join's own tables.
+    /// </summary>
     public Scope From(int firstTable)
     {
         Scope part = new(Outer) { Subqueries = Subqueries, _whole = this };
@@ -218,7 +238,7 @@ internal sealed class Scope(Scope? outer)
         return part;
     }
 
-    /// <returns>Null: no column has that name.</returns>
+    /// <summary>Resolves a column reference in this scope or an outer scope. Returns null if no column has that name.</summary>
     public SlotValue? TryResolve(ColumnReference name, UsedNames? names = null)
     {
         for (Scope? scope = this; scope is not null; scope = scope.Outer)
@@ -230,7 +250,7 @@ internal sealed class Scope(Scope? outer)
         return null;
     }
 
-    /// <summary>This scope or the nearest one around it that has a table of the name.</summary>
+    /// <summary>Returns the innermost scope that has a table with the name, or null.</summary>
     public Scope? FindOwner(IReadOnlyList<string> table)
     {
         Scope? scope = this;
@@ -243,7 +263,7 @@ internal sealed class Scope(Scope? outer)
         column.Read(column.IsHidden ? null : table.Name, position, column is { IsHidden: true, IsNewerThanView: false },
             isOfWholeRow: table.RelationOid != 0));
 
-    /// <summary>Notes that this query reads a place of the row of <paramref name="owner"/>: itself, or one around it.</summary>
+    /// <summary>Records a reference from this query to a slot of <paramref name="owner"/>, which is this scope or an outer scope.</summary>
     public SlotValue Refer(Scope owner, SlotValue found)
     {
         owner.ColumnUses++;
@@ -288,7 +308,7 @@ internal sealed class Scope(Scope? outer)
         _ => table.Name == parts[^2] && table.Schema == parts[^3],
     };
 
-    /// <summary>What <c>*</c> stands for: columns of USING first, and once.</summary>
+    /// <summary>The columns that <c>*</c> expands to. USING columns come first, and only once.</summary>
     public IEnumerable<ScopeColumn> ShownColumns => ShownColumnsOf(Tables);
 
     public static IEnumerable<ScopeColumn> ShownColumnsOf(IEnumerable<ScopeTable> tables) => tables

@@ -8,16 +8,16 @@ using ShardForge.Sql.Plan.Sources;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Plans one SELECT with the order and limit that belong to it.</summary>
+/// <summary>Binds and plans one SELECT, together with its ORDER BY and LIMIT.</summary>
 /// <remarks><code>
-/// names:   FROM → WHERE → select list → GROUP BY → HAVING → ORDER BY
-/// steps:   see SelectSource
+/// binding order:  FROM → WHERE → select list → GROUP BY → HAVING → ORDER BY
+/// operators:      see SelectSource
 /// </code>
-/// All names are bound before the first step is planned: so scans read only columns that are used, and an index may serve the
-/// order.</remarks>
+/// All names are bound before any operator is planned, so that scans read only the referenced columns and an index can supply the order.
+/// </remarks>
 internal sealed class SelectPlanner(PlanContext plan)
 {
-    /// <summary><paramref name="keepsLiterals"/>: see <see cref="QueryPlanner.Plan"/>.</summary>
+    /// <summary>Plans a SELECT. For <paramref name="keepsLiterals"/>, see <see cref="QueryPlanner.Plan"/>.</summary>
     public QueryPlan Plan(SelectBody select, Query syntax, Scope around, bool keepsLiterals)
     {
         if (select.Into is not null)
@@ -80,7 +80,8 @@ internal sealed class SelectPlanner(PlanContext plan)
         GroupList? groups = new GroupBinder(plan, scope, columns).Bind(select);
         if (scope.AsksForGrouping || groups?.Sets is not null)
         {
-            // Once more: what is written as in GROUP BY reads what its set has of it. Columns that GROUP BY has named stay.
+            // Bind the select list again, so that expressions which match GROUP BY read the grouping set's slots. Output columns that GROUP
+            // BY referenced keep their first binding.
             scope.Groups = groups ??= new GroupList();
             List<OutputColumn> first = columns;
             SetCallList functions = scope.SetFunctions!;
@@ -164,7 +165,9 @@ internal sealed class SelectPlanner(PlanContext plan)
     private List<SortKey> BindOrder(IReadOnlyList<SortItem> items, Scope scope, List<OutputColumn> columns) =>
         items.ToList().ConvertAll(item => SortKeyBinder.Bind(item, BindKey(item.Value, scope, columns, "ORDER BY")));
 
-    /// <summary>Here a name means a column of the result first.</summary>
+    /// <summary>
+    /// Binds an ORDER BY or DISTINCT ON item. A bare name means an output column if there is one, and an input column otherwise.
+    /// </summary>
     private BoundExpression BindKey(Expression value, Scope scope, List<OutputColumn> columns, string clause) =>
         OutputNames.Find(value, columns, clause) ?? plan.Expressions.BindValue(value, scope);
 

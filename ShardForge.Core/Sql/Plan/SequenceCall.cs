@@ -8,8 +8,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>nextval and its kin. They ask the store, so they are run as inner queries are: before the expression that they are
-/// in.</summary>
+/// <summary>
+/// Binds <c>nextval</c> and the other sequence functions. They access storage asynchronously, so they run as plan steps before their
+/// expression, as subqueries do.
+/// </summary>
 internal static class SequenceCall
 {
     private static readonly SqlType[] s_types = [SqlTypes.RegClass, SqlTypes.Int8, SqlTypes.Boolean];
@@ -35,8 +37,8 @@ internal static class SequenceCall
             $"function {function}({string.Join(", ", arguments.Select(static argument => argument.Type))}) does not exist", call.Position);
     }
 
-    /// <summary>A sequence behind FROM: one row that says where it stands.</summary>
-    /// <returns>Null: the name is not that of a sequence.</returns>
+    /// <summary>Plans a sequence in FROM, which returns one row with the sequence's state.</summary>
+    /// <returns>The plan, or null if the name is not a sequence.</returns>
     public static QueryPlan? TryPlanState(PlanContext plan, ObjectName name)
     {
         string[] parts = name.Schema is null ? [name.Name] : [name.Schema, name.Name];

@@ -6,8 +6,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Functions that wait for something: advisory locks, and time. They are run as inner queries are, before the expression that they
-/// are in.</summary>
+/// <summary>
+/// Binds functions that may wait, such as advisory locks and <c>pg_sleep</c>. They run as plan steps before their expression, as subqueries
+/// do.
+/// </summary>
 internal static class SessionCall
 {
     public static bool IsMeant(string name) =>

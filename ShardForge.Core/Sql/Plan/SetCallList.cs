@@ -5,8 +5,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Functions of a select list that give rows: a row of the query comes once for each row that they give side by side. One that
-/// stands in the arguments of another one comes before it.</summary>
+/// <summary>
+/// The set-returning functions of a select list. They run in lockstep, and the input row is repeated for each row that they return. A
+/// function nested in another function's arguments runs first.
+/// </summary>
 internal sealed class SetCallList(RowLayout layout)
 {
     private readonly List<Entry> _entries = [];
@@ -16,10 +18,12 @@ internal sealed class SetCallList(RowLayout layout)
         public bool Owns(int slot) => Array.Exists(Columns, column => column.UsedSlot == slot);
     }
 
-    /// <summary>What is computed before the functions run.</summary>
+    /// <summary>The arguments, which are evaluated before the functions run.</summary>
     public IEnumerable<BoundExpression> Arguments => _entries.SelectMany(static entry => entry.Call.Arguments);
 
-    /// <returns>The value that it has in a row; of several columns a row of them.</returns>
+    /// <summary>
+    /// Adds a call unless an equal call exists, and returns an expression for its result. Several result columns form a row value.
+    /// </summary>
     public BoundExpression Add(SetCall call, IReadOnlyList<(string Name, SqlType Type)> columns)
     {
         Entry? entry = _entries.Find(other => other.Call.Name == call.Name && other.Call.Arguments.Count == call.Arguments.Count
@@ -38,7 +42,7 @@ internal sealed class SetCallList(RowLayout layout)
             ? values[0] : RowValue.Named(values, [.. columns.Select(static column => column.Name)]);
     }
 
-    /// <summary>The part whose values are needed to group rows, with all that it needs itself.</summary>
+    /// <summary>Removes and returns the calls that GROUP BY depends on, directly or indirectly.</summary>
     public SetCallList TakeFor(IReadOnlyList<BoundExpression> groups)
     {
         SetCallList early = new(layout);

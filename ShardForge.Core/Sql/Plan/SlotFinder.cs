@@ -3,7 +3,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Which places of the row an expression reads.</summary>
+/// <summary>Finds and replaces the slot references in expressions.</summary>
 internal static class SlotFinder
 {
     public static IEnumerable<SlotValue> Leaves(BoundExpression expression) =>
@@ -12,7 +12,9 @@ internal static class SlotFinder
     public static IEnumerable<int> All(IEnumerable<BoundExpression> expressions) =>
         expressions.SelectMany(Leaves).Select(static leaf => leaf.Slot);
 
-    /// <summary>The expression with others in some of its places; null: it has a part that cannot be rebuilt.</summary>
+    /// <summary>
+    /// Substitutes expressions for slot references. Returns null if an affected node is of a kind that cannot be rebuilt.
+    /// </summary>
     public static BoundExpression? Replace(BoundExpression expression, Func<int, BoundExpression?> valueOf)
     {
         if (expression is SlotValue slot)
@@ -21,7 +23,7 @@ internal static class SlotFinder
         return operands.Length < expression.Operands.Count ? null : Rebuild(expression, operands);
     }
 
-    /// <summary>The expression with other operands; null: it is of a kind that cannot be rebuilt.</summary>
+    /// <summary>Copies a node with new operands. Returns null if that kind of node cannot be rebuilt.</summary>
     public static BoundExpression? Rebuild(BoundExpression expression, BoundExpression[] operands) =>
         operands.SequenceEqual(expression.Operands) ? expression : expression switch
         {
@@ -50,7 +52,9 @@ internal static class SlotFinder
 
 internal static class VolatilityCheck
 {
-    /// <summary>It may give something else each time, so it is computed as often as the statement says.</summary>
+    /// <summary>
+    /// Returns whether an expression calls a volatile function, and so must be evaluated exactly as often as the statement specifies.
+    /// </summary>
     public static bool IsVolatile(BoundExpression expression)
     {
         if (expression is FunctionValue { Function.Volatility: Volatility.Volatile })

@@ -7,7 +7,7 @@ namespace ShardForge.Sql.Plan;
 
 internal static class SortKeyBinder
 {
-    /// <summary>NULLs come last, and first in descending order, unless the item says otherwise.</summary>
+    /// <summary>Binds an ORDER BY item. By default NULLs sort last in ascending order and first in descending order.</summary>
     public static SortKey Bind(SortItem item, BoundExpression value)
     {
         bool isDescending = item.IsDescending;

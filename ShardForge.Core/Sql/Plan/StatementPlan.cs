@@ -10,50 +10,56 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>A planned statement. Good for one version of the catalog, and for any number of executions at once.</summary>
-/// <remarks><paramref name="Tag"/>: the word that clients are told: <c>SELECT</c>, <c>INSERT</c>.
-/// <paramref name="Width"/>: places of a row.
-/// <paramref name="ParameterTypes"/>: given or found out.</remarks>
+/// <summary>A planned statement. The plan is valid for one catalog version, and can be executed concurrently.</summary>
+/// <remarks>
+/// <paramref name="Tag"/> is the command tag for clients, such as <c>SELECT</c> or <c>INSERT</c>. <paramref name="Width"/> is the number of
+/// slots in a row. <paramref name="ParameterTypes"/> has the given or inferred type of each parameter.
+/// </remarks>
 internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlType[] ParameterTypes, CatalogImage Catalog)
 {
     public bool IsChange => Tag != "SELECT";
 
-    /// <summary>Its columns as clients are told of them, once one has asked.</summary>
+    /// <summary>The result columns as described to clients, cached on first use.</summary>
     public Session.ResultColumn[]? Description { get; set; }
 
-    /// <summary>Of its columns, as clients are told: see <see cref="ConstantChoices"/>.</summary>
+    /// <summary>The type modifiers of the result columns as reported to clients; see <see cref="ConstantChoices"/>.</summary>
     public IReadOnlyList<int> Modifiers { get; private init; } = [];
 
-    /// <summary>That of a constant in its columns: it fails with it as soon as it runs.</summary>
+    /// <summary>The error from folding a constant in the result columns, if any. The statement raises it as soon as it runs.</summary>
     public SqlException? ConstantError { get; private init; }
 
-    /// <summary>The statement itself changes or locks rows.</summary>
+    /// <summary>Whether the statement itself modifies or locks rows.</summary>
     public bool Writes { get; private init; }
 
-    /// <summary>So it may write, although it is a query.</summary>
+    /// <summary>Whether the statement calls a volatile user-defined routine, and so may write even if it is a query.</summary>
     public bool CallsVolatileRoutine { get; private init; }
 
-    /// <summary>Its reads must not see what it, or a function that it calls, writes.</summary>
+    /// <summary>
+    /// Whether the statement's reads must be shielded from the writes of the statement and of the functions that it calls.
+    /// </summary>
     public bool ReadsWhileWriting { get; private init; }
 
     /// <summary>Whether the first attempt of an autocommit statement may lock no row and rely on validation (R52).</summary>
     public bool CanSkipLocks { get; private init; }
 
-    /// <summary>See <see cref="PlanContext.TableLocks"/>. Only a statement that <see cref="Writes"/> takes them.</summary>
+    /// <summary>See <see cref="PlanContext.TableLocks"/>. Only a statement that <see cref="Writes"/> takes these locks.</summary>
     public TableLock[] TableLocks { get; private init; } = [];
 
-    /// <summary>Whether it is a <see cref="Session.KeyQuery"/>, once it has run alone.</summary>
+    /// <summary>
+    /// The cached <see cref="Session.KeyQuery"/> fast path, set after the first autocommit execution. The box holds null if the fast path
+    /// does not apply.
+    /// </summary>
     public System.Runtime.CompilerServices.StrongBox<Session.KeyQuery?>? ShortWay { get; set; }
 
     public Estimates Estimates { get; private init; } = new(cache: null);
 
-    /// <summary>It may be kept for the next execution.</summary>
+    /// <summary>Whether the plan may be cached for later executions.</summary>
     public bool IsReusable { get; private init; }
 
     /// <summary>See <see cref="PlanContext.Targets"/>.</summary>
     public IReadOnlyList<long> Targets { get; private init; } = [];
 
-    /// <summary>Of a statement that reads or changes rows; others are not planned.</summary>
+    /// <summary>Plans a query or a data-modifying statement. Other statements have no plan.</summary>
     public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation,
         ParameterTable parameters) =>
         CreateToRun(statement, new PlanContext(catalog, evaluation, parameters));
@@ -82,13 +88,14 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         if (statement is Query && ReadPlaces.Of(query) is { } read)
             plan.Layout.KeepOnly(read);
 
-        // What nothing has given a type is text.
+        // A parameter whose type could not be inferred is text.
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
         ConstantChoices constants = new(plan.Layout.Count, types.Length);
         foreach (OutputColumn column in query.Columns)
             constants.ModifierOf(column.Value);
 
-        // What inner queries add decides types only: a wrong guess at PostgreSQL's planner must not fail a statement.
+        // Folding through subqueries affects only type modifiers. Its errors are ignored, because a wrong guess about PostgreSQL's planner
+        // must not fail a statement.
         ConstantChoices inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
         int[] modifiers = inside.ModifiersOf(query);
         return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
@@ -107,7 +114,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         };
     }
 
-    /// <summary>The plan of COPY FROM, whose rows come from its client.</summary>
+    /// <summary>Creates the plan of COPY FROM, whose rows come from the client.</summary>
     public static StatementPlan OfCopy(QueryPlan rows, PlanContext plan) => new("INSERT", rows, plan.Layout.Count, [], plan.Catalog)
     {
         Targets = plan.Targets,
@@ -117,7 +124,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         TableLocks = [.. plan.TableLocks],
     };
 
-    // An entry in another shard than its row could be prewritten while the row's prewrite meets a lock, and then be in the holder's way.
+    // An index entry in a different shard than its row could be prewritten while the row's prewrite runs into a lock. The entry would then
+    // block the lock's holder.
     private static bool HasNoRulesAcrossRows(CatalogImage catalog, Table table) =>
         catalog.GetReferences(table) is { Outgoing: [], Incoming: [], Deferrable: [] }
         && table.Indexes.All(static index => index.IsUnique || index.PlacedBy.Count == 0);

@@ -14,59 +14,67 @@ internal enum SubqueryKind
     Exists,
     Array,
 
-    /// <summary>Several columns of one row, for <c>set (a, b) = (select …)</c>.</summary>
+    /// <summary>One row of several columns, as in <c>set (a, b) = (select …)</c>.</summary>
     Row,
 
-    /// <summary><c>a = any (select …)</c>, which is also what IN stands for.</summary>
+    /// <summary><c>a = any (select …)</c>, which is also how IN is bound.</summary>
     Any,
     All,
 }
 
-/// <summary>An inner query in an expression. Its value is computed before the expression, and has a place of the row.</summary>
+/// <summary>
+/// A subquery in an expression, or a function call that runs as a plan step. An operator stores its value in a slot before the expression
+/// is evaluated.
+/// </summary>
 internal sealed record Subquery(SubqueryKind Kind, QueryPlan Query, int Slot)
 {
-    /// <summary>Of ANY and ALL: computed for an inner row, into which the values of <see cref="Outer"/> were put.</summary>
+    /// <summary>
+    /// For ANY and ALL, the comparison to evaluate on each subquery row after the <see cref="Outer"/> values have been copied into that
+    /// row.
+    /// </summary>
     public BoundExpression? Comparison { get; init; }
 
-    /// <summary>Columns of the query around it that it looks at.</summary>
+    /// <summary>The columns of the enclosing query that the subquery references.</summary>
     public IReadOnlyList<SlotValue> References { get; init; } = [];
 
-    /// <summary>What is compared, and its places in an inner row.</summary>
+    /// <summary>The left operands of ANY or ALL, each with its slot in the subquery's row.</summary>
     public IReadOnlyList<(BoundExpression Value, int Slot)> Outer { get; init; } = [];
 
-    /// <summary>Of a function that is run as a step because it may wait; null: it is a query.</summary>
+    /// <summary>The arguments if this is a function call that runs as a step because it may wait. Null for a real subquery.</summary>
     public IReadOnlyList<BoundExpression>? Arguments { get; init; }
 
-    /// <summary>It stands in a branch that is taken only where these hold, and does not run for other rows.</summary>
+    /// <summary>
+    /// The conditions of the enclosing CASE, COALESCE or OR branches. The subquery runs only for rows that satisfy all of them.
+    /// </summary>
     public IReadOnlyList<BoundExpression> Guards { get; init; } = [];
 
-    /// <summary>All that must be known of the row before it can run.</summary>
+    /// <summary>The expressions over the outer row that the subquery depends on.</summary>
     public IEnumerable<BoundExpression> Inputs =>
         [.. Guards, .. References, .. Outer.Select(static each => each.Value), .. Arguments ?? []];
 
-    /// <summary>All that is computed of its own rows.</summary>
+    /// <summary>The expressions that are evaluated on the subquery's own rows.</summary>
     public IEnumerable<BoundExpression> Shown => Kind == SubqueryKind.Exists ? []
         : Comparison is null ? Query.Columns.Select(static column => column.Value) : [Comparison];
 
-    /// <summary>A function that is called anew for each row.</summary>
+    /// <summary>Whether this is a function that is called again for each row.</summary>
     public bool IsCall => Arguments is not null && Query.IsCorrelated;
 
     public bool HasSideEffects => IsCall || Query.HasSideEffects;
 
-    /// <summary>It has one value for all rows of the query that it stands in.</summary>
+    /// <summary>Whether the subquery has the same value for all rows of the enclosing query.</summary>
     public bool IsSingleValue => Kind is SubqueryKind.Scalar or SubqueryKind.Array && !(Query.IsCorrelated && HasSideEffects)
         && !SlotFinder.All(Inputs).Any();
 
     public double CostPerRow => Query.IsCorrelated ? Query.Access.Cost + CostModel.Rerun : CostModel.HashProbe;
 }
 
-/// <summary>Binds expressions that have a query inside.</summary>
+/// <summary>Binds subquery expressions: scalar subqueries, EXISTS, ARRAY, IN, ANY and ALL.</summary>
 internal sealed class SubqueryBinder(PlanContext plan)
 {
-    /// <summary>Those of WHERE and ON in the whole statement. <see cref="JoinPlanner"/> decides where they run.</summary>
+    /// <summary>The subqueries in all WHERE and ON clauses of the statement. <see cref="JoinPlanner"/> decides where they run.</summary>
     public SubquerySet OfConditions { get; } = new([]);
 
-    /// <returns>Null: the expression is of another kind.</returns>
+    /// <summary>Binds a subquery expression, or returns null if the expression is of another kind.</summary>
     public BoundExpression? TryBind(Expression expression, Scope scope, ExpressionBinder expressions)
     {
         string? forbidden = plan.NoRecursionIn;
@@ -103,7 +111,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
         }
     }
 
-    /// <summary>The columns of the one row that a query gives; all NULL where it gives none.</summary>
+    /// <summary>Binds a subquery that returns one row, and returns its columns. They are all NULL if the subquery returns no row.</summary>
     public BoundExpression[] BindRow(Query query, Scope scope)
     {
         QueryPlan inner = plan.Queries.Plan(query, scope);
@@ -135,7 +143,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
         List<(BoundExpression Value, int Slot)> outer = [];
         for (int i = 0; i < operands.Length; i++)
         {
-            // A literal gets its type from the other side, so it must stay one.
+            // An untyped literal takes its type from the other operand, so it must not be moved into a slot.
             if (operands[i].Type == SqlTypes.Unknown)
                 continue;
             outer.Add((operands[i], plan.Layout.Allocate()));
@@ -165,7 +173,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
         };
     }
 
-    /// <summary>Puts the inner queries that the last expressions have before the step that needs their values.</summary>
+    /// <summary>Adds an operator that evaluates the scope's pending subqueries for each row of <paramref name="node"/>.</summary>
     public static PlanNode Apply(PlanNode node, Scope scope)
     {
         if (scope.Subqueries.Count == 0)

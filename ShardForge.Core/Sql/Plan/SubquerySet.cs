@@ -4,14 +4,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Inner queries that have no step yet, by the places of their values.</summary>
+/// <summary>The subqueries that have not been placed in a plan yet, by their result slots.</summary>
 internal sealed class SubquerySet(IEnumerable<Subquery> queries)
 {
     private readonly Dictionary<int, Subquery> _bySlot = queries.ToDictionary(static query => query.Slot);
 
     public Subquery? Find(int slot) => _bySlot.GetValueOrDefault(slot);
 
-    /// <summary>Takes over those of the expressions that were bound last.</summary>
+    /// <summary>Takes over the scope's pending subqueries.</summary>
     public void MoveFrom(Scope scope)
     {
         foreach (Subquery query in scope.Subqueries)
@@ -19,7 +19,7 @@ internal sealed class SubquerySet(IEnumerable<Subquery> queries)
         scope.Subqueries.Clear();
     }
 
-    /// <summary>Those that the expressions read, each after those that it reads itself.</summary>
+    /// <summary>Returns the subqueries that the expressions need, in dependency order.</summary>
     public List<Subquery> NeededBy(IEnumerable<BoundExpression> expressions)
     {
         List<Subquery> needed = [];
@@ -48,7 +48,10 @@ internal sealed class SubquerySet(IEnumerable<Subquery> queries)
         return needed;
     }
 
-    /// <summary>The same for the last step, with all calls that are left: they run in the order in which they were written.</summary>
+    /// <summary>
+    /// Takes the subqueries for the final operator, along with all remaining function calls. The calls run in the order in which they were
+    /// written.
+    /// </summary>
     public List<Subquery> TakeRest(IEnumerable<BoundExpression> expressions) => Take([.. _bySlot.Values.Where(static query => query.IsCall)
         .Select(static query => new SlotValue(SqlTypes.Unknown, TypeModifier.None, query.Slot)), .. expressions]);
 }

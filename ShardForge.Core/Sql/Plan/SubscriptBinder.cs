@@ -7,10 +7,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Parts of values: <c>a[1][2]</c>, <c>a[2:3]</c>, <c>json['key']</c>.</summary>
+/// <summary>Binds subscripts and slices: <c>a[1][2]</c>, <c>a[2:3]</c> and <c>json['key']</c>.</summary>
 internal sealed class SubscriptBinder(PlanContext plan)
 {
-    // A name can be read as an array of its letters, counted from 0.
+    // A value of type name can be subscripted as a zero-based array of "char".
     private static readonly SqlCast s_lettersOfName = new(SqlTypes.Name, SqlTypes.InternalChar.Array, CastContext.Explicit,
         static (arguments, _) => Cell.Vector(SqlTypes.InternalChar, arguments[0].Text.Select(Cell.Letter)));
 
@@ -38,7 +38,7 @@ internal sealed class SubscriptBinder(PlanContext plan)
         if (!steps.Exists(static step => step is ArraySlice))
             return TypeBinder.Fold(new ArrayElementValue(whole, [.. steps.Select(step => BindIndex(((ArrayElement)step).Index, scope)!)]));
 
-        // Beside a slice, a single number is the end of one that begins at 1.
+        // If any subscript is a slice, a plain subscript n means the slice 1:n.
         return TypeBinder.Fold(new ArraySliceValue(whole, [.. steps.Select(step => step is ArraySlice slice
             ? new ArrayBounds(BindIndex(slice.Lower, scope), BindIndex(slice.Upper, scope))
             : new ArrayBounds(new ConstantValue(SqlTypes.Int4, SqlValue.From(1L)), BindIndex(((ArrayElement)step).Index, scope)))]));

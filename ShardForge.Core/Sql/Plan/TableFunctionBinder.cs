@@ -12,21 +12,25 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Functions behind FROM: those that give rows, and others, which give one.</summary>
+/// <summary>
+/// Binds functions in FROM, and set-returning functions in the select list. In FROM, a function that does not return a set gives one row.
+/// </summary>
 internal sealed class TableFunctionBinder(PlanContext plan)
 {
     private sealed record Bound(SetCall Call, IReadOnlyList<(string Name, SqlType Type)> Columns)
     {
-        /// <summary>It gives single values, and not rows of one field.</summary>
+        /// <summary>Whether the function returns scalars, as opposed to rows with one field.</summary>
         public bool IsScalar { get; init; } = Columns.Count == 1;
 
-        /// <summary>The table or view whose rows it gives, and the ids of the columns there.</summary>
+        /// <summary>The id of the table or view whose row type the function returns, with the ids of its columns.</summary>
         public (long Id, int[] Columns)? Relation { get; init; }
 
-        /// <summary>Inside a view: the type of the row as it is now, which follows the columns as one more value.</summary>
+        /// <summary>
+        /// Set inside a view: the current row type. The function then returns the whole row as an extra value after its columns.
+        /// </summary>
         public SqlType? WholeRow { get; init; }
 
-        /// <summary>Of the types of its columns.</summary>
+        /// <summary>The type modifiers of the columns.</summary>
         public IEnumerable<int> Modifiers { get; init; } = Columns.Select(static _ => TypeModifier.None);
     }
 
@@ -37,7 +41,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         string name = source.Alias?.Name ?? functions[0].Call.Name;
         List<(string Name, SqlType Type)> shown = [.. functions.SelectMany(static function => function.Columns)];
 
-        // A function with one column: the name of the table is that of the column, too.
+        // For a scalar function, the table alias also names the column.
         if (shown.Count == 1 && source.Alias is not null && functions[0].IsScalar && shown[0].Name == functions[0].Call.Name)
             shown[0] = (name, shown[0].Type);
         if (source.WithOrdinality)
@@ -64,19 +68,21 @@ internal sealed class TableFunctionBinder(PlanContext plan)
 
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
 
-        // Inner queries and routines in the arguments come before the functions.
+        // Subqueries and routine calls in the arguments run before the functions.
         List<Subquery> inner = scope.Subqueries[firstInner..];
         scope.Subqueries.RemoveRange(firstInner, inner.Count);
         plan.SideEffects += inner.Count(static query => query.IsCall);
         return new FunctionItem(node, table, [.. functions.Select(static function => function.Call)], inner);
     }
 
-    /// <summary><c>unnest(a, b)</c> is both arrays side by side.</summary>
+    /// <summary>Expands <c>unnest(a, b)</c> to one call for each array. The calls run in lockstep.</summary>
     private static IEnumerable<TableFunction> Spread(TableFunction function) =>
         function.Call is FunctionCall { Name: { Schema: null or "pg_catalog", Name: "unnest" }, Arguments.Count: > 1 } call
             ? call.Arguments.Select(argument => function with { Call = call with { Arguments = [argument] } }) : [function];
 
-    /// <summary>In the select list: a row of the query comes once for each value that the function gives.</summary>
+    /// <summary>
+    /// Binds a set-returning function in the select list. The input row is repeated for each value that the function returns.
+    /// </summary>
     public BoundExpression BindInSelect(FunctionCall call, Scope scope) => AddTo(scope, BindCall(call, scope), call);
 
     public static BoundExpression BindInSelect(BoundRoutine routine, FunctionCall call, Scope scope) =>
@@ -119,7 +125,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         return new Bound(call, [(column, routine.Instance?.Result ?? routine.Value.Type)]);
     }
 
-    /// <summary>Behind FROM, a function that gives a row has a column for each field.</summary>
+    /// <summary>Expands the composite result of a function in FROM to one column for each field.</summary>
     private Bound SpreadFields(Bound function, TableFunction syntax)
     {
         if (function.Columns is not [{ Type.IsRow: true } row])
@@ -144,8 +150,10 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             Modifiers = fields.Select(static field => field.Modifier),
         };
 
-    /// <summary>Inside a view, the rows have the columns and the names that they had when the view was created. One that is gone was
-    /// not used, and only keeps its place.</summary>
+    /// <summary>
+    /// Expands a relation's row type to columns. Inside a view, these are the columns and names from when the view was created. A column
+    /// that was dropped since then is unused, and only keeps its position.
+    /// </summary>
     private Bound WithColumnsOf(RelationEntry relation, SetCall call, SqlType type)
     {
         IReadOnlyList<TypeField> fields = type.Fields!;
@@ -170,7 +178,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         ];
     }
 
-    /// <summary><c>json_to_record(…) as x(a int, b text)</c>.</summary>
+    /// <summary>Binds a JSON function with a column definition list, as in <c>json_to_record(…) as x(a int, b text)</c>.</summary>
     private Bound BindRecords(TableFunction function, Scope scope)
     {
         if (function.Call is not FunctionCall { Name.Name: var name, Arguments: [.., var argument] given }
@@ -215,7 +223,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             return new Bound(new SetCall(name, body, arguments, columns.Count) { IsStrict = resolved.Function.IsStrict }, columns);
         }
 
-        // Any other function gives one row.
+        // A function that does not return a set gives one row.
         BoundExpression value = plan.Expressions.BindValue(call, scope);
         string called = ColumnNames.Of(call);
         return new Bound(new SetCall(called, static (arguments, _) => [arguments], [value], ColumnCount: 1) { IsStrict = false },

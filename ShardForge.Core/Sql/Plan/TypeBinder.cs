@@ -9,17 +9,17 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Finds types by name, and brings expressions into them.</summary>
+/// <summary>Resolves type names, inserts casts, and folds constant expressions.</summary>
 internal sealed class TypeBinder(PlanContext plan)
 {
-    /// <summary>A literal like 'today' was turned into a value, which is good for this execution only.</summary>
+    /// <summary>Whether a literal such as 'today' was converted to a value, which makes the plan valid for this execution only.</summary>
     public bool HasReadClock { get; private set; }
 
     private EvaluationContext ForLiterals => field ??= plan.Evaluation with { OnLiteralReadsClock = () => HasReadClock = true };
 
     public DomainBinder Domains => field ??= new DomainBinder(plan);
 
-    /// <exception cref="SqlException">42704: there is no such type.</exception>
+    /// <exception cref="SqlException">42704: the type does not exist.</exception>
     public SqlType Resolve(TypeReference reference) => Find(reference) ?? throw (MissingFeatures.IsType(reference.Name)
         ? SqlException.NotSupported($"Type {reference.Name.Name}", reference.Position)
         : new ObjectFinder(plan).Missing(ObjectKind.Type, reference.Name).At(reference.Position));
@@ -38,23 +38,23 @@ internal sealed class TypeBinder(PlanContext plan)
             ? throw SqlException.NotSupported("An array of a domain over an array", name.Position) : type.Oid == 0 ? null : type;
     }
 
-    /// <summary>Of <c>users.id%type</c>.</summary>
+    /// <summary>Resolves the column in a type reference such as <c>users.id%type</c>.</summary>
     public ColumnEntry GetColumn(ObjectName name) =>
         new ObjectFinder(plan).Get(ObjectKind.Table, new ObjectName(name.Position, name.Catalog, name.Schema ?? ""))
             .Relation!.GetColumn(name.Name);
 
-    /// <summary>As for a value that is stored in a column.</summary>
+    /// <summary>Applies an assignment cast, as when a value is stored in a column.</summary>
     public BoundExpression Assign(BoundExpression operand, SqlType type, int modifier, int position) =>
         Convert(operand, type, modifier, CastContext.Assignment, position)
         ?? throw new SqlException(SqlState.DatatypeMismatch, $"expression is of type {operand.Type}, but type {type} is expected",
             position);
 
-    /// <summary>Gives a row the fields of a record, where it is known which it has.</summary>
+    /// <summary>Casts a row to the field types of <paramref name="record"/>, if those are known.</summary>
     public BoundExpression ToShape(BoundExpression row, SqlType record) => record.Fields is null ? row
         : row.Type.Fields is null ? throw CastErrors.CannotCast(row.Type, record, 0)
         : new RowBinder(plan).Convert(row, record, CastContext.Assignment, 0);
 
-    /// <summary>A cast that is written in the statement.</summary>
+    /// <summary>Binds an explicit cast.</summary>
     public BoundExpression Cast(BoundExpression operand, TypeReference reference)
     {
         SqlType type = Resolve(reference);
@@ -62,29 +62,29 @@ internal sealed class TypeBinder(PlanContext plan)
             ?? throw CastErrors.CannotCast(operand.Type, type, reference.Position);
     }
 
-    /// <summary>For an argument, whose type the resolver has found fitting.</summary>
+    /// <summary>Applies an implicit cast, such as that of an argument to the parameter type of the resolved overload.</summary>
     public BoundExpression CastImplicitly(BoundExpression operand, SqlType type, int position = 0) =>
         type.IsPseudo && operand.Type != SqlTypes.Unknown ? operand
             : Convert(operand, type.IsPseudo && !type.IsRow ? SqlTypes.Text : type, TypeModifier.None, CastContext.Implicit, position)
                 ?? throw CastErrors.CannotCast(operand.Type, type, position);
 
-    /// <summary>What has no type by now is text.</summary>
+    /// <summary>Resolves an expression that is still untyped to text.</summary>
     public BoundExpression Settle(BoundExpression operand) =>
         operand.Type == SqlTypes.Unknown ? CastImplicitly(operand, SqlTypes.Text) : operand;
 
-    /// <summary>A condition. <paramref name="clause"/>: <c>WHERE</c>, for the message.</summary>
+    /// <summary>Casts a condition to boolean. <paramref name="clause"/>, such as <c>WHERE</c>, is used in the error message.</summary>
     public BoundExpression ToBoolean(BoundExpression operand, string clause, int position) =>
         Convert(operand, SqlTypes.Boolean, TypeModifier.None, CastContext.Implicit, position)
             ?? throw new SqlException(SqlState.DatatypeMismatch, $"argument of {clause} must be type boolean, not type {operand.Type}",
                 position);
 
-    /// <returns>Null: there is no such conversion.</returns>
+    /// <summary>Casts an expression, or returns null if the cast is not allowed in this context.</summary>
     public BoundExpression? Convert(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
     {
         if (!type.IsUserDefined)
             return ConvertBase(operand, type, modifier, castContext, position);
 
-        // Other values of the type are checked again: a parameter, or a NULL of an outer join, has never been.
+        // Any other value of the type must be checked, because a parameter or a NULL from an outer join has never passed the constraints.
         if (operand.DeclaredType == type && operand is DomainValue)
             return operand;
         BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
@@ -133,10 +133,13 @@ internal sealed class TypeBinder(PlanContext plan)
         }
     }
 
-    /// <summary>For definitions that keep the text: what the string needs, and what another session would read differently.</summary>
+    /// <summary>
+    /// Records a literal for definitions that are stored as text: the objects that it depends on, and its value if another session would
+    /// parse it differently.
+    /// </summary>
     private void NoteLiteral(ConstantValue literal, SqlType type, SqlValue value)
     {
-        // How far the minus of an interval reaches depends on IntervalStyle.
+        // The fields that an interval's minus sign applies to depend on IntervalStyle.
         bool isTime = Holds(type, TypeCategory.DateTime)
             || (Holds(type, TypeCategory.TimeSpan) && literal.Value.Text.Contains('-', StringComparison.Ordinal));
         if (isTime || type.IsUserDefined)
@@ -165,7 +168,10 @@ internal sealed class TypeBinder(PlanContext plan)
         || (type.IsUserDefined || type.Fields is not null ? type.Contains(part => part.Category == category)
             : (type.Element ?? type.RangeElement) is { } part && Holds(StackGuard.Descend(part), category));
 
-    /// <summary>Computes now what no row can change. An error waits for a row that needs the value.</summary>
+    /// <summary>
+    /// Constant folding: evaluates a constant expression at plan time. If evaluation fails, the expression is kept, so that the error is
+    /// raised only when a row needs the value.
+    /// </summary>
     public static BoundExpression Fold(BoundExpression expression)
     {
         if (expression is ConstantValue || !expression.IsConstant)

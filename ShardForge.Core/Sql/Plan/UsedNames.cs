@@ -10,10 +10,10 @@ internal sealed class UsedNames
 
     public List<UsedField> Fields { get; } = [];
 
-    /// <summary>Parameters of a routine that are named without the routine's name, with their numbers.</summary>
+    /// <summary>Maps the position of each unqualified reference to a routine parameter to the parameter's number.</summary>
     public Dictionary<int, int> Parameters { get; } = [];
 
-    /// <summary>Where a routine's own name qualifies one of its parameters.</summary>
+    /// <summary>The positions at which the routine's own name qualifies a parameter.</summary>
     public HashSet<int> RoutineNames { get; } = [];
 
     /// <summary>The columns that each <c>*</c> of a select list stands for.</summary>
@@ -26,14 +26,18 @@ internal sealed class UsedNames
     public HashSet<ScopeColumn> Assigned { get; } = [];
 }
 
-/// <summary>A reference to a column, or with a null <paramref name="Column"/> to all of them or to the whole row.</summary>
-/// <remarks><paramref name="Qualifiers"/> counts the names that stand for the table: 0 in <c>x</c>, 2 in <c>public.t.x</c>.</remarks>
+/// <summary>A reference to a column. If <paramref name="Column"/> is null, the reference is to all columns or to the whole row.</summary>
+/// <remarks>
+/// <paramref name="Qualifiers"/> counts the name parts that identify the table: 0 in <c>x</c>, and 2 in <c>public.t.x</c>.
+/// </remarks>
 internal sealed record UsedColumn(int Position, int Qualifiers, ScopeTable Table, ScopeColumn? Column)
 {
-    /// <summary>It is the target of an assignment, which cannot be qualified.</summary>
+    /// <summary>Whether the column is the target of an assignment, which cannot be qualified.</summary>
     public bool IsTarget { get; init; }
 }
 
-/// <summary>A field of a named row type. Its name stands <paramref name="Offset"/> tokens after <paramref name="Position"/>, which is 0
-/// if the field is one of <c>(value).*</c>.</summary>
+/// <summary>
+/// A reference to a field of a named row type. The field's name is <paramref name="Offset"/> tokens after <paramref name="Position"/>,
+/// which is 0 if the field comes from <c>(value).*</c>.
+/// </summary>
 internal sealed record UsedField(int Position, int Offset, SqlType Row, string Name);

@@ -2,13 +2,15 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>A user-defined type, routine or sequence that a text names at <paramref name="Position"/>, or a relation that it names in a
-/// string, as in <c>nextval('s')</c>. Definitions that keep the text depend on it.</summary>
+/// <summary>
+/// A reference at <paramref name="Position"/> to a user-defined type, routine or sequence, or to a relation named in a string such as
+/// <c>nextval('s')</c>. A stored definition depends on the objects that its text references.
+/// </summary>
 internal sealed record UsedObject(uint Oid, string Schema, string Name, int Position)
 {
-    /// <summary>Set if the text has no name there, but a string that was read as a value of this type.</summary>
+    /// <summary>The literal's type, if the reference is a string literal and not a name.</summary>
     public SqlType? LiteralType { get; init; }
 
-    /// <summary>Set if that type holds dates or times: what the string meant in this session, at this moment.</summary>
+    /// <summary>The value that a date or time literal had in the current session at this moment, or null for other references.</summary>
     public SqlValue? Time { get; init; }
 }

@@ -6,18 +6,22 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Binds USING and NATURAL: two columns of one name become one, which means the side that is never missing.</summary>
+/// <summary>
+/// Binds USING and NATURAL joins. Each pair of columns with the same name is merged into one column, which reads the side that is never
+/// null-extended.
+/// </summary>
 internal sealed class UsingColumns(PlanContext plan, Join join)
 {
     private readonly List<ScopeColumn> _computed = [], _widened = [];
 
-    /// <summary>New columns, computed as <see cref="Values"/>: in a full join, where either side may be missing, and for another
-    /// type.</summary>
+    /// <summary>
+    /// The merged columns that must be computed, by <see cref="Values"/>: those of a full join, and those that need a cast.
+    /// </summary>
     public ScopeTable Computed => field ??= new ScopeTable("", _computed);
 
     public List<BoundExpression> Values { get; } = [];
 
-    /// <returns>The conditions of the join.</returns>
+    /// <summary>Adds the merged columns to the scope, and returns the join conditions.</summary>
     public List<BoundExpression> Bind(Scope scope, int firstLeft, int firstRight)
     {
         ScopeColumn[] lefts = [.. Scope.ShownColumnsOf(scope.Tables[firstLeft..firstRight])];
@@ -53,7 +57,7 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
     private static int CommonModifier(ScopeColumn left, ScopeColumn right) =>
         left.Type == right.Type && left.Modifier == right.Modifier ? left.Modifier : TypeModifier.None;
 
-    /// <summary>The one column has the type that both have in common.</summary>
+    /// <summary>Returns the merged column, which has the common type of both sides.</summary>
     private ScopeColumn Merge(ScopeColumn left, ScopeColumn right)
     {
         SqlType type = CommonType.Require("JOIN/USING", [left.Type, right.Type], join.Position);
@@ -64,7 +68,7 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
         if (present.Type == type && present.Modifier == modifier)
             return present;
 
-        // A narrower integer is a value of the wider type as it is, and text is one of varchar.
+        // Widening an integer, or converting between text and varchar, does not change the value, so no computed column is needed.
         if (type != present.Type && type != SqlTypes.Int8 && type != SqlTypes.Int4 && !(IsPlainText(type) && IsPlainText(present.Type)))
             return Compute(left.Name, plan.Types.CastImplicitly((join.Kind == JoinKind.Right ? right : left).Read(table: null), type));
         _widened.Add(new ScopeColumn(plan.Layout, present.Name, type, modifier) { Original = present });

@@ -8,7 +8,7 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>Puts the query of a view in the place of its name.</summary>
+/// <summary>Expands a reference to a view into the view's query.</summary>
 internal static class ViewExpander
 {
     public static JoinItem Bind(PlanContext plan, View view, NamedTable source, IReadOnlyList<RowLock> locks)
@@ -38,12 +38,12 @@ internal static class ViewExpander
 
     private static QueryPlan Plan(PlanContext plan, View view, Query query)
     {
-        // No condition from outside is moved below an OFFSET, so none sees a row that the view hides.
+        // Conditions are never pushed below an OFFSET, so no outside condition can see a row that the view hides.
         if (view.Has("security_barrier"))
             query = query with { Offset = query.Offset ?? new NumberLiteral(0, "0") };
         QueryPlan planned = plan.BindInside(view, () => plan.Queries.Plan(query, outer: null));
 
-        // The fields of a composite type are spread as they are now, and a new one may stand in the place of another column.
+        // A composite type expands to its current fields, so a newly added field may have shifted the view's columns.
         return planned.Columns.Count <= view.Columns.Count || view.Columns.Zip(planned.Columns).All(pair => HasType(pair.Second, pair.First))
             ? planned
             : throw new SqlException(RuntimeState.InvalidTableDefinition, $"view \"{view.Name}\" no longer has the columns that it was made with");

@@ -9,12 +9,12 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan;
 
-/// <summary>The window functions of one query, and the windows that it names.</summary>
+/// <summary>The window function calls of one query, and the named windows of its WINDOW clause.</summary>
 internal sealed class WindowList(IReadOnlyList<NamedWindow> names)
 {
     public List<WindowCall> Calls { get; } = [];
 
-    /// <summary>A window with everything that it goes on from.</summary>
+    /// <summary>Resolves a window reference, merging in the clauses of the named windows that it is based on.</summary>
     public WindowDefinition Resolve(WindowReference reference)
     {
         WindowDefinition definition = reference.Definition ?? Find(reference.Name!, reference.Position);
@@ -47,7 +47,7 @@ internal sealed class WindowList(IReadOnlyList<NamedWindow> names)
     private WindowDefinition Find(string name, int position) => names.FirstOrDefault(window => window.Name == name)?.Definition
         ?? throw new SqlException(SqlState.UndefinedObject, $"window \"{name}\" does not exist", position);
 
-    /// <summary>Whatever the functions look at: in a grouped query, it must be the same for a whole group.</summary>
+    /// <summary>The arguments, partition keys and sort keys. In a grouped query, each must have a single value for each group.</summary>
     public IEnumerable<BoundExpression> Values =>
         Calls.SelectMany(static call => call.Arguments.Concat(call.PartitionBy).Concat(call.OrderBy.Select(static key => key.Value)));
 
@@ -59,7 +59,7 @@ internal sealed class WindowList(IReadOnlyList<NamedWindow> names)
     }
 }
 
-/// <summary>Binds a call with OVER. Its result has a place of the row, as that of an aggregate.</summary>
+/// <summary>Binds a call with OVER. Like an aggregate, the call gets a slot for its result.</summary>
 internal static class WindowBinder
 {
     public static SlotValue Bind(PlanContext plan, CallBinder calls, FunctionCall call, Scope scope)

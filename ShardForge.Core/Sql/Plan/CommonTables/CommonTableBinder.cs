@@ -4,11 +4,13 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Plan.CommonTables;
 
-/// <summary>Makes the names of one WITH known. Without RECURSIVE each sees those before it; with it each sees all, and is planned when its
-/// name is first needed.</summary>
+/// <summary>
+/// Binds the common table expressions (CTEs) of one WITH clause. Without RECURSIVE, a CTE sees only the earlier CTEs. With RECURSIVE it
+/// sees all of them, and each is planned when it is first referenced.
+/// </summary>
 internal sealed class CommonTableBinder(PlanContext plan, Scope scope)
 {
-    /// <summary>The one that is being planned: if its own name turns up now, it is recursive.</summary>
+    /// <summary>The CTE that is being planned. A reference to its own name at this point makes it recursive.</summary>
     public PlannedTable? Current { get; set; }
 
     public PlanContext Plan => plan;
@@ -35,7 +37,7 @@ internal sealed class CommonTableBinder(PlanContext plan, Scope scope)
             entry.Prepare(position: 0);
     }
 
-    /// <summary>A statement in WITH that changes rows.</summary>
+    /// <summary>Plans a data-modifying CTE (INSERT, UPDATE or DELETE in WITH).</summary>
     public QueryPlan PlanChange(CommonTable table)
     {
         if (scope.Outer is not null)

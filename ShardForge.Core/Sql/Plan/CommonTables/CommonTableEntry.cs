@@ -5,15 +5,15 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.CommonTables;
 
-/// <summary>A name of WITH. Each use of it has places of its own in the row.</summary>
+/// <summary>A CTE name that is in scope. Each reference to the CTE gets its own slots in the row.</summary>
 internal abstract class CommonTableEntry(CommonTable syntax)
 {
     protected CommonTable Syntax { get; } = syntax;
 
-    /// <summary>Its rows depend on a row outside of the WITH, so whoever uses it does, too.</summary>
+    /// <summary>Whether the CTE depends on a row of an outer query. A query that references such a CTE is correlated too.</summary>
     public abstract bool IsCorrelated { get; }
 
-    /// <summary>Comes before everything else that is asked.</summary>
+    /// <summary>Plans the CTE if that has not happened yet. Must be called before any other member.</summary>
     public virtual void Prepare(int position)
     {
     }
@@ -23,7 +23,7 @@ internal abstract class CommonTableEntry(CommonTable syntax)
     protected DerivedItem Refer(PlanContext plan, NamedTable source, QueryPlan rows) =>
         new FromBinder(plan).CreateDerived(rows, source.Alias?.Name ?? Syntax.Name, source.Alias);
 
-    /// <summary>The names behind that of the table count for the first columns.</summary>
+    /// <summary>Applies the CTE's column list, as in <c>with t(a, b)</c>, to the leading columns.</summary>
     protected IReadOnlyList<OutputColumn> Rename(IReadOnlyList<OutputColumn> columns)
     {
         if (Syntax.Columns.Count > columns.Count)

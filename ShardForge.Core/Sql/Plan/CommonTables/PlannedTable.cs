@@ -7,8 +7,10 @@ using ShardForge.Sql.Plan.Sources;
 
 namespace ShardForge.Sql.Plan.CommonTables;
 
-/// <summary>A query of WITH, or a change with RETURNING. It runs once however often its name is used, unless it depends on a row
-/// outside.</summary>
+/// <summary>
+/// The plan of a CTE, which is a query or a data-modifying statement. Unless it is correlated, the CTE runs once however often it is
+/// referenced.
+/// </summary>
 internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax, Scope scope) : CommonTableEntry(syntax)
 {
     private QueryPlan? _rows;
@@ -16,7 +18,7 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
     private bool _isRecursive;
     private bool _isInFirstTerm;
 
-    /// <summary>It stands behind WITH RECURSIVE.</summary>
+    /// <summary>Whether the CTE is part of WITH RECURSIVE.</summary>
     public bool MayBeRecursive { get; init; }
 
     public override bool IsCorrelated => _rows!.IsCorrelated;
@@ -71,7 +73,7 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
         return Refer(plan, source, _rows);
     }
 
-    // ---- first query UNION query over its own rows
+    // ---- non-recursive term UNION recursive term
 
     private QueryPlan PlanUnion(Query query, SetOperation union)
     {
@@ -83,7 +85,7 @@ internal sealed class PlannedTable(CommonTableBinder binder, CommonTable syntax,
         QueryPlan first = queries.PlanBody(union.Left, around);
         _isInFirstTerm = false;
 
-        // The second query looks for the name here first.
+        // Inside the recursive term, the CTE's name resolves to the working table.
         TraversalColumns traversal = new(binder.Plan, Syntax, first);
         first = traversal.AddTo(first, before: null);
         WorkingTable working = new(binder.Plan, Syntax, first) { TraversalCount = traversal.Count };

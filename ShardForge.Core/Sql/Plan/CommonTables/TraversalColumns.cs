@@ -7,15 +7,19 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan.CommonTables;
 
-/// <summary>The columns that SEARCH and CYCLE add to a recursive query: its order, its mark of a cycle and its path, in that
-/// order.</summary>
+/// <summary>
+/// The columns that SEARCH and CYCLE add to a recursive CTE, in this order: the search sequence, the cycle mark and the path.
+/// </summary>
 internal sealed class TraversalColumns(PlanContext plan, CommonTable syntax, QueryPlan first)
 {
     private readonly List<string> _names = [.. first.Columns.Select((column, i) => syntax.Columns.ElementAtOrDefault(i) ?? column.Name)];
 
     public int Count => (syntax.Search is null ? 0 : 1) + (syntax.Cycle is null ? 0 : 2);
 
-    /// <summary>The new columns are computed from the row before, which only a plain SELECT over the query's own name still has.</summary>
+    /// <summary>
+    /// Throws unless the recursive term is a plain SELECT directly from the CTE. The added columns are computed from the previous row,
+    /// which other forms no longer have.
+    /// </summary>
     public void Check(QueryBody next)
     {
         if (Count > 0 && !(next is SelectBody { IsDistinct: false } select && select.From.Any(IsOwn)))
@@ -25,7 +29,10 @@ internal sealed class TraversalColumns(PlanContext plan, CommonTable syntax, Que
             ? IsOwn(join.Left) || IsOwn(join.Right) : source is NamedTable table && table.Name.Name == syntax.Name;
     }
 
-    /// <summary><paramref name="before"/>: these columns of the row that a step goes on from; null: it is the first query.</summary>
+    /// <summary>
+    /// Appends the columns to one term of the CTE. <paramref name="before"/> holds their values in the working table's row, and is null for
+    /// the non-recursive term.
+    /// </summary>
     public QueryPlan AddTo(QueryPlan query, IReadOnlyList<BoundExpression>? before)
     {
         List<OutputColumn> added = [];

@@ -9,8 +9,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan.CommonTables;
 
-/// <summary>What the name of a recursive query means inside of it: the rows that came last. Their types are those of the first
-/// query.</summary>
+/// <summary>
+/// The working table of a recursive CTE: the rows of the previous iteration, which the recursive term reads under the CTE's name. The
+/// column types are those of the non-recursive term.
+/// </summary>
 internal sealed class WorkingTable : CommonTableEntry
 {
     private readonly PlanContext _plan;
@@ -35,13 +37,13 @@ internal sealed class WorkingTable : CommonTableEntry
 
     public bool IsUsed { get; private set; }
 
-    /// <summary>The last so many columns are those of SEARCH and CYCLE, which <c>*</c> leaves out here.</summary>
+    /// <summary>The number of trailing columns that SEARCH and CYCLE added. In the recursive term, <c>*</c> leaves them out.</summary>
     public int TraversalCount { get; init; }
 
-    /// <summary>These columns where the name is used.</summary>
+    /// <summary>The SEARCH and CYCLE columns, as the recursive reference reads them.</summary>
     public IReadOnlyList<BoundExpression> Traversal { get; private set; } = [];
 
-    /// <summary>Whatever looks at these rows runs anew for each step.</summary>
+    /// <summary>Always true, because an operator that reads the working table must run again in each iteration.</summary>
     public override bool IsCorrelated => true;
 
     public override DerivedItem Refer(PlanContext plan, NamedTable source)

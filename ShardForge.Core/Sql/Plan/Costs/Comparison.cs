@@ -3,14 +3,18 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Costs;
 
-/// <summary>A binary operator, turned so that the side which reads certain columns is on the left.</summary>
+/// <summary>A binary operator, commuted if necessary so that the operand which reads the columns of interest is on the left.</summary>
 internal sealed record Comparison(BoundExpression Column, string Symbol, BoundExpression Value)
 {
-    /// <summary>Equal values of the two sides have equal hashes, and each side may be computed once for many pairs.</summary>
+    /// <summary>
+    /// Whether this is an equality that a hash table can evaluate: equal values hash equally, and neither side is volatile.
+    /// </summary>
     public bool IsHashable => Symbol == "=" && ColumnCondition.HaveSameKeys(Column.Type, Value.Type) && Column.Type.Format.HasOrder
         && !VolatilityCheck.IsVolatile(Column) && !VolatilityCheck.IsVolatile(Value);
 
-    /// <returns>Null: it is no such operator, or cannot be turned.</returns>
+    /// <summary>
+    /// Puts the operand that reads a column on the left. Returns null if the condition is not a binary operator or cannot be commuted.
+    /// </summary>
     public static Comparison? Of(BoundExpression condition, Func<int, bool> isColumn)
     {
         if (condition is not FunctionValue { Function.Name: var symbol, Operands: [var left, var right] })

@@ -1,6 +1,6 @@
 namespace ShardForge.Sql.Plan.Costs;
 
-/// <summary>What operations cost, in units of one row read by a scan.</summary>
+/// <summary>The planner's cost constants. One unit is the cost of reading one row in a scan.</summary>
 internal static class CostModel
 {
     public const double ScanOfAllShards = 40;
@@ -12,22 +12,26 @@ internal static class CostModel
     public const double OutputRow = 0.3;
     public const double SpilledRow = 6;
 
-    /// <summary>Starting an operator once more for another outer row.</summary>
+    /// <summary>The cost of restarting an operator for another outer row.</summary>
     public const double Rerun = 1.5;
 
-    /// <summary>An outer row that waits for its look-up by key: a hash join would not even make it, unless it has a partner.</summary>
+    /// <summary>
+    /// The cost of buffering an outer row for a batched key lookup. A hash join would not even build the row unless it has a match.
+    /// </summary>
     public const double BatchedRow = 3;
 
-    /// <summary>Look-ups run one after the other; the scan of a hash join runs on all shards at once, and makes few rows.</summary>
+    /// <summary>
+    /// The penalty for lookups, which run one after another. The scan of a hash join runs on all shards in parallel, and builds few rows.
+    /// </summary>
     public const double LookupFactor = 2.5;
 
-    /// <summary>How often a correlated query is assumed to run.</summary>
+    /// <summary>The assumed number of executions of a correlated subquery.</summary>
     public const double CorrelatedRuns = 100;
 
-    /// <summary>Assumed for an entry of a hash table.</summary>
+    /// <summary>The assumed size of a hash table entry, in bytes.</summary>
     public const double RowBytes = 160;
 
-    /// <summary>Keeps the products of large joins finite.</summary>
+    /// <summary>Caps row estimates, so that the products of large joins stay finite.</summary>
     public const double RowsMax = 1e100;
 
     public static double Sort(double rows, double wanted) => rows * (0.5 + (0.1 * Math.Log2(2 + Math.Min(rows, wanted))));

@@ -7,12 +7,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Costs;
 
-/// <summary>The statistics that one plan is based on.</summary>
+/// <summary>
+/// The table statistics that one plan is based on. Tells when they have changed and the statement should be planned again.
+/// </summary>
 internal sealed class Estimates(StatisticsCache? cache)
 {
     private readonly List<(Table Table, StatisticsCache.Entry Entry, TableStatistics Used)> _tables = [];
 
-    /// <summary>The planner had a choice to make. Otherwise the plan is good whatever the statistics say.</summary>
+    /// <summary>Whether the planner made a cost-based choice. If it did not, the plan is good whatever the statistics say.</summary>
     public bool Matter { get; set; }
 
     public bool AreOutdated => Matter && _tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used));
@@ -42,13 +44,14 @@ internal sealed class Estimates(StatisticsCache? cache)
         return false;
     }
 
+    /// <summary>Samples the tables whose statistics are due for a refresh.</summary>
     /// <returns>Whether the statement should be planned again.</returns>
     public async ValueTask<bool> RefreshAsync(IRowStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
     {
         if (!AreDue(evaluation.StatementStart))
             return AreOutdated;
 
-        // What a serializable transaction reads is checked at its commit, and a sample must not cause conflicts.
+        // A serializable transaction's reads are validated at commit. Sample outside the transaction, so that sampling causes no conflicts.
         SqlSession session = evaluation.Server!.Session;
         TableSampler.Scanner scan = session.Transaction is { Level: SqlIsolationLevel.Serializable, Store: { } open }
             ? (range, options, token) =>

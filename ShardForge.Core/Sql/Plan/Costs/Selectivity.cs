@@ -5,8 +5,8 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Costs;
 
-/// <summary>Estimates the fraction of rows that conditions let pass, assuming that different columns are independent.</summary>
-/// <remarks>Columns of other items than <paramref name="items"/> count as unknown constants.</remarks>
+/// <summary>Estimates selectivity, the fraction of rows that satisfy conditions. Different columns are assumed to be independent.</summary>
+/// <remarks>Columns that do not belong to <paramref name="items"/> are treated as unknown constants.</remarks>
 internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> items)
 {
     public const double Unknown = 0.5;
@@ -21,7 +21,7 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
         return value is SlotValue slot ? items.FirstOrDefault(item => item.Owns(slot.Slot))?.Describe(plan, slot.Slot) : null;
     }
 
-    /// <summary>How many different combinations the values have among that many rows.</summary>
+    /// <summary>Estimates the number of distinct combinations of <paramref name="values"/> among <paramref name="rows"/> rows.</summary>
     public double CountGroups(IEnumerable<BoundExpression> values, double rows) => values.Aggregate(1.0,
         (count, value) => Math.Min(count * (Describe(value)?.Distinct ?? ColumnEstimate.DistinctDefault), Math.Max(rows, 1)));
 
@@ -86,7 +86,7 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
             : statistics.OtherFraction / Math.Max(left.Distinct - statistics.CommonValues.Length, 1);
     }
 
-    /// <returns>Null: the bound or the distribution is not known.</returns>
+    /// <summary>Returns the selectivity of an inequality, or null if the bound is not a constant or the column has no statistics.</summary>
     private double? OfBound(Comparison bound)
     {
         if (Describe(bound.Column)?.Statistics is not { } statistics || ConstantOf(bound.Value, statistics) is not { } constant

@@ -8,7 +8,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary><c>array[a, b]</c>; of arrays: one with a dimension more.</summary>
+/// <summary>
+/// The array constructor <c>array[a, b]</c>. If the elements are arrays, the result has one more dimension than they have.
+/// </summary>
 internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> elements) : BoundExpression(type)
 {
     protected override IReadOnlyList<BoundExpression> Children => elements;
@@ -50,7 +52,7 @@ internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> el
     }
 }
 
-/// <summary><c>a[1]</c>, <c>a[1][2]</c>; NULL where there is none.</summary>
+/// <summary>Array subscripting, as in <c>a[1]</c> or <c>a[1][2]</c>. The result is NULL if a subscript is out of range.</summary>
 internal sealed class ArrayElementValue(BoundExpression array, IReadOnlyList<BoundExpression> subscripts)
     : BoundExpression(array.Type.Element!)
 {
@@ -76,28 +78,29 @@ internal sealed class ArrayElementValue(BoundExpression array, IReadOnlyList<Bou
     }
 }
 
-/// <summary><c>a = any (array)</c> and <c>a &lt; all (array)</c>.</summary>
+/// <summary>A comparison with the elements of an array, as in <c>a = any (array)</c> or <c>a &lt; all (array)</c>.</summary>
 internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression array, ResolvedFunction comparison, bool isAll)
     : BoundExpression(SqlTypes.Boolean)
 {
-    // A set pays for itself over many rows only.
+    // Building a hash set pays off only for a large array that is searched repeatedly.
     private const int HashedValuesMin = 32, SearchesBeforeHashing = 8;
 
     private readonly FunctionBody _compare = comparison.Function.Bind(comparison.Arguments);
     private readonly bool _isAll = isAll;
 
-    // The constant or parameter that the array is, or is cast from; null: it may differ from row to row, or no hash helps.
+    // The constant or parameter that supplies the array, possibly through a cast. Null if the array may differ from row to row, or if the
+    // comparison cannot use a hash set.
     private readonly BoundExpression? _fixed = comparison.Function.Name == (isAll ? "<>" : "=") && left.Type.Format.HasOrder
         && array.Type.Element is { IsRow: false } element && ColumnCondition.HaveSameKeys(left.Type, element) && PureExpressions.Is(array)
         && (array is CastValue cast ? cast.Operand : array) is { Type.IsArray: true } source and (ConstantValue or ParameterValue)
             ? source : null;
 
-    // By the array itself: a plan is run with many at once, and keeps none of them alive.
+    // Keyed weakly by array instance, because concurrent executions of a plan use different arrays, and the plan must not keep them alive.
     private ConditionalWeakTable<SqlArray, Searched> SearchedArrays => field ??= [];
 
     public bool IsAll => _isAll;
 
-    /// <summary>It holds for what the array has, and for nothing else.</summary>
+    /// <summary>Whether this is <c>= any</c>, which is true exactly for the array's elements.</summary>
     public bool IsMembership => !_isAll && Comparison.Name == "=";
 
     public SqlFunction Comparison => Resolved.Function;
@@ -129,7 +132,7 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
         return searched.Set;
     }
 
-    /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
+    /// <summary>Compares with each element. The result is NULL if no element decides it and at least one comparison is NULL.</summary>
     private SqlValue Compare(SqlValue left, SqlValue[] elements, StatementRun run)
     {
         using Interrupts.Scope interrupts = Interrupts.WatchCall(run.CallContext.GetCancellation());
@@ -150,7 +153,9 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     protected override bool HasSameData(BoundExpression other) =>
         ((ArrayComparisonValue)other).Comparison == Comparison && ((ArrayComparisonValue)other)._isAll == _isAll;
 
-    /// <remarks>Threads that race here lose a count, or make the same set twice.</remarks>
+    /// <summary>
+    /// The search count and hash set of one array. A race between threads is harmless: it loses a count or builds the same set twice.
+    /// </summary>
     private sealed class Searched
     {
         public int Times { get; set; }

@@ -5,9 +5,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>An expression whose names and types are settled: gives a value for a row. Immutable, so that many statements run it at
-/// once.</summary>
-/// <remarks><paramref name="modifier"/>: of the type, as far as it is known; clients are told.</remarks>
+/// <summary>
+/// An expression with resolved names and types, which computes a value from a row. It is immutable, so statements can evaluate it
+/// concurrently.
+/// </summary>
+/// <remarks><paramref name="modifier"/> is the type modifier (typmod), if known. It is reported to clients.</remarks>
 internal abstract class BoundExpression(SqlType type, int modifier = TypeModifier.None)
 {
     // The runtime's stack check leaves room for far more levels than a tree of this size has.
@@ -16,7 +18,7 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
     private int _size;
     private bool _isSmall;
 
-    /// <summary>Never a domain: see <see cref="DeclaredType"/>.</summary>
+    /// <summary>The base type, which is never a domain. <see cref="DeclaredType"/> keeps the domain.</summary>
     public SqlType Type { get; } = type.Base;
 
     public SqlType DeclaredType { get; } = type;
@@ -33,13 +35,16 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
         }
     }
 
-    /// <summary>The number of nodes that a walk over it visits, saturated. An operand that is shared counts each time.</summary>
+    /// <summary>The number of nodes in the tree, capped at the largest int. A shared operand counts each time it occurs.</summary>
     public int Size => _size > 0 ? _size : _size = Measure();
 
-    /// <summary>The operands, unchecked.</summary>
+    /// <summary>The operands, without the stack check.</summary>
     protected virtual IReadOnlyList<BoundExpression> Children => [];
 
-    /// <summary>The same work for equal operands, row by row: not so for what looks at the clock or at a row.</summary>
+    /// <summary>
+    /// Whether the expression has the same value for every row and execution, so that it can be folded. False if it reads the row or the
+    /// clock.
+    /// </summary>
     public virtual bool IsConstant => Operands.Count > 0 && AreConstant(Operands);
 
     public abstract SqlValue Evaluate(SqlValue[] row, StatementRun run);
@@ -52,14 +57,17 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
         return values;
     }
 
-    /// <summary>Whether both give the same value for every row. GROUP BY asks.</summary>
-    /// <remarks><paramref name="slotInOther"/>: for expressions over two kinds of row, where a slot of this one is there.</remarks>
+    /// <summary>Returns whether two expressions over different row layouts are structurally equal.</summary>
+    /// <remarks><paramref name="slotInOther"/> maps a slot of this expression to the corresponding slot of the other expression.</remarks>
     public bool Matches(BoundExpression other, Func<int, int> slotInOther) => this is SlotValue slot
         ? other is SlotValue theirs && slotInOther(slot.Slot) == theirs.Slot
         : GetType() == other.GetType() && Type == other.Type && Operands.Count == other.Operands.Count && HasSameData(other)
             && Operands.Zip(other.Operands).All(pair => pair.First.Matches(pair.Second, slotInOther));
 
-    /// <summary>The same for expressions over one row.</summary>
+    /// <summary>
+    /// Returns whether two expressions over the same row are structurally equal, and so give the same value. GROUP BY matches expressions
+    /// this way.
+    /// </summary>
     public virtual bool Matches(BoundExpression other)
     {
         if (GetType() != other.GetType() || Type != other.Type || Operands.Count != other.Operands.Count || !HasSameData(other))
@@ -73,10 +81,12 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
         return true;
     }
 
-    /// <summary>Of everything but the operands; <paramref name="other"/> is of the same class.</summary>
+    /// <summary>Compares everything except the operands. <paramref name="other"/> is of the same class.</summary>
     protected virtual bool HasSameData(BoundExpression other) => true;
 
-    /// <summary>Comes first in an <see cref="Evaluate"/> that reaches its operands without <see cref="Operands"/>.</summary>
+    /// <summary>
+    /// Guards against stack overflow. An <see cref="Evaluate"/> that does not go through <see cref="Operands"/> must call this first.
+    /// </summary>
     protected void CheckStack()
     {
         if (!_isSmall && !(_isSmall = Size <= SmallSizeMax))
@@ -108,10 +118,13 @@ internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier =
 {
     public SqlValue Value { get; } = value;
 
-    /// <summary>Of a string in the statement's text.</summary>
+    /// <summary>The position of a string literal in the statement's text, for error messages.</summary>
     public int Position { get; init; }
 
-    /// <summary>Of the branch that it was computed from, see <see cref="ConstantChoices"/>; null: there was no choice.</summary>
+    /// <summary>
+    /// The type modifier of the branch that this constant was folded from (see <see cref="ConstantChoices"/>), or null if it was not folded
+    /// from a conditional expression.
+    /// </summary>
     public int? ChosenModifier { get; init; }
 
     public override bool IsConstant => true;
@@ -136,7 +149,7 @@ internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier =
     }
 }
 
-/// <summary><paramref name="index"/>: from 0.</summary>
+/// <summary>A statement parameter. <paramref name="index"/> is zero-based, so <c>$1</c> has index 0.</summary>
 internal sealed class ParameterValue(SqlType type, int index) : BoundExpression(type)
 {
     public int Index { get; } = index;
@@ -146,23 +159,23 @@ internal sealed class ParameterValue(SqlType type, int index) : BoundExpression(
     protected override bool HasSameData(BoundExpression other) => ((ParameterValue)other).Index == Index;
 }
 
-/// <summary>A place of the row: a column of a table, or what another step of the plan put there.</summary>
+/// <summary>Reads a slot of the row, which holds a table column or a value that another plan operator computed.</summary>
 internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExpression(type, modifier)
 {
     public int Slot { get; } = slot;
 
-    /// <summary>For messages: <c>t.a</c>; null: no column of a table.</summary>
+    /// <summary>The qualified name for messages, such as <c>t.a</c>, or null if the slot is not a table column.</summary>
     public string? ColumnName { get; init; }
 
     public ColumnOrigin Origin { get; init; }
 
-    /// <summary>Null: it is no column of an inner query.</summary>
+    /// <summary>The defining expression if the slot is an output column of a subquery in FROM, and null otherwise.</summary>
     public InnerColumn? Definition { get; init; }
 
     /// <summary>The subquery whose result the slot holds, or null.</summary>
     public WrittenSubquery? Subquery { get; init; }
 
-    /// <summary>In the statement's text.</summary>
+    /// <summary>The position of the reference in the statement's text.</summary>
     public int Position { get; init; }
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) => row[Slot];

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>CASE. The conditions and results stand in turns, the result for all others last.</summary>
+/// <summary>A CASE expression. The operands alternate between WHEN conditions and THEN results, and the ELSE result is last.</summary>
 internal sealed class CaseValue(SqlType type, int modifier, IReadOnlyList<BoundExpression> branches) : BoundExpression(type, modifier)
 {
     private readonly BoundExpression[] _branches = [.. branches];
@@ -70,7 +70,7 @@ internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<
     protected override bool HasSameData(BoundExpression other) => ((ExtremeValue)other).IsGreatest == IsGreatest;
 }
 
-/// <summary>NULLIF. <paramref name="equality"/>: of the value and the other one.</summary>
+/// <summary>NULLIF. <paramref name="equality"/> compares its two arguments.</summary>
 internal sealed class NullIfValue(BoundExpression value, BoundExpression equality) : BoundExpression(value.Type, value.Modifier)
 {
     protected override IReadOnlyList<BoundExpression> Children { get; } = [value, equality];

@@ -4,13 +4,16 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>What clients notice of PostgreSQL's planner, which computes constants and drops the branches that they rule out.</summary>
+/// <summary>
+/// Reproduces the effects of PostgreSQL's constant folding that clients can observe: type modifiers of results, and errors at plan time.
+/// </summary>
 /// <remarks><code>
 /// case when true then a::varchar(2) else b end             is a varchar(2)
 /// coalesce(a, 1 / 0)                                       fails even if no row needs the division
 /// select a where false union all select b::varchar(2)      is a varchar(2)
 /// </code>
-/// The expression stays as it is: a view, a table and the description of a prepared statement have its type as written.</remarks>
+/// The expression is not rewritten, because views, tables and prepared statement descriptions use its type as written.
+/// </remarks>
 internal sealed class ConstantChoices(int width, int parameterCount)
 {
     private readonly Dictionary<int, Folded> _innerColumns = [];
@@ -20,18 +23,22 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         public bool IsNull => Value is { IsNull: true };
     }
 
-    /// <summary>The first one that a constant has given outside of the branches that are dropped.</summary>
+    /// <summary>The first error that folding a constant raised, not counting branches that folding removes.</summary>
     public SqlException? Error { get; private set; }
 
-    /// <summary>The expressions of plain inner queries stand in the place of their columns.</summary>
+    /// <summary>
+    /// Whether references to the columns of simple subqueries are replaced by their defining expressions (subquery pull-up).
+    /// </summary>
     public bool LooksInside { get; init; }
 
-    /// <summary>The values of the inner columns that are constants, and NULL in every other place.</summary>
+    /// <summary>A row with the values of the subquery columns that are constant, and NULL in every other slot.</summary>
     private SqlValue[] Row => field ??= new SqlValue[width];
 
     public int ModifierOf(BoundExpression expression) => Fold(expression).Modifier;
 
-    /// <summary>Of the columns of a query. Of a UNION ALL with one branch that may have rows, they are those of that branch.</summary>
+    /// <summary>
+    /// Returns the type modifiers of a query's columns. If only one branch of a UNION ALL can return rows, that branch determines them.
+    /// </summary>
     public int[] ModifiersOf(QueryPlan query)
     {
         QueryPlan[]? open = (query.Source as Sources.SetSource)?.FindBranches()
@@ -134,7 +141,7 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         return new(modifier, isConstant ? Compute(call) : null);
     }
 
-    // Parameters, and columns that are no constants, stand only where they make no difference.
+    // Any parameters and non-constant columns left in the call cannot affect its result, so they are evaluated as NULL.
     private SqlValue? Compute(BoundExpression call)
     {
         try
@@ -159,5 +166,7 @@ internal sealed class ConstantChoices(int width, int parameterCount)
         values.TrueForAll(value => value.Modifier == values[0].Modifier) ? values[0].Modifier : TypeModifier.None;
 }
 
-/// <summary>What a column of an inner query is computed as. <paramref name="Table"/>: the query, as the outer one names it.</summary>
+/// <summary>
+/// The expression that defines an output column of a subquery in FROM. <paramref name="Table"/> is the subquery as the outer query sees it.
+/// </summary>
 internal sealed record InnerColumn(BoundExpression Value, Sources.QuerySource Query, ScopeTable Table);

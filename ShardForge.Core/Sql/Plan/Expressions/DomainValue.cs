@@ -4,18 +4,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>A value that has passed the constraints of the domains in its type. <paramref name="check"/> throws if it does not.</summary>
+/// <summary>Checks a value against the constraints of the domains in its type. <paramref name="check"/> throws on a violation.</summary>
 internal sealed class DomainValue(SqlType type, BoundExpression operand, ValueCheck? check)
     : BoundExpression(type, operand.Modifier)
 {
     protected override IReadOnlyList<BoundExpression> Children { get; } = [operand];
 
-    /// <summary>A constraint may look at the clock or at settings.</summary>
+    /// <summary>Never constant, because a constraint may depend on the clock or on settings.</summary>
     public override bool IsConstant => false;
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run)
     {
-        // The check of a domain can cast to another domain, whose check is no operand of this one.
+        // A domain's check can cast to another domain. That recursion does not go through Operands, so it needs its own stack check.
         StackGuard.Check();
         run.Cancellation.ThrowIfCancellationRequested();
         SqlValue value = Operands[0].Evaluate(row, run);

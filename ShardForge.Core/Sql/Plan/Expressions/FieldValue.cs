@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>A field of a row that is one value. <paramref name="index"/>: from 0.</summary>
+/// <summary>Selects a field of a composite value, as in <c>(r).a</c>. <paramref name="index"/> is zero-based.</summary>
 internal sealed class FieldValue(SqlType type, int modifier, BoundExpression record, int index) : BoundExpression(type, modifier)
 {
     private readonly int _index = index;

@@ -12,9 +12,9 @@ internal sealed class FunctionValue : BoundExpression
     private readonly ResolvedFunction _resolved;
     private readonly FunctionBody _body;
     private readonly BoundExpression[] _arguments;
-    private readonly BoundExpression? _first, _second;      // where one or two are computed
+    private readonly BoundExpression? _first, _second;      // set if there are one or two arguments to evaluate
 
-    // A NULL that is written in the statement decides before anything else is computed, and so before it can fail.
+    // A strict function with a constant NULL argument returns NULL without evaluating the other arguments, so they cannot fail.
     private readonly bool _isNull;
     private readonly bool _mayRunLong;
 
@@ -74,20 +74,23 @@ internal sealed class FunctionValue : BoundExpression
 
     public FunctionValue With(BoundExpression[] arguments) => new(_resolved, arguments);
 
-    /// <remarks>Steps look for a cancellation between batches of rows, and a batch can take any time if its functions do.</remarks>
+    /// <summary>
+    /// Calls the function after a cancellation check. Operators check only between batches, and a batch of slow calls can take arbitrarily
+    /// long.
+    /// </summary>
     private SqlValue Call(ReadOnlySpan<SqlValue> arguments, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
         return _mayRunLong ? CallWatched(_body, arguments, run.CallContext) : _body(arguments, run.CallContext);
     }
 
-    /// <summary>Calls a body whose loops look for a cancellation through <see cref="Interrupts"/>.</summary>
+    /// <summary>Calls a function body whose loops check for cancellation through <see cref="Interrupts"/>.</summary>
     public static SqlValue CallWatched(FunctionBody body, ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
         using Interrupts.Scope scope = Interrupts.WatchCall(context.GetCancellation());
         SqlValue result = body(arguments, context);
 
-        // Many functions can double a text, as quote_literal does. Nested, they would go on until the memory is gone.
+        // Many functions, such as quote_literal, can double the length of a text. Nested calls would otherwise exhaust memory.
         if (result.Reference is string text)
             Texts.CheckSize(text.Length);
         return result;
@@ -103,7 +106,7 @@ internal sealed class FunctionValue : BoundExpression
             : theirs.Schema == Function.Schema && theirs.Name == Function.Name;
 }
 
-/// <summary>A value in another type, or cut to another length.</summary>
+/// <summary>A cast to another type, or a length coercion to another type modifier.</summary>
 internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modifier, bool isExplicit)
     : BoundExpression(cast.Target, modifier)
 {
@@ -116,7 +119,7 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
 
     public CastValue With(BoundExpression other) => new(other, cast, Modifier, isExplicit);
 
-    /// <summary>The value stays as it is: both types have one form.</summary>
+    /// <summary>Whether the cast leaves the value unchanged, because the types are binary-coercible.</summary>
     public bool IsRelabelling => cast.Body is null && Modifier < 0;
 
     public bool IsImmutable => cast.Volatility == Volatility.Immutable;
@@ -145,7 +148,7 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
     protected override bool HasSameData(BoundExpression other) => other.Modifier == Modifier;
 }
 
-/// <summary>A cast that no table of casts has: by the text of the value.</summary>
+/// <summary>Creates the error for a cast that does not exist.</summary>
 internal static class CastErrors
 {
     public static SqlException CannotCast(SqlType source, SqlType target, int position) =>

@@ -3,7 +3,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>GROUPING: which of its arguments the grouping set of a row leaves out. <paramref name="masks"/>: of each set.</summary>
+/// <summary>
+/// GROUPING(): a bit mask of the arguments that are not in the row's grouping set. <paramref name="masks"/> has the result for each set.
+/// </summary>
 internal sealed class GroupingValue(int setSlot, IReadOnlyList<long> masks) : BoundExpression(SqlTypes.Int4)
 {
     private readonly IReadOnlyList<long> _masks = masks;

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>AND and OR over any number of operands, with three values: true, false and unknown.</summary>
+/// <summary>AND or OR over any number of operands, in three-valued logic.</summary>
 internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> operands) : BoundExpression(SqlTypes.Boolean)
 {
     private readonly Lazy<ValueSet?>? _list = isAnd || operands.Count < ValueSet.ValuesMin
@@ -48,7 +48,7 @@ internal sealed class NotValue(BoundExpression operand) : BoundExpression(SqlTyp
     }
 }
 
-/// <summary>IS NULL; of a row: whether all its fields are NULL, or none is.</summary>
+/// <summary>IS [NOT] NULL. For a row value, IS NULL means that all fields are NULL, and IS NOT NULL means that none is.</summary>
 internal sealed class NullTestValue(BoundExpression operand, bool isNegated) : BoundExpression(SqlTypes.Boolean)
 {
     public bool IsNegated { get; } = isNegated;
@@ -67,13 +67,13 @@ internal sealed class NullTestValue(BoundExpression operand, bool isNegated) : B
     protected override bool HasSameData(BoundExpression other) => ((NullTestValue)other).IsNegated == IsNegated;
 }
 
-/// <summary>IS TRUE, IS FALSE, IS UNKNOWN: never NULL itself.</summary>
+/// <summary>IS [NOT] TRUE, FALSE or UNKNOWN. The result is never NULL.</summary>
 internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, bool isNegated) : BoundExpression(SqlTypes.Boolean)
 {
     private readonly bool? _expected = expected;
     private readonly bool _isNegated = isNegated;
 
-    /// <summary>The one value for which it holds; null: that is NULL, or there are two.</summary>
+    /// <summary>The operand value that IS TRUE or IS FALSE accepts. Null for IS UNKNOWN and for the negated forms.</summary>
     public bool? Only => _isNegated ? null : _expected;
 
     public string Words => $"IS {(_isNegated ? "NOT " : "")}{_expected switch { true => "TRUE", false => "FALSE", null => "UNKNOWN" }}";
@@ -92,8 +92,8 @@ internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, 
         ((BooleanTestValue)other)._expected == _expected && ((BooleanTestValue)other)._isNegated == _isNegated;
 }
 
-/// <summary>IS DISTINCT FROM: as a comparison for which NULL is a value like others.</summary>
-/// <remarks><paramref name="equality"/>: of both operands.</remarks>
+/// <summary>IS [NOT] DISTINCT FROM, a comparison that treats NULL as an ordinary value.</summary>
+/// <remarks><paramref name="equality"/> compares the two operands when neither is NULL.</remarks>
 internal sealed class DistinctTestValue(BoundExpression left, BoundExpression right, BoundExpression equality, bool isNegated)
     : BoundExpression(SqlTypes.Boolean)
 {

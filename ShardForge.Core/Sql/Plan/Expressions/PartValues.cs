@@ -5,10 +5,10 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>Of one dimension of a slice; null: as far as the array goes.</summary>
+/// <summary>The bounds of an array slice in one dimension. A null bound means the array's own bound.</summary>
 internal sealed record ArrayBounds(BoundExpression? Lower, BoundExpression? Upper);
 
-/// <summary><c>a[2:3]</c>: the part of an array that lies within the bounds. Its own begin at 1.</summary>
+/// <summary>An array slice, as in <c>a[2:3]</c>. The result's lower bounds are 1.</summary>
 internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<ArrayBounds> bounds) : BoundExpression(array.Type)
 {
     private readonly IReadOnlyList<ArrayBounds> _bounds = bounds;
@@ -64,7 +64,7 @@ internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<Array
         pair.First.Lower is null == pair.Second.Lower is null && pair.First.Upper is null == pair.Second.Upper is null);
 }
 
-/// <summary><c>json['a'][1]</c>; NULL where there is nothing.</summary>
+/// <summary>Subscripting of jsonb, as in <c>json['a'][1]</c>. The result is NULL if the path does not exist.</summary>
 internal sealed class JsonElementValue(BoundExpression json, IReadOnlyList<BoundExpression> keys) : BoundExpression(SqlTypes.Jsonb)
 {
     protected override IReadOnlyList<BoundExpression> Children { get; } = [json, .. keys];

@@ -4,8 +4,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>The first text that may match a pattern, or the first behind all of them; NULL where it may begin with anything.</summary>
-/// <remarks><paramref name="symbol"/>: of the operator; see <see cref="IsMatch"/>.</remarks>
+/// <summary>
+/// An index range bound from a pattern's fixed prefix. For <c>like 'ab%'</c> the start is <c>'ab'</c> and the exclusive end is <c>'ac'</c>.
+/// The result is NULL if the pattern has no fixed prefix.
+/// </summary>
+/// <remarks><paramref name="symbol"/> is the pattern operator; see <see cref="IsMatch"/>.</remarks>
 internal sealed class PatternBound(string symbol, BoundExpression pattern, bool isEnd) : BoundExpression(SqlTypes.Text)
 {
     private static readonly SearchValues<char> s_special = SearchValues.Create(@"\.[()^$+*?{");
@@ -19,7 +22,7 @@ internal sealed class PatternBound(string symbol, BoundExpression pattern, bool 
         SqlValue value = Operands[0].Evaluate(row, run);
         ReadOnlySpan<char> prefix = value.IsNull ? "" : PrefixOf(value.Text);
 
-        // The last character must have a successor that is a character by itself.
+        // The end bound increments the last character, so that character's successor must not be a surrogate.
         prefix = prefix[..(prefix.LastIndexOfAnyInRange('\u0001', '\uD7FE') + 1)];
         return prefix.IsEmpty ? SqlValue.Null : SqlValue.From(isEnd ? $"{prefix[..^1]}{(char)(prefix[^1] + 1)}" : prefix.ToString());
     }
@@ -31,7 +34,7 @@ internal sealed class PatternBound(string symbol, BoundExpression pattern, bool 
         _ => text,
     };
 
-    // What comes before a repetition need not be there.
+    // Returns the literal prefix of a regular expression. A character before *, ? or { is optional, so it is left out.
     private static ReadOnlySpan<char> PlainStart(ReadOnlySpan<char> expression) => expression.IndexOfAny(s_special) switch
     {
         < 0 => expression,

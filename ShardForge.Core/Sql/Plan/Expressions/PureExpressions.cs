@@ -4,8 +4,10 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>Tells expressions that need nothing but their row and the parameters: no session, no store, no order of calls. Any thread may
-/// compute them, and may do so twice.</summary>
+/// <summary>
+/// Recognizes pure expressions, which depend only on the row and the parameters, and not on the session, storage or evaluation order. Any
+/// thread may evaluate a pure expression, and may do so more than once.
+/// </summary>
 internal static class PureExpressions
 {
     public static bool AreAll(IEnumerable<BoundExpression> expressions) => expressions.All(Is);
@@ -14,11 +16,17 @@ internal static class PureExpressions
 
     public static bool AreSteady(IEnumerable<BoundExpression> expressions) => expressions.All(IsSteady);
 
-    /// <summary>The same within one statement: it may also depend on the statement's time, zone and styles.</summary>
+    /// <summary>
+    /// Returns whether an expression is stable within one statement: pure, except that it may depend on the statement's time, time zone and
+    /// formatting settings.
+    /// </summary>
     public static bool IsSteady(BoundExpression expression) =>
         (IsPureStep(expression) || IsSteadyStep(expression)) && AreSteady(expression.Operands);
 
-    /// <summary>Of a steady one, apart from its operands: a node that knows nothing of the session could compute something else.</summary>
+    /// <summary>
+    /// Returns whether a stable expression, ignoring its operands, needs the session's settings. A remote node without them could compute a
+    /// different result.
+    /// </summary>
     public static bool NeedsSettings(BoundExpression expression) => !IsPureStep(expression) && TypesOf(expression).Any(IsTime);
 
     private static bool IsPureStep(BoundExpression expression) => expression switch
@@ -31,7 +39,7 @@ internal static class PureExpressions
             or PatternBound,
     };
 
-    // Other stable functions, and the texts of other types, may ask the session about the server.
+    // Other stable functions, and text conversions of other types, may query the session about the server.
     private static bool IsSteadyStep(BoundExpression expression) => expression switch
     {
         FunctionValue { Function: { Volatility: Volatility.Stable, Schema: null } function } => expression.Operands.Any(

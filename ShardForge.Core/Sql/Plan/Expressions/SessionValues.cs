@@ -3,13 +3,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>What depends on who asks, and when: <c>current_user</c>, <c>current_timestamp</c>.</summary>
+/// <summary>A value that depends on the session or the time, such as <c>current_user</c> or <c>current_timestamp</c>.</summary>
 internal sealed class ContextValue(SqlType type, int modifier, string name, Func<EvaluationContext, SqlValue> read)
     : BoundExpression(type, modifier)
 {
     public string Name { get; } = name;
 
-    /// <summary>It is made of the begin of the transaction and the zone alone.</summary>
+    /// <summary>Whether the value depends only on the transaction's start time and the time zone.</summary>
     public bool IsTime { get; init; }
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) =>
@@ -18,15 +18,17 @@ internal sealed class ContextValue(SqlType type, int modifier, string name, Func
     protected override bool HasSameData(BoundExpression other) => ((ContextValue)other).Name == Name && other.Modifier == Modifier;
 }
 
-/// <summary><c>row(a, b)</c>.</summary>
-/// <remarks><paramref name="type"/> is null for a record whose fields are called f1, f2 and so on.</remarks>
+/// <summary>The row constructor <c>row(a, b)</c>.</summary>
+/// <remarks><paramref name="type"/> is null for an anonymous record, whose fields are called f1, f2 and so on.</remarks>
 internal sealed class RowValue(IReadOnlyList<BoundExpression> fields, SqlType? type = null)
     : BoundExpression(type ?? ShapeOf(fields, static i => $"f{i + 1}"))
 {
     private readonly SqlType[] _types = [.. fields.Select(static field => field.Type)];
     private readonly string[]? _names = type?.Fields!.Select(static field => field.Name).ToArray();
 
-    /// <summary>The fields before their strings became text, for a cast that gives them other types.</summary>
+    /// <summary>
+    /// The fields before untyped literals were resolved to text. A cast of the row uses these to give the literals other types.
+    /// </summary>
     public IReadOnlyList<BoundExpression>? Written { get; init; }
 
     public static RowValue Named(IReadOnlyList<BoundExpression> fields, IReadOnlyList<string> names) =>

@@ -4,20 +4,23 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>Computes the operand of CASE, IN, NULLIF and their kin once, although the expression that they become has it several
-/// times.</summary>
+/// <summary>
+/// Evaluates the operand of CASE, IN, BETWEEN, NULLIF and similar constructs once, although their expansion references it several times.
+/// </summary>
 internal sealed class SharedOperand(BoundExpression operand, BoundExpression body) : BoundExpression(body.DeclaredType, body.Modifier)
 {
-    // Nested sharing doubles the work with each level. A smaller operand stays in place, where the planner can see it.
+    // Repeating an operand doubles the work with each nesting level. A small operand is still repeated, so that the planner can see it.
     private const int RepeatedNodesMax = 1_000;
 
-    // Expressions are computed without a wait, so the thread can hold the value while the body runs.
+    // Evaluation is synchronous, so a thread-local can hold the value while the body runs.
     [ThreadStatic]
     private static SqlValue s_threadValue;
 
     protected override IReadOnlyList<BoundExpression> Children { get; } = [operand, body];
 
-    /// <summary><paramref name="bindBody"/> gets what stands for the operand.</summary>
+    /// <summary>
+    /// Calls <paramref name="bindBody"/> with the operand itself, or with a placeholder if the operand is volatile or large.
+    /// </summary>
     public static BoundExpression Bind(BoundExpression operand, Func<BoundExpression, BoundExpression> bindBody)
     {
         if (!VolatilityCheck.IsVolatile(operand) && operand.Size <= RepeatedNodesMax)

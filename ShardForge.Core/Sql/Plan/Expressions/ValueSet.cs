@@ -4,16 +4,16 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>The many values of <c>a in (1, 2, …)</c> or <c>a = any ($1)</c>, looked up by their hashes. Immutable.</summary>
+/// <summary>An immutable hash set of the values of <c>a in (1, 2, …)</c> or <c>a = any ($1)</c>.</summary>
 internal sealed class ValueSet
 {
-    /// <summary>Fewer are compared one by one.</summary>
+    /// <summary>The smallest list that is hashed. Shorter lists are searched linearly.</summary>
     public const int ValuesMin = 9;
 
     private readonly HashSet<SqlValue> _values;
     private readonly SqlValue _otherwise = SqlValue.From(false);
 
-    /// <summary><paramref name="values"/>: one at least.</summary>
+    /// <summary>Creates the set. <paramref name="values"/> must not be empty.</summary>
     public ValueSet(TypeFormat format, IEnumerable<SqlValue> values)
     {
         _values = new(EqualityComparer<SqlValue>.Create((left, right) => format.Compare(left, right) == 0, format.Hash));
@@ -26,7 +26,9 @@ internal sealed class ValueSet
         }
     }
 
-    /// <returns>Null: they do not all ask whether one expression, the first one's left side, equals a constant.</returns>
+    /// <summary>
+    /// Builds a set from <c>a = 1 or a = 2 or …</c>. Returns null unless every equality compares the same expression with a constant.
+    /// </summary>
     public static ValueSet? Of(IReadOnlyList<BoundExpression> equalities)
     {
         if (equalities is not [{ Operands: [var column, _] }, ..])
@@ -43,6 +45,6 @@ internal sealed class ValueSet
         return new ValueSet(column.Type.Format, values);
     }
 
-    /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
+    /// <summary>Evaluates IN. The result is NULL if the value is NULL, or if the value is not found and the list contains NULL.</summary>
     public SqlValue Contains(SqlValue value) => value.IsNull ? value : _values.Contains(value) ? SqlValue.From(true) : _otherwise;
 }

@@ -4,7 +4,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary><c>concat(variadic array['a', 'b'])</c>: the elements of the last argument are arguments themselves.</summary>
+/// <summary>
+/// A call with VARIADIC, as in <c>concat(variadic array['a', 'b'])</c>. The elements of the last argument are passed as separate arguments.
+/// </summary>
 internal sealed class VariadicValue(ResolvedFunction resolved, BoundExpression[] arguments) : BoundExpression(resolved.Result)
 {
     private readonly SqlFunction _function = resolved.Function;

@@ -3,10 +3,13 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Plan.Expressions;
 
-/// <summary>A subquery as it was written. The same one in the select list and in GROUP BY is planned twice, and has to match.</summary>
-/// <param name="scope">The query that it stands in.</param>
-/// <param name="form">Its kind, and the operator of ANY or ALL.</param>
-/// <param name="query">Its syntax.</param>
+/// <summary>
+/// The source form of a subquery. A subquery that is in both the select list and GROUP BY is planned twice, and this form lets the two
+/// copies match.
+/// </summary>
+/// <param name="scope">The scope of the enclosing query.</param>
+/// <param name="form">The kind of subquery, and the operator of ANY or ALL.</param>
+/// <param name="query">The subquery's syntax tree.</param>
 /// <param name="operands">The left side of ANY or ALL.</param>
 internal sealed class WrittenSubquery(Scope scope, (SubqueryKind Kind, string? Operator) form, Query query, BoundExpression[] operands)
 {

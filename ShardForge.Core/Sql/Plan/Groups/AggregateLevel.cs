@@ -1,8 +1,10 @@
 namespace ShardForge.Sql.Plan.Groups;
 
-/// <summary>Finds the query that an aggregate belongs to: the innermost one whose columns its arguments name.</summary>
-/// <remarks>In <c>select … from a group by x having exists (select from b where b.n = sum(a.n))</c> the sum is one of the outer query, and
-/// the inner one sees its result. Made before the arguments are bound.</remarks>
+/// <summary>Finds the query level that an aggregate belongs to: the innermost query whose columns its arguments reference.</summary>
+/// <remarks>
+/// In <c>select … from a group by x having exists (select from b where b.n = sum(a.n))</c> the sum belongs to the outer query, and the
+/// subquery sees its result. Create this object before binding the arguments.
+/// </remarks>
 internal sealed class AggregateLevel
 {
     private readonly List<(Scope Scope, int ColumnUses, int ReferenceCount)> _before = [];
@@ -13,8 +15,8 @@ internal sealed class AggregateLevel
             _before.Add((each, each.ColumnUses, each.InnerReferences.Count));
     }
 
-    /// <summary>Where it is a query around the aggregate's own, what the arguments have read of outer queries is forgotten.</summary>
-    /// <returns>Null: it is the aggregate's own.</returns>
+    /// <summary>If the aggregate belongs to an outer query, discards the outer references that binding its arguments recorded.</summary>
+    /// <returns>The scope of that outer query, or null if the aggregate belongs to the query in which it is written.</returns>
     public Scope? TakeOuter()
     {
         int level = _before.FindIndex(static each => each.Scope.ColumnUses > each.ColumnUses);

@@ -4,7 +4,7 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Groups;
 
-/// <summary>The aggregates of one query, each once however often it is written.</summary>
+/// <summary>The aggregate calls of one query. Identical calls are computed once.</summary>
 internal sealed class AggregateList
 {
     private readonly List<AggregateCall> _calls = [];
@@ -13,15 +13,15 @@ internal sealed class AggregateList
 
     public IReadOnlyList<AggregateCall> Calls => _calls;
 
-    /// <summary>What stands before WITHIN GROUP: one value for a whole group.</summary>
+    /// <summary>The direct arguments of ordered-set aggregates (those before WITHIN GROUP), which have one value for each group.</summary>
     public List<BoundExpression> DirectArguments { get; } = [];
 
-    /// <summary>Inner queries in arguments: their values are needed before rows are grouped.</summary>
+    /// <summary>Adds the subqueries in an aggregate's arguments, which must run before the rows are grouped.</summary>
     public void AddInner(IEnumerable<Subquery> queries) => _inner.AddRange(queries);
 
     public PlanNode ApplyInner(PlanNode node) => _inner.Count == 0 ? node : new SubqueryNode(node, _inner);
 
-    /// <returns>The place of its result.</returns>
+    /// <summary>Adds a call unless an identical call exists, and returns the slot of its result.</summary>
     public int Add(AggregateCall call)
     {
         if (_calls.Find(call.IsSame) is { } same)

@@ -5,7 +5,7 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Groups;
 
-/// <summary>Binds GROUP BY, and multiplies out ROLLUP, CUBE and GROUPING SETS.</summary>
+/// <summary>Binds GROUP BY, and expands ROLLUP, CUBE and GROUPING SETS into a list of grouping sets.</summary>
 internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<OutputColumn> columns)
 {
     private const int CubeMax = 12;
@@ -13,7 +13,7 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
 
     private readonly GroupList _groups = new();
 
-    /// <returns>Null: there is no GROUP BY.</returns>
+    /// <summary>Returns the grouping expressions and sets, or null if there is no GROUP BY.</summary>
     public GroupList? Bind(SelectBody select)
     {
         if (select.GroupBy.Count == 0)
@@ -48,7 +48,7 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
 
     // ---- sets
 
-    /// <summary>Each set of one item with each of every other.</summary>
+    /// <summary>Returns the cross product of the items' grouping sets.</summary>
     private List<int[]> Multiply(IReadOnlyList<GroupingItem> items)
     {
         List<int[]> sets = [[]];
@@ -96,7 +96,7 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
 
     // ---- values
 
-    /// <summary>A row in brackets stands for all its fields.</summary>
+    /// <summary>Binds one grouping element. A parenthesized list such as <c>(a, b)</c> groups by each of its fields.</summary>
     private int[] BindElement(GroupingItem item)
     {
         Expression value = ((GroupingExpression)item).Value;
@@ -104,7 +104,9 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
             ? [.. row.Fields.Select(field => _groups.Add(BindValue(field)))] : [_groups.Add(BindValue(value))];
     }
 
-    /// <summary>A name means a column of a table first here, and one of the result only if there is none.</summary>
+    /// <summary>
+    /// Binds a grouping expression. In GROUP BY a name means an input column if there is one, and an output column otherwise.
+    /// </summary>
     private BoundExpression BindValue(Expression value)
     {
         if (value is ColumnReference { Parts.Count: 1 } column && !scope.HasColumn(column.Name)

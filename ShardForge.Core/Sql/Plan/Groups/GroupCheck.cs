@@ -6,7 +6,9 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Groups;
 
-/// <summary>Whether everything that a grouped query shows is the same for all rows of a group.</summary>
+/// <summary>
+/// Verifies that every output expression of a grouped query has a single value for each group, and raises 42803 otherwise.
+/// </summary>
 internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinItem> items, Scope scope)
 {
     private readonly List<BoundExpression> _grouped = [];
@@ -16,7 +18,7 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
         foreach (BoundExpression value in values)
             Check(value);
 
-        // A subquery inside an expression of GROUP BY may look at any column, also where the select list repeats that expression.
+        // A subquery inside a GROUP BY expression may reference any column, even where the select list repeats that expression.
         foreach (Subquery query in scope.Subqueries)
         {
             if (groups is not null && groups.Values.Concat(_grouped).Any(group => Reads(group, query)))
@@ -48,13 +50,15 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
             Check(operand);
     }
 
-    /// <summary>USING may show a column in a wider type.</summary>
+    /// <summary>Compares slots and ignores types, because USING may expose a column with a wider type.</summary>
     private static bool IsSameColumn(BoundExpression group, BoundExpression value) =>
         group is SlotValue one && value is SlotValue other && one.Slot == other.Slot;
 
     private static bool Owns(ScopeTable table, int slot) => table.Columns.Any(column => column.UsedSlot == slot);
 
-    /// <summary>The whole primary key of its table is among the groups.</summary>
+    /// <summary>
+    /// Returns whether a column is functionally dependent on the grouping columns, because they include its table's whole primary key.
+    /// </summary>
     private bool IsDetermined(SlotValue slot)
     {
         TableItem? owner = Flatten(items).FirstOrDefault(item => Owns(item.Names, slot.Slot));

@@ -5,9 +5,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Groups;
 
-/// <summary>What GROUP BY says.</summary>
-/// <remarks>With grouping sets a value is NULL in the groups of sets that leave it out. So each value has a place of the row, and an
-/// expression that is written in the select list again reads that place.</remarks>
+/// <summary>A bound GROUP BY clause: the grouping expressions and the grouping sets.</summary>
+/// <remarks>
+/// With grouping sets, an expression is NULL in the groups of the sets that omit it. Each grouping expression therefore has a slot, and the
+/// same expression in the select list reads that slot.
+/// </remarks>
 internal sealed class GroupList
 {
     private const int ArgumentsMax = 31;
@@ -17,20 +19,20 @@ internal sealed class GroupList
 
     public IReadOnlyList<BoundExpression> Values => _values;
 
-    /// <summary>Where the value of a group goes; of a column its own place.</summary>
+    /// <summary>The slot of each grouping expression, if there are grouping sets. A plain column keeps its own slot.</summary>
     public IReadOnlyList<int> Slots => _slots;
 
-    /// <summary>By their numbers in <see cref="Values"/>; null: one group for all values together.</summary>
+    /// <summary>The grouping sets, as indexes into <see cref="Values"/>. Null for an ordinary GROUP BY.</summary>
     public IReadOnlyList<int[]>? Sets { get; private set; }
 
-    /// <summary>Has the number of the set that a row belongs to.</summary>
+    /// <summary>The slot that holds the index of a row's grouping set.</summary>
     public int SetSlot { get; private set; } = -1;
 
-    /// <summary>Values that no set leaves out.</summary>
+    /// <summary>The expressions that are in every grouping set.</summary>
     public List<BoundExpression> Common => Sets is null
         ? _values : [.. _values.Where((_, i) => Sets.All(set => set.Contains(i)))];
 
-    /// <returns>Its number. The same value again is no other one.</returns>
+    /// <summary>Adds a grouping expression unless an equal expression exists, and returns its index.</summary>
     public int Add(BoundExpression value)
     {
         int index = _values.FindIndex(other => other.Matches(value));
@@ -56,7 +58,9 @@ internal sealed class GroupList
         return index < 0 ? value : _values[index] as SlotValue ?? new SlotValue(value.Type, value.Modifier, _slots[index]);
     }
 
-    /// <summary><c>grouping(a, b)</c>: a bit for each argument, set where the row's set leaves it out.</summary>
+    /// <summary>
+    /// Binds <c>grouping(a, b)</c>. The result has a bit for each argument, which is set if the row's grouping set omits that argument.
+    /// </summary>
     public BoundExpression BindGrouping(GroupingCall call, IReadOnlyList<BoundExpression> arguments)
     {
         if (arguments.Count > ArgumentsMax)

@@ -6,25 +6,29 @@ using ShardForge.Sql.Statistics;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Chooses how a table is read: which index, and which part of it.</summary>
+/// <summary>Chooses the access path for one table: the index to scan, and its key range.</summary>
 internal sealed class AccessPlanner(PlanContext plan, TableItem item)
 {
-    // An index that is wrongly preferred costs a small factor, a full scan any factor. So the index gets the benefit of the doubt: unless
-    // statistics show otherwise, it is assumed to leave out most rows, and no table is assumed to stay tiny.
+    // Wrongly choosing an index costs a small factor, but wrongly choosing a full scan can cost any factor. So unless statistics show
+    // otherwise, an index is assumed to exclude most rows, and no table is assumed to stay tiny.
     private const double DoubtfulFractionMax = 0.2;
     private const double ScannedRowsMin = 200;
 
     private readonly Selectivity _selectivity = new(plan, [item]);
     private readonly double _rows = item.CountRows(plan);
 
-    /// <summary>If any index gives the order, the result is ordered, whatever that costs: the caller compares it with a sort.</summary>
+    /// <summary>
+    /// Chooses the cheapest path. A path that gives <paramref name="order"/> is preferred whatever it costs, because the caller compares it
+    /// with a sort.
+    /// </summary>
     public Access Choose(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
         Access always = ChooseScans(conditions, order);
         if (always.Node is TableScanNode { IsKeyLookup: true } || conditions.Any(VolatilityCheck.IsVolatile))
             return always;
 
-        // The cheapest of the ways that depend on a parameter is asked for first. The estimates stay those of the way that is always open.
+        // Some paths are usable only for certain parameter values. They are tried at run time, cheapest first. The estimates remain those
+        // of the unconditional path.
         PlanNode node = always.Node;
         foreach ((BoundExpression unless, Access way) in FindOptionalWays(conditions, always, order)
             .Where(each => each.Way.Cost < always.Cost).OrderByDescending(static each => each.Way.Cost))
@@ -72,7 +76,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
         plan.Estimates.Matter |= paths.Length > 1 && !best.IsOneRow;
 
-        // What the key says need not be looked at again.
+        // Conditions that the key range guarantees need no filter.
         TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
         {
             IsReverse = best.IsReverse,
@@ -97,7 +101,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         bool isCertain = _rows >= TableSampler.QuickRowsMax && plan.Estimates.Of(item.Table).AnalyzedAt > 0 && index.Condition is null
             && path.Used.TrueForAll(static condition => condition.Operands is [_, ConstantValue]);
 
-        // How many NULLs a column has depends on no parameter, and often they are most of its rows.
+        // A column's NULL fraction does not depend on any parameter, and NULLs are often most of the rows, so the estimate is trusted.
         bool isOfNulls = path.Range.HasNull && path.Used.TrueForAll(static condition => condition is NullTestValue);
         if (!isCertain && !isOfNulls && (path.Used.Count > 0 || index.Condition is not null))
             fraction = Math.Min(fraction, DoubtfulFractionMax);
@@ -105,7 +109,10 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             + (rows * fraction * (index.IsPrimary ? 1 : 1 + CostModel.KeyRead));
     }
 
-    /// <summary>One scan for each operand of an OR. Each leaves out the rows of those before it.</summary>
+    /// <summary>
+    /// Plans an OR as a union of index scans, one for each operand. Each scan excludes the rows of the earlier scans. Returns null unless
+    /// the union is cheaper.
+    /// </summary>
     private Access? TryUnion(BoundExpression choice, IReadOnlyList<BoundExpression> conditions, Access single)
     {
         if (conditions.Any(VolatilityCheck.IsVolatile) || single.Node is TableScanNode { IsKeyLookup: true })

@@ -4,11 +4,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>What a condition says about one column of an index.</summary>
-/// <remarks><paramref name="Source"/>: as it was written.</remarks>
+/// <summary>An index condition on one key column: a set of equal values, a lower bound or an upper bound.</summary>
+/// <remarks><paramref name="Source"/> is the original condition.</remarks>
 internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equal, KeyBound? Low, KeyBound? High)
 {
-    /// <returns>Null: nothing that a key could be made of.</returns>
+    /// <summary>
+    /// Matches a condition to the key column at <paramref name="position"/>. Returns null if the condition cannot be used in a key.
+    /// </summary>
     public static ColumnCondition? Find(TableItem item, IndexMatch match, int position, BoundExpression condition)
     {
         switch (condition)
@@ -22,7 +24,7 @@ internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equ
                 when match.IsColumn(position, tested) && !match.IsNotNull(position):
                 return new ColumnCondition(condition, KeyCondition.Null, null, null);
             case LogicValue { IsAnd: false }:
-                // a = 1 or a = 2, which is also what IN stands for.
+                // Matches a = 1 or a = 2, which is also how IN is bound.
                 List<BoundExpression> values = [];
                 foreach (BoundExpression operand in condition.Operands)
                 {
@@ -48,7 +50,9 @@ internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equ
             : new ColumnCondition(source, null, null, bound);
     }
 
-    /// <summary>Equal values of both types have the same bytes in a key, and the order is that of the comparison.</summary>
+    /// <summary>
+    /// Returns whether equal values of the two types have the same key encoding, and key order agrees with the comparison operator.
+    /// </summary>
     public static bool HaveSameKeys(SqlType column, SqlType value) => column == value || (IsInteger(column) && IsInteger(value))
         || (IsFloat(column) && IsFloat(value)) || (IsText(column) && IsText(value));
 

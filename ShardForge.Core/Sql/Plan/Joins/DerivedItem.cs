@@ -5,14 +5,16 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>An inner query, a view or a name of WITH. Conditions on its columns are pushed into the query where it allows that.</summary>
+/// <summary>
+/// A subquery in FROM, a view or a CTE reference. Conditions on its columns are pushed down into the query where that is safe.
+/// </summary>
 internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 {
     private readonly List<(IReadOnlyList<BoundExpression> Conditions, Access Access)> _planned = [];
     private readonly Dictionary<int, ColumnEstimate> _estimates = [];
     private QueryPlan _query = query;
 
-    /// <summary>The rows of a recursive query, used by itself.</summary>
+    /// <summary>Whether this is a recursive CTE's reference to itself (the working table).</summary>
     public bool IsRecursion => _query.Node is WorkingRowsNode;
 
     public bool FiltersOneTable => _query.Source?.FiltersOneTable == true;
@@ -27,7 +29,9 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 
     public override bool HasSideEffects => _query.HasSideEffects;
 
-    /// <summary>Comes when the query that has the items knows all the columns that it reads.</summary>
+    /// <summary>
+    /// Prunes the subquery columns that are never read. Call this after the enclosing query has bound all its column references.
+    /// </summary>
     public static void DropUnread(PlanContext plan, IEnumerable<JoinItem> items)
     {
         foreach (JoinItem item in items)
@@ -59,7 +63,8 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 
     public override ColumnEstimate? Describe(PlanContext plan, int slot)
     {
-        // Each level of a chain of CTEs asks the level below, and a union asks both of its sides.
+        // Cached, because each level of a chain of CTEs asks the level below, and a union asks both sides, which could take exponential
+        // time.
         if (_estimates.TryGetValue(slot, out ColumnEstimate? known))
             return known;
         double rows = _query.Access.Rows;

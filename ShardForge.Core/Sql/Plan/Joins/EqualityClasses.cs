@@ -4,10 +4,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Columns of inner-joined relations that conditions make equal: from <c>a = b and b = 5</c> follows <c>a = 5</c>.</summary>
+/// <summary>
+/// The equivalence classes of inner-joined columns that equality conditions connect. From <c>a = b and b = 5</c> the planner derives <c>a =
+/// 5</c>.
+/// </summary>
 internal sealed class EqualityClasses
 {
-    // The number of pairs grows with the square.
+    // Larger classes get no pairwise equalities, because the number of pairs is quadratic.
     private const int PairedColumnsMax = 10;
 
     private readonly Dictionary<(int Slot, SqlType Type), Class> _classes = [];
@@ -36,12 +39,12 @@ internal sealed class EqualityClasses
         }
     }
 
-    /// <summary>The class of both sides of an equality; null: it is another kind of condition.</summary>
+    /// <summary>Returns the class that contains both sides of an equality, or null for any other condition.</summary>
     public Class? Of(BoundExpression condition) => condition is FunctionValue { Function.Name: "=", Operands: [var left, var right] }
         && KeyOf(left) is { } first && KeyOf(right) is { } second && _classes.GetValueOrDefault(first) is { } found
         && found == _classes.GetValueOrDefault(second) ? found : null;
 
-    /// <summary>The equalities that follow and were not stated.</summary>
+    /// <summary>Returns the implied equalities that the query does not state.</summary>
     public IEnumerable<BoundExpression> Derive(PlanContext plan)
     {
         foreach (Class each in _classes.Values.Distinct())
@@ -84,7 +87,7 @@ internal sealed class EqualityClasses
     {
         public List<BoundExpression> Columns { get; } = [];
 
-        /// <summary>A value that is known before the join starts, to which all columns are equal.</summary>
+        /// <summary>A value that equals all the columns and is known before the join starts, or null if there is none.</summary>
         public BoundExpression? Constant { get; set; }
     }
 }

@@ -5,7 +5,9 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>An item with more columns, which are computed from its own as <paramref name="values"/>: those of USING.</summary>
+/// <summary>
+/// A join item with additional computed columns, namely the merged columns of USING. <paramref name="values"/> computes them.
+/// </summary>
 internal sealed class ExtendedItem(JoinItem item, ScopeTable added, IReadOnlyList<BoundExpression> values) : JoinItem
 {
     public override IReadOnlyList<ScopeTable> Tables { get; } = [.. item.Tables, added];

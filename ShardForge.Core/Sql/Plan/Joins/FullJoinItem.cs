@@ -6,8 +6,8 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>FULL JOIN: every row of both sides stays.</summary>
-/// <remarks><paramref name="queries"/>: those in the condition. They run for the rows of the probing side.</remarks>
+/// <summary>A FULL JOIN, which preserves the unmatched rows of both sides. It is always planned as a hash join.</summary>
+/// <remarks><paramref name="queries"/> are the subqueries in the join condition. They run for each row of the probe side.</remarks>
 internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<BoundExpression> on, IReadOnlyList<Subquery> queries)
     : JoinItem
 {
@@ -30,7 +30,7 @@ internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<
         plan.Estimates.Matter = true;
         (Access probe, Access build, JoinItem built) = (left.Plan(plan, [], RowGoal.All), right.Plan(plan, [], RowGoal.All), right);
         if (IsReadByQueries(left) && IsReadByQueries(right))
-            throw SqlException.NotSupported("An inner query that reads both sides in the condition of a full join");
+            throw SqlException.NotSupported("A subquery that reads both sides in the condition of a full join");
         if (IsReadByQueries(right) || (build.Rows > 2 * probe.Rows && !IsReadByQueries(left)))
             (probe, build, built) = (build, probe, left);
         probe = probe.Compute(queries);

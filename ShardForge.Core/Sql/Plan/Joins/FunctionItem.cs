@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Functions behind FROM. <paramref name="inner"/>: the inner queries in their arguments.</summary>
+/// <summary>A function call in FROM, or several with ROWS FROM. <paramref name="inner"/> are the subqueries in the arguments.</summary>
 internal sealed class FunctionItem(PlanNode node, ScopeTable names, IReadOnlyList<SetCall> calls, IReadOnlyList<Subquery> inner) : JoinItem
 {
     private const double RowsDefault = 50;

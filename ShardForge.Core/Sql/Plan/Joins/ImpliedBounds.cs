@@ -7,8 +7,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Finds bounds on a column that follow from a condition which no index can use as it is. The condition is still
-/// checked.</summary>
+/// <summary>
+/// Derives index conditions from conditions that no index can use directly, such as <c>a like 'x%'</c>. The original condition is still
+/// checked.
+/// </summary>
 internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
 {
     private static readonly ConstantValue s_day = new(SqlTypes.Interval, SqlValue.From(new SqlInterval(0, Days: 1, 0)));
@@ -30,12 +32,15 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
         },
     };
 
-    /// <summary>What follows from a condition unless a test holds that needs no row; null: it is of no such form.</summary>
+    /// <summary>
+    /// Derives index conditions that hold unless a test on the parameters is true. Returns null if the condition has none of these forms.
+    /// </summary>
     /// <remarks><code>
-    /// $1 is null or a = $1       a = $1              unless $1 is null
-    /// a = coalesce($1, a)        a = $1              unless $1 is null
-    /// a is not distinct from $1  a = $1              unless $1 is null
-    /// a like $1                  a between two texts unless the pattern may begin with anything
+    /// condition                  implies              unless
+    /// $1 is null or a = $1       a = $1               $1 is null
+    /// a = coalesce($1, a)        a = $1               $1 is null
+    /// a is not distinct from $1  a = $1               $1 is null
+    /// a like $1                  a between two texts  the pattern has no fixed prefix
     /// </code></remarks>
     public (BoundExpression Unless, IReadOnlyList<BoundExpression> Implied)? FindOptional(BoundExpression condition)
     {
@@ -61,7 +66,10 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
         };
     }
 
-    /// <summary><c>a &gt; x or (a = x and …)</c>, which is also what <c>(a, b) &gt; (x, y)</c> stands for.</summary>
+    /// <summary>
+    /// Derives <c>a &gt;= x</c> from <c>a &gt; x or (a = x and …)</c>, which is how the keyset pagination condition <c>(a, b) &gt; (x,
+    /// y)</c> is bound.
+    /// </summary>
     private IEnumerable<BoundExpression> OfKeyset(BoundExpression beyond, BoundExpression tie) =>
         Comparison.Of(beyond, item.Owns) is { Symbol: "<" or ">" } bound && Comparison.Of(tie, item.Owns) is { Symbol: "=" } equal
         && bound.Column.Matches(equal.Column) && bound.Value.Matches(equal.Value)
@@ -79,8 +87,10 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
             ? [Operate(match.Column, ">=", start), Operate(match.Column, "<", Bound(isEnd: true))] : [];
     }
 
-    /// <summary>A conversion to the column's type may cut off the time of day or meet a change of clocks; a day of slack
-    /// covers both.</summary>
+    /// <summary>
+    /// Derives bounds from a comparison of different date and time types. Casting to the column's type may drop the time of day or cross a
+    /// daylight saving change, and one day of slack covers both.
+    /// </summary>
     private IEnumerable<BoundExpression> OfTimes(Comparison times)
     {
         bool needsSlack = times.Value.Type == SqlTypes.TimestampTz;

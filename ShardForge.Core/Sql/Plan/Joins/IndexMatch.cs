@@ -4,7 +4,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Compares the expressions of a statement with the columns and the condition of an index.</summary>
+/// <summary>Matches a statement's expressions against the key columns of an index, and against the predicate of a partial index.</summary>
 internal sealed class IndexMatch(TableItem item, TableIndex index)
 {
     public IndexLayout Layout { get; } = item.Table.Storage.LayoutOf(index);
@@ -23,11 +23,13 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         return positions.All(i => keys.Any(key => IsColumn(i, key))) && keys.All(key => positions.Any(i => IsColumn(i, key)));
     }
 
-    /// <summary>Whether every row that meets the conditions has an entry. False where that cannot be proved.</summary>
+    /// <summary>
+    /// Returns whether the conditions imply the index's predicate, so that every matching row has an entry. False if that cannot be proved.
+    /// </summary>
     public bool HoldsAllRowsOf(IReadOnlyList<BoundExpression> conditions) =>
         Layout.Condition is not { } wanted || Implies(new LogicValue(isAnd: true, conditions), wanted.Value);
 
-    /// <summary>Whether a condition is a part of the index's own, so that every entry meets it.</summary>
+    /// <summary>Returns whether a condition is a conjunct of the index's predicate, so that every entry satisfies it.</summary>
     public bool Guarantees(BoundExpression condition) =>
         Layout.Condition is { } own && Conjunction.Split(own.Value).Any(part => IsSame(part, condition));
 
@@ -42,12 +44,12 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         _ => IsSame(AsTest(wanted), AsTest(known)) || IsNarrower(known, wanted),
     };
 
-    /// <summary><c>a = true</c> as <c>a</c>, and <c>a = false</c> as <c>not a</c>.</summary>
+    /// <summary>Normalizes <c>a = true</c> to <c>a</c>, and <c>a = false</c> to <c>not a</c>.</summary>
     private static BoundExpression AsTest(BoundExpression condition) =>
         condition is FunctionValue { Function.Name: "=", Operands: [var value, ConstantValue { Value.IsNull: false } constant] }
         && constant.Type == SqlTypes.Boolean ? constant.Value.Boolean ? value : new NotValue(value) : condition;
 
-    /// <summary>Both compare one value with a constant, as <c>a &gt; 5</c> and <c>a &gt;= 0</c> do.</summary>
+    /// <summary>Returns whether one comparison with a constant implies another, as <c>a &gt; 5</c> implies <c>a &gt;= 0</c>.</summary>
     private bool IsNarrower(BoundExpression known, BoundExpression wanted)
     {
         if (known is not FunctionValue { Operands: [var value, ConstantValue { Value.IsNull: false } bound] } have

@@ -4,7 +4,7 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>The part of one index that conditions select: values for its first columns, and bounds on the next.</summary>
+/// <summary>A candidate scan of one index: equality conditions on its leading columns, and optional bounds on the next column.</summary>
 internal sealed class IndexPath
 {
     private const double ArrayLengthDefault = 3;
@@ -37,7 +37,7 @@ internal sealed class IndexPath
 
         Used = [.. Covered, .. new[] { from, to }.OfType<ColumnCondition>().Select(static bound => bound.Source)];
 
-        // Where NULLs come first, they may be within the range.
+        // If NULLs sort first they may fall within the range, so the bounds must still be checked by a filter.
         if (Used.Count > Covered.Count && (match.IsNotNull(_equal.Count) || !index.Columns[_equal.Count].IsNullsFirst))
             Covered = Used;
         Range = new IndexRange(index, _equal, from?.Low, to?.High);
@@ -51,7 +51,7 @@ internal sealed class IndexPath
     /// <summary>The conditions that narrow the scan.</summary>
     public List<BoundExpression> Used { get; }
 
-    /// <summary>Those of them that every entry in the range meets.</summary>
+    /// <summary>The conditions that every entry in the range satisfies, which need no filter.</summary>
     public List<BoundExpression> Covered { get; }
 
     public bool IsOrdered { get; }
@@ -72,8 +72,10 @@ internal sealed class IndexPath
     private static double CountOf(KeyCondition condition) =>
         condition.IsNull ? 1 : condition.ArrayOfValues is null ? condition.Values.Count : ArrayLengthDefault;
 
-    /// <summary>Entries that are not unique by their columns end in the primary key, so they are ordered by that, too.</summary>
-    /// <returns>Whether the scan must go backwards; null: neither direction gives the order.</returns>
+    /// <summary>
+    /// Finds the scan direction that gives an order. Entries that are not unique end with the primary key, so they are ordered by that too.
+    /// </summary>
+    /// <returns>True for a backward scan, false for a forward scan, or null if neither gives the order.</returns>
     private bool? FindDirection(IReadOnlyList<SortKey> order)
     {
         List<(IndexMatch Match, int At)> columns = [.. ColumnsOf(_match)];
@@ -83,13 +85,13 @@ internal sealed class IndexPath
         int next = 0;
         foreach (SortKey key in order)
         {
-            // Several values of a column are read in the order of the index.
+            // Skip the columns that are fixed to one value. A column with several values is read in index order, so it still counts.
             while (next < _equal.Count && IsSingle(_equal[next]))
                 next++;
             if (columns.Take(next).Any(column => IsKey(column, key)))
                 continue;
 
-            // Rows with a NULL are alike in a unique index, too.
+            // The remaining sort keys do not matter if the index columns identify the row. Even a unique index allows duplicates with NULL.
             if (next == columns.Count)
                 return columns.Skip(_equal.Count).All(static column => column.Match.IsNotNull(column.At)) ? isReverse : null;
             (IndexMatch match, int at) = columns[next++];

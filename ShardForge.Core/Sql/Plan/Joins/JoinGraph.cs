@@ -5,15 +5,18 @@ using ShardForge.Sql.Plan.Expressions;
 namespace ShardForge.Sql.Plan.Joins;
 
 /// <summary>The items of a FROM clause as a flat list of relations, with the conditions between them.</summary>
-/// <remarks>A left join commutes with the inner joins around it as long as its nullable side comes after the relations that its ON reads,
-/// and other conditions on that side are checked after it. If one of those rejects NULLs, it is an inner join.</remarks>
+/// <remarks>
+/// A left join can be reordered with the inner joins around it, provided that its nullable side is joined after the relations that its ON
+/// reads, and other conditions on that side are checked after the join. If such a condition rejects NULLs, the left join becomes an inner
+/// join.
+/// </remarks>
 internal sealed class JoinGraph
 {
     private readonly Dictionary<int, JoinRelation> _owners = [];
     private readonly PlanContext _plan;
     private readonly IReadOnlyList<Subquery> _computed;
 
-    /// <summary><paramref name="computed"/>: inner queries whose values are there before the join starts.</summary>
+    /// <summary>Builds the graph. <paramref name="computed"/> are the subqueries that are evaluated before the join starts.</summary>
     public JoinGraph(PlanContext plan, IReadOnlyList<JoinItem> items, IEnumerable<BoundExpression> given, IReadOnlyList<Subquery> computed)
     {
         _plan = plan;
@@ -51,7 +54,7 @@ internal sealed class JoinGraph
     /// <summary>Conditions that read no relation. They are checked once, before any row is read.</summary>
     public List<BoundExpression> Gates { get; } = [];
 
-    /// <summary>It depends on an outer row, so it is expected to run many times.</summary>
+    /// <summary>Whether the join depends on an outer row, and so is expected to run many times.</summary>
     public bool IsRepeated { get; }
 
     public RelationSet ReadBy(BoundExpression expression) => OwnersOf(SlotFinder.All([expression]));
@@ -101,7 +104,10 @@ internal sealed class JoinGraph
     public List<Subquery> QueriesOf(IEnumerable<BoundExpression> conditions) =>
         [.. _plan.Subqueries.OfConditions.NeededBy(conditions).Except(_computed)];
 
-    /// <summary>Conditions that share an inner query, as the halves of BETWEEN do, share a step, so that it runs once.</summary>
+    /// <summary>
+    /// Makes a condition with subqueries a join step of its own. Conditions that share a subquery, as the halves of BETWEEN do, share a
+    /// step, so that the subquery runs once.
+    /// </summary>
     private bool TryAddFilter(BoundExpression condition, RelationSet all)
     {
         Interrupts.Check();
@@ -124,7 +130,10 @@ internal sealed class JoinGraph
         return true;
     }
 
-    /// <summary>An OR over several relations waits until all are joined; what follows from it for one of them need not.</summary>
+    /// <summary>
+    /// Derives single-relation filters from an OR over several relations. The OR must wait until they are all joined, but the derived
+    /// filters can be applied in the scans.
+    /// </summary>
     private void AddWeakened(BoundExpression choice, RelationSet all)
     {
         RelationSet reads = ReadBy(choice);

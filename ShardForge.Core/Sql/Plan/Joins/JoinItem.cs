@@ -3,31 +3,36 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Something behind FROM that takes part in a join as a whole.</summary>
+/// <summary>An item of the FROM clause that the join planner treats as a unit: a table, a subquery, a function or a nested join.</summary>
 internal abstract class JoinItem
 {
-    /// <summary>The names that it brings, and so the places of the row that it fills.</summary>
+    /// <summary>The tables that the item brings into scope. The item fills the slots of their columns.</summary>
     public abstract IReadOnlyList<ScopeTable> Tables { get; }
 
-    /// <summary>The items that it is a join of.</summary>
+    /// <summary>The inputs of the item, if it is a join.</summary>
     public virtual IReadOnlyList<JoinItem> Parts => [];
 
-    /// <summary>The conditions between its <see cref="Parts"/>.</summary>
+    /// <summary>The join conditions between the <see cref="Parts"/>.</summary>
     protected virtual IEnumerable<BoundExpression> Conditions => [];
 
-    /// <summary>Places of items beside it that it reads (LATERAL). Those items must be joined before it.</summary>
+    /// <summary>The slots of sibling items that this item reads (LATERAL references). Those items must be joined first.</summary>
     public virtual IEnumerable<int> References => Parts.SelectMany(static part => part.References).Where(slot => !Owns(slot));
 
-    /// <summary>Its rows may depend on the row that it is given, so they cannot be kept for another one.</summary>
+    /// <summary>Whether the item's rows may depend on the outer row, so that they cannot be cached for another outer row.</summary>
     public virtual bool IsCorrelated => Parts.Any(static part => part.IsCorrelated) || !Conditions.All(IsOwn);
 
-    /// <summary>It locks rows or calls volatile functions, so it must not run once for each row that it is joined with.</summary>
+    /// <summary>
+    /// Whether the item locks rows or calls volatile functions. Such an item must not be rerun for each row that it is joined with.
+    /// </summary>
     public virtual bool HasSideEffects => Parts.Any(static part => part.HasSideEffects) || Conditions.Any(VolatilityCheck.IsVolatile);
 
-    /// <summary><paramref name="conditions"/>: those that only need it and what is joined already. The step sees to all of them.</summary>
+    /// <summary>
+    /// Plans the item. <paramref name="conditions"/> read only this item and the relations already joined, and the returned plan enforces
+    /// all of them.
+    /// </summary>
     public abstract Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal);
 
-    /// <summary><paramref name="slot"/>: one of its own.</summary>
+    /// <summary>Returns estimates for the item's column in <paramref name="slot"/>, or null if there are none.</summary>
     public virtual ColumnEstimate? Describe(PlanContext plan, int slot) =>
         Parts.FirstOrDefault(part => part.Owns(slot))?.Describe(plan, slot);
 
@@ -45,6 +50,6 @@ internal abstract class JoinItem
         return false;
     }
 
-    /// <summary>The expression reads no other places than its own.</summary>
+    /// <summary>Returns whether an expression reads only this item's slots.</summary>
     public bool IsOwn(BoundExpression expression) => !SlotFinder.Any(expression, slot => !Owns(slot));
 }

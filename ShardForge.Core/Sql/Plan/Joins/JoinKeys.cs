@@ -3,7 +3,7 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Splits the conditions that join an item into equalities, which a hash table can serve, and the rest.</summary>
+/// <summary>Splits an item's join conditions into equalities that can be hash keys, and the residual conditions.</summary>
 internal sealed class JoinKeys
 {
     public JoinKeys(JoinItem item, IEnumerable<BoundExpression> conditions)
@@ -22,10 +22,10 @@ internal sealed class JoinKeys
         Outer = [.. equalities.Select(static equality => equality.Value)];
     }
 
-    /// <summary>Computed from a row of the item.</summary>
+    /// <summary>The side of each equality that is computed from the item's row.</summary>
     public BoundExpression[] Own { get; }
 
-    /// <summary>Computed without it.</summary>
+    /// <summary>The side of each equality that is computed from the other relations.</summary>
     public BoundExpression[] Outer { get; }
 
     public List<BoundExpression> Rest { get; } = [];

@@ -5,23 +5,25 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Chooses the order in which items are joined.</summary>
+/// <summary>Chooses the join order.</summary>
 /// <remarks><code>
 /// JoinItem ─► JoinGraph (relations, conditions) ─► JoinPlanner (order) ─► JoinStep (method) ─► Lookup, AccessPlanner (index)
 /// </code>
-/// Dynamic programming as in System R (Selinger et al., 1979): the best order of each set of relations is extended by one more relation,
-/// along conditions wherever there are any. Above eight relations only the most promising sets of each size go on.</remarks>
+/// The search is dynamic programming as in System R (Selinger et al., 1979): the best order of each set of relations is extended by one
+/// more relation, avoiding cross products where possible. Above eight relations it becomes a beam search, which keeps only the most
+/// promising sets of each size.
+/// </remarks>
 internal sealed class JoinPlanner
 {
     private const int ExhaustiveRelationsMax = 8;
 
-    // Divided by the number of relations, it gives how many sets go on.
+    // The beam width is this budget divided by the number of relations.
     private const int BeamBudget = 128;
 
-    // In a join of more relations, each step compares only the first few that can come next. Comparing all takes cubic time.
+    // Above this many relations, each step compares only the first few candidates. Comparing all of them takes cubic time.
     private const int GreedyRelationsMax = 100, CandidatesMax = 4;
 
-    // A later order must be clearly cheaper to replace the written one.
+    // Another order must be clearly cheaper to replace the order in which the query was written.
     private const double Tolerance = 0.98;
 
     private readonly PlanContext _plan;
@@ -34,8 +36,10 @@ internal sealed class JoinPlanner
         _graph = graph;
     }
 
-    /// <summary><paramref name="conditions"/>: all must hold. Their inner queries are in <see
-    /// cref="SubqueryBinder.OfConditions"/>.</summary>
+    /// <summary>
+    /// Plans the join of <paramref name="items"/> under all the <paramref name="conditions"/>, whose subqueries are in
+    /// <see cref="SubqueryBinder.OfConditions"/>.
+    /// </summary>
     public static Access Plan(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         StackGuard.Check();
@@ -46,8 +50,8 @@ internal sealed class JoinPlanner
         JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: []));
         Access access = lazy.Plan(goal);
 
-        // A value that depends on no row may lead to few rows, if it is computed before any is read. Otherwise it waits until a row needs
-        // it, since it may fail.
+        // An uncorrelated scalar subquery can supply an index key if it is evaluated before the scan. Unless that is much cheaper, it is
+        // evaluated only when a row needs it, because it may fail.
         Subquery[] first = [.. lazy._graph.Relations.Where(static relation => relation.Item is null)
             .SelectMany(static relation => relation.Queries).Where(static query => query.IsSingleValue).Distinct()];
         if (first.Length == 0 || conditions.Any(static condition => condition is ConstantValue { Value.Boolean: false }))
@@ -58,7 +62,7 @@ internal sealed class JoinPlanner
             ? eager with { Setup = eager.Setup + start.Setup, Cost = eager.Cost + start.Cost } : access;
     }
 
-    /// <summary>One row if conditions hold that read no table.</summary>
+    /// <summary>Returns a plan that produces one row if the conditions, which read no table, are true.</summary>
     private static Access Check(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> queries) =>
         new Access(new SingleRowNode(), Rows: 1, CostModel.OutputRow).Compute(queries).Filter(conditions, fraction: 1);
 
@@ -74,7 +78,7 @@ internal sealed class JoinPlanner
         return start is null ? best : best.After(start);
     }
 
-    /// <summary>A plan that needs no sort, and so reads only as much of its first relation as the reader takes rows.</summary>
+    /// <summary>Looks for a plan that needs no sort, and so stops reading its first relation when the consumer has enough rows.</summary>
     private Access? PlanStreaming(JoinRelation[] firsts, RowGoal goal, Access whole)
     {
         List<JoinOrder> starts = [];
@@ -87,7 +91,7 @@ internal sealed class JoinPlanner
                 continue;
             _plan.Estimates.Matter |= first.Cost > whole.Cost;
 
-            // Matching rows are seldom spread evenly, so twice the fair share is assumed.
+            // Matching rows are seldom spread evenly, so assume that twice the proportional share must be read.
             double share = first.IsOrdered || relation.Item is TableItem ? Math.Min(2 * goal.Rows / (isAlone ? first : whole).Rows, 1) : 1;
             double cost = Math.Min(first.Cost, CostModel.ScanOfAllShards + (first.Cost * share));
             starts.Add(start with { Access = first with { Rows = Math.Max(first.Rows * share, 1), Cost = cost } });
@@ -147,6 +151,8 @@ internal sealed class JoinPlanner
     private double Rank(Access access, RowGoal goal) =>
         Rank(access) + (goal.Order.Count == 0 || access.IsOrdered ? 0 : CostModel.Sort(access.Rows, goal.Rows));
 
-    /// <summary>Each row will cost something in the steps that are still to come.</summary>
+    /// <summary>
+    /// Ranks a partial order for the beam search: its cost so far, plus a charge for each row that the remaining steps must process.
+    /// </summary>
     private double Promise(JoinOrder order) => Rank(order.Access) + (order.Access.Rows * _graph.Relations.Count);
 }

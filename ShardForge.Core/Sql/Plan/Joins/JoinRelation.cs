@@ -2,32 +2,35 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>What one step of a join order adds: an item, or conditions with inner queries, which are too dear to check anywhere.</summary>
+/// <summary>
+/// A node of the join graph: a FROM item, or a filter with subqueries. Such a filter is expensive, so the planner chooses its position as
+/// it does for a join.
+/// </summary>
 internal sealed class JoinRelation(int number, JoinItem? item)
 {
     public RelationSet Self { get; } = RelationSet.Of(number);
 
-    /// <summary>Null: the step only checks <see cref="On"/>.</summary>
+    /// <summary>The FROM item, or null for a filter step that only checks <see cref="On"/>.</summary>
     public JoinItem? Item => item;
 
-    /// <summary>The nullable side of a left join, matched by <see cref="On"/>.</summary>
+    /// <summary>Whether this is the nullable side of a left join, whose join conditions are <see cref="On"/>.</summary>
     public bool IsOuter { get; init; }
 
     public List<BoundExpression> On { get; init; } = [];
 
-    /// <summary>The inner queries of <see cref="On"/>.</summary>
+    /// <summary>The subqueries in <see cref="On"/>.</summary>
     public List<Subquery> Queries { get; set; } = [];
 
-    /// <summary>It reads other relations by itself, so only a nested loop can join it.</summary>
+    /// <summary>Whether the item has LATERAL references to other relations, so that only a nested loop can join it.</summary>
     public bool IsLateral { get; set; }
 
-    /// <summary>Must be joined before it.</summary>
+    /// <summary>The relations that must be joined before this relation.</summary>
     public RelationSet Required { get; set; }
 
-    /// <summary>The conditions of WHERE and of inner joins that read it, each with all relations that it reads.</summary>
+    /// <summary>The WHERE and inner join conditions that read this relation, each with the set of relations that it reads.</summary>
     public List<(BoundExpression Condition, RelationSet Reads)> Edges { get; } = [];
 
-    /// <summary>All relations that share a condition with it.</summary>
+    /// <summary>The relations that share a condition with this relation.</summary>
     public RelationSet Neighbours { get; set; }
 
     public bool CanBeFirst => Item is not null && !IsOuter && Required.IsEmpty;

@@ -5,11 +5,11 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Joins one relation to those before it, by the cheapest of nested loop, hash join and merge join.</summary>
-/// <remarks>It depends only on which of the relation's neighbours are joined already, so many join orders share it.</remarks>
+/// <summary>Joins one relation to the relations before it, using the cheapest of nested loop, hash join and merge join.</summary>
+/// <remarks>A step depends only on which of the relation's neighbours are already joined, so many join orders share it.</remarks>
 internal sealed class JoinStep
 {
-    // Below that the written order of the sides is kept, which keeps the order of small results predictable.
+    // Below this row count the join's sides are not swapped, which keeps the row order of small results predictable.
     private const double SwappedRowsMin = 100;
 
     private readonly PlanContext _plan;
@@ -36,7 +36,7 @@ internal sealed class JoinStep
         _joining = [.. _matching.Except(_local)];
     }
 
-    /// <summary>It is no cross product.</summary>
+    /// <summary>Whether the step joins on something, as opposed to forming a cross product.</summary>
     public bool IsConnected => _joining.Count > 0 || !_relation.Required.IsEmpty;
 
     private JoinItem Item => _relation.Item!;
@@ -49,15 +49,20 @@ internal sealed class JoinStep
 
     private JoinKeys Keys => field ??= new JoinKeys(Item, _joining);
 
-    /// <summary>An outer join with inner queries in its ON runs its nullable side like a correlated query.</summary>
+    /// <summary>
+    /// The plan for the nullable side of an outer join whose ON has subqueries. That side runs like a correlated subquery.
+    /// </summary>
     private Access WithQueries => field ??= JoinPlanner.Plan(_plan, [Item], _matching, RowGoal.All);
 
-    /// <summary>Reads the relation as the first one.</summary>
+    /// <summary>Plans the relation as the first in the join order.</summary>
     public Access Start(RowGoal goal) => _graph.IsRepeated
         ? (goal.IsAll ? Lookup : new Lookup(_plan, Item, _local, goal)).For(Runs)
         : goal.IsAll ? Whole : Item.Plan(_plan, _local, goal);
 
-    /// <summary><paramref name="streams"/>: the rows of the left side must pass through in their order.</summary>
+    /// <summary>
+    /// Joins the relation to <paramref name="left"/>. If <paramref name="streams"/> is true, the join must preserve the order of the left
+    /// rows.
+    /// </summary>
     public Access Extend(JoinOrder left, bool streams)
     {
         if (_relation.Item is null)
@@ -84,7 +89,7 @@ internal sealed class JoinStep
                 yield return Loop(left, Lookup.For(left.Rows, streams ? 1 : CostModel.LookupFactor), rows, CostModel.Rerun);
         }
 
-        // In a query that runs many times, a hash join would build its table each time.
+        // In a query that runs many times, a hash join would rebuild its hash table each time.
         if (_relation.IsLateral || isKept)
             yield break;
         PlanNode hashed = new HashJoinNode(left.Node, Keys.Outer, new JoinSide(Whole.Node, Keys.Own, Item.Tables), Keys.Rest)
@@ -119,7 +124,9 @@ internal sealed class JoinStep
 
     private bool Spills(double rows) => rows * CostModel.RowBytes > _plan.WorkBytes;
 
-    /// <summary>For two tables that indexes give in the order of the key, where neither would fit into a hash table.</summary>
+    /// <summary>
+    /// Plans a merge join of two tables, if indexes give both in key order. Tried only when neither table fits in a hash table.
+    /// </summary>
     private Access? TryMerge(JoinStep first, double rows)
     {
         if (Keys is not { Own: [var own], Outer: [var outer] } || _graph.IsRepeated)
@@ -133,7 +140,10 @@ internal sealed class JoinStep
             left.CostOf(1) + right.CostOf(1) + ((left.Rows + right.Rows + rows) * CostModel.OutputRow));
     }
 
-    /// <summary>Of all pairs of rows. Equalities of one class count once, and not at all if a constant has filtered both sides.</summary>
+    /// <summary>
+    /// Estimates the join selectivity. Equalities of one equivalence class count once, and not at all if a constant already filters both
+    /// sides.
+    /// </summary>
     private double EstimateFraction()
     {
         Selectivity selectivity = _graph.Selectivity;
@@ -141,7 +151,7 @@ internal sealed class JoinStep
             .GroupBy(condition => (object?)_graph.Equalities.Of(condition) ?? condition).Select(same => same.Max(selectivity.Of))];
         double fraction = equalities.Aggregate(1.0, static (product, each) => product * each);
 
-        // The columns of a composite key are not independent: a table has no more combinations of them than rows.
+        // The columns of a composite key are not independent: a table cannot have more key combinations than rows.
         if (equalities.Length > 1)
         {
             double combinations = Math.Min(TableRows(Keys.Own), TableRows(Keys.Outer));

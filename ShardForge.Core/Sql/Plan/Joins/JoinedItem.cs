@@ -3,7 +3,7 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>An inner join in brackets.</summary>
+/// <summary>An inner join that is treated as one item, such as one side of an outer join.</summary>
 internal sealed class JoinedItem(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> on) : JoinItem
 {
     public IReadOnlyList<BoundExpression> On => on;

@@ -5,7 +5,10 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Plans an item that is read once for each outer row, with conditions that read that row.</summary>
+/// <summary>
+/// Plans the inner side of a nested loop: an item that is read once for each outer row, with conditions that reference that row (a
+/// parameterized path).
+/// </summary>
 internal sealed class Lookup
 {
     private readonly Access _direct;
@@ -19,7 +22,7 @@ internal sealed class Lookup
         BoundExpression[] own = [.. conditions.Where(condition => item.IsOwn(condition) && !VolatilityCheck.IsVolatile(condition))];
         JoinKeys keys = new(item, conditions.Except(own));
 
-        // Rows with one key keep their order in the table, and so do those of a query with an ORDER BY of its own.
+        // The hash table preserves the order of rows with equal keys, whether it comes from this sort or from the subquery's own ORDER BY.
         Access all = item.Plan(plan, own, RowGoal.All);
         if (_direct.IsOrdered)
             all = all.Then(new SortNode(all.Node, goal.Order), CostModel.Sort(all.Rows, all.Rows));
@@ -28,7 +31,8 @@ internal sealed class Lookup
         double candidates = all.Rows / new Selectivity(plan, [item]).CountGroups(keys.Own, all.Rows);
         double probe = CostModel.HashProbe + (candidates * CostModel.Condition);
 
-        // A range of an index finds few rows whatever the estimates say, where the table could only go through all rows of a key.
+        // Keep an index range scan whatever the estimates say. The range finds few rows, but a hash table must check every row with the
+        // same key.
         if (probe >= _direct.Cost || (keys.Rest.Count > 0 && _direct.UsesRange))
             return;
         plan.Estimates.Matter = true;
@@ -37,14 +41,17 @@ internal sealed class Lookup
         _hashed = new Access(node, _direct.Rows, probe) { Setup = 2 * build, IsOrdered = _direct.IsOrdered };
     }
 
-    /// <summary>No index helps: each run would read all that a hash join reads once.</summary>
+    /// <summary>Whether no index helps, so that each execution would read everything that a hash join reads once.</summary>
     public bool IsAsDearAsAll { get; }
 
-    /// <summary>Rows by their primary keys, which a nested loop reads many at a time; null: it is another kind of access.</summary>
+    /// <summary>The primary-key lookup, which a nested loop can batch, or null if the access path is of another kind.</summary>
     public Access? Batched => _direct.Node is TableScanNode { IsKeyLookup: true } ? _direct : null;
 
-    /// <summary>The node adapts to how often it really runs; only its costs depend on how often that is expected.</summary>
-    /// <remarks><paramref name="factor"/>: by which the direct way counts for more than it says.</remarks>
+    /// <summary>
+    /// Returns the path with its cost for <paramref name="runs"/> executions. Only the cost depends on that estimate: the operator adapts
+    /// at run time.
+    /// </summary>
+    /// <remarks><paramref name="factor"/> multiplies the cost of the direct, unhashed lookup.</remarks>
     public Access For(double runs, double factor = 1)
     {
         Access direct = _direct with { Cost = _direct.Cost * factor };

@@ -3,7 +3,9 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>LEFT JOIN: every row of the left side stays.</summary>
+/// <summary>
+/// A LEFT JOIN, which preserves the unmatched rows of the left side. A RIGHT JOIN is bound as this with its sides swapped.
+/// </summary>
 internal sealed class OuterJoinItem(JoinItem left, JoinItem right, IReadOnlyList<BoundExpression> on) : JoinItem
 {
     public JoinItem Left => StackGuard.Descend(left);

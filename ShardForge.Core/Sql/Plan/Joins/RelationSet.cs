@@ -2,7 +2,7 @@ using System.Numerics;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>A set of the relations of one <see cref="JoinGraph"/>, as bits.</summary>
+/// <summary>A bit set of the relations of one <see cref="JoinGraph"/>.</summary>
 internal readonly record struct RelationSet(BigInteger Bits)
 {
     public bool IsEmpty => Bits.IsZero;

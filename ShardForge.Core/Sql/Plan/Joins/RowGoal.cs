@@ -2,8 +2,10 @@ using ShardForge.Sql.Execution;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>What the reader of rows would like: an order (empty: any), and how many rows it is expected to take.</summary>
-/// <remarks>Only a wish. A plan gives all its rows, and says whether they are in that order.</remarks>
+/// <summary>
+/// The order that the consumer of a plan would like (empty for any order), and the number of rows that it is expected to read.
+/// </summary>
+/// <remarks>A goal is only a hint. The plan still returns all its rows, and reports whether they are in that order.</remarks>
 internal sealed record RowGoal(IReadOnlyList<SortKey> Order, double Rows = double.PositiveInfinity)
 {
     public static RowGoal All { get; } = new([]);

@@ -7,7 +7,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>A table.</summary>
+/// <summary>A base table in the FROM clause, or the target of a data-modifying statement.</summary>
 internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
 {
     private ScopeTable[] _tables = [names];
@@ -23,7 +23,7 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
 
     public int ValueSlot { get; private set; } = -1;
 
-    /// <summary>Its rows are to be locked or changed, so each brings its key and its stored value. No name means them.</summary>
+    /// <summary>Adds hidden slots for each row's storage key and stored value, which are needed to lock or modify the row.</summary>
     public void KeepEntries(RowLayout layout)
     {
         if (KeySlot >= 0)
@@ -34,17 +34,21 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         _tables = [Names, new ScopeTable("", [key, value])];
     }
 
-    /// <summary>The columns of the primary key, whether the user may read them or not.</summary>
+    /// <summary>Reads the primary key columns, without checking the user's column privileges.</summary>
     public IEnumerable<SlotValue> ReadKey() =>
         Table.PrimaryKey.Columns.Select(key => Names.Columns[Table.IndexOfColumn(key.ColumnId)].Read(table: null, isStored: true));
 
     public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         new AccessPlanner(plan, this).Choose(conditions, goal.Order);
 
-    /// <summary>A table that was nearly empty a moment ago is probably being filled.</summary>
+    /// <summary>
+    /// Estimates the row count as at least 10, because a table that was nearly empty a moment ago is probably being filled.
+    /// </summary>
     public double CountRows(PlanContext plan) => Math.Max(plan.Estimates.Of(Table).Rows, 10);
 
-    /// <summary>Known before a row of the table is read.</summary>
+    /// <summary>
+    /// Returns whether an expression can be evaluated once before the scan: it reads no column of this table and is not volatile.
+    /// </summary>
     public bool IsFree(BoundExpression expression) => !SlotFinder.Any(expression, Owns) && !VolatilityCheck.IsVolatile(expression);
 
     public Column? FindColumn(int slot) => Table.Columns.ElementAtOrDefault(Names.FindSlot(slot));

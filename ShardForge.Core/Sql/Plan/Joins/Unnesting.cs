@@ -4,11 +4,13 @@ using ShardForge.Sql.Plan.Sources;
 
 namespace ShardForge.Sql.Plan.Joins;
 
-/// <summary>Turns IN, EXISTS and NOT EXISTS among the conditions into joins, so that either side can lead to the other.</summary>
-/// <remarks>Other inner queries run for each row, which <see cref="Lookup"/> keeps from being quadratic.</remarks>
+/// <summary>
+/// Rewrites IN, EXISTS and NOT EXISTS conditions as semi-joins and anti-joins, so that the planner can choose the join order.
+/// </summary>
+/// <remarks>Other subqueries run once for each row. <see cref="Lookup"/> keeps that from taking quadratic time.</remarks>
 internal static class Unnesting
 {
-    /// <summary>Changes both lists.</summary>
+    /// <summary>Applies the rewrite in place to <paramref name="items"/> and <paramref name="conditions"/>.</summary>
     public static void Apply(PlanContext plan, Scope scope, List<JoinItem> items, List<BoundExpression> conditions)
     {
         SubquerySet queries = plan.Subqueries.OfConditions;
@@ -22,7 +24,7 @@ internal static class Unnesting
                 || Untie(query) is not var (inner, ties))
                 continue;
             BoundExpression[] outer = [.. ties.Select(static tie => tie.Value)];
-            // IS NULL marks the rows without a partner, and also holds for a composite value whose fields are all NULL.
+            // The anti-join detects unmatched rows with IS NULL, which would also be true for a composite value whose fields are all NULL.
             if ((isNegated && outer is [{ Type.IsRow: true }, ..]) || outer.Any(VolatilityCheck.IsVolatile)
                 || queries.NeededBy(outer).Count > 0
                 || !SlotFinder.All(outer).Any(read => items.Exists(item => item.Owns(read))))
@@ -39,7 +41,10 @@ internal static class Unnesting
         }
     }
 
-    /// <summary>The query as one that does not read the outer row, and the equalities between the two.</summary>
+    /// <summary>
+    /// Decorrelates a subquery. Returns the uncorrelated query and the equalities that join it to the outer row, or null if that is not
+    /// possible.
+    /// </summary>
     private static (QueryPlan Inner, List<Comparison> Ties)? Untie(Subquery query)
     {
         List<Comparison> ties = [];

@@ -5,7 +5,7 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>The different keys of a query behind IN or EXISTS. An inner join with them is a semi-join.</summary>
+/// <summary>The distinct join keys of an IN or EXISTS subquery. An inner join with these keys is a semi-join.</summary>
 internal sealed class DistinctSource(QueryPlan query, BoundExpression[] keys) : QuerySource
 {
     public override Access Whole => field ??= Deduplicate(query.Access);

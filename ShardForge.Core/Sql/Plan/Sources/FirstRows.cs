@@ -5,21 +5,28 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>Finds ways to the first rows of a query that read little of its tables, where the rows of the join are not those of the query,
-/// or no index has all of its order. Each method gives null where that saves too little.</summary>
-/// <remarks><paramref name="whole"/>: the way to all rows of the join.</remarks>
+/// <summary>
+/// Finds fast-start plans for queries with LIMIT that group or deduplicate their rows, or whose order an index gives only in part. Each
+/// method returns null if the plan saves too little.
+/// </summary>
+/// <remarks><paramref name="whole"/> is the plan that reads all rows of the join.</remarks>
 internal sealed class FirstRows(PlanContext plan, IReadOnlyList<JoinItem> items, BoundExpression[] conditions, Access whole)
 {
-    // Each try plans the join again.
+    // Limited, because each attempt plans the join again.
     private const int LeadingKeysMax = 3;
 
     private readonly Selectivity _selectivity = new(plan, items);
 
-    /// <summary>The rows in an order, for a reader that stops after so many different combinations of some values.</summary>
+    /// <summary>
+    /// Plans an ordered scan for a consumer that stops after <paramref name="count"/> distinct combinations of <paramref name="values"/>.
+    /// </summary>
     public Access? OfGroups(IReadOnlyList<SortKey> order, IEnumerable<BoundExpression> values, double count) =>
         InOrder(order, count * RowsPerGroup(values));
 
-    /// <summary>All rows that may be within a limit, not in their order yet: the first ones by the leading keys, and their ties.</summary>
+    /// <summary>
+    /// Plans a scan of the rows that can fall within a limit: the first rows by a prefix of the sort keys, and their ties. The caller still
+    /// has to sort them.
+    /// </summary>
     public Access? Candidates(IReadOnlyList<SortKey> order, RowLimit limit)
     {
         for (int count = Math.Min(order.Count - 1, LeadingKeysMax); count > 0; count--)
@@ -42,7 +49,7 @@ internal sealed class FirstRows(PlanContext plan, IReadOnlyList<JoinItem> items,
         if (order.Count == 0 || double.IsInfinity(rows) || !plan.TryReplan())
             return null;
 
-        // Statistics that come later may make it pay.
+        // Newer statistics may make the ordered plan worthwhile.
         plan.Estimates.Matter |= whole.Rows > 1;
         Access ordered = JoinPlanner.Plan(plan, items, conditions, new RowGoal(order, rows));
         return ordered.IsOrdered && ordered.Cost < whole.Cost / 2 ? ordered : null;

@@ -4,30 +4,35 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>A bound query that can be planned again for a reader who wants only some of its rows.</summary>
+/// <summary>A bound query that can be planned again with pushed-down conditions or a row goal.</summary>
 internal abstract class QuerySource
 {
     public abstract Access Whole { get; }
 
     public bool HasWith { get; set; }
 
-    /// <summary>PostgreSQL puts its expressions in the place of its columns. Known once the whole statement is bound.</summary>
+    /// <summary>
+    /// Whether PostgreSQL would pull this subquery up, replacing its columns with their expressions. Valid once the whole statement is
+    /// bound.
+    /// </summary>
     public virtual bool IsPlain => false;
 
-    /// <summary>It <see cref="IsPlain"/>, and is no more than a table with a condition.</summary>
+    /// <summary>Whether the query <see cref="IsPlain"/> and is only a filtered scan of one table.</summary>
     public virtual bool FiltersOneTable => false;
 
-    /// <summary>PostgreSQL's planner sees that it has no rows.</summary>
+    /// <summary>Returns whether PostgreSQL's planner would prove that the query has no rows.</summary>
     public virtual bool IsKnownEmpty(ConstantChoices constants) => false;
 
-    /// <summary>Whether filtering by an expression over its columns gives the same rows early as it does at the end.</summary>
+    /// <summary>Returns whether a condition on the query's columns can be pushed down without changing the result.</summary>
     public abstract bool Accepts(BoundExpression expression);
 
-    /// <returns>Null: the reader does better to filter <see cref="Whole"/>.</returns>
+    /// <summary>
+    /// Plans the query with additional conditions and a row goal. Returns null if filtering <see cref="Whole"/> is the better plan.
+    /// </summary>
     public abstract Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal);
 
-    /// <summary>The same rows with these values in the place of its columns.</summary>
-    /// <returns>Null: that would spare no inner query.</returns>
+    /// <summary>Returns the same query with a different select list.</summary>
+    /// <returns>The new query, or null if it would not eliminate any subquery.</returns>
     public virtual QuerySource? Showing(List<OutputColumn> columns) => null;
 
     public virtual ColumnEstimate? Describe(BoundExpression column) => null;

@@ -7,23 +7,23 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>LIMIT and OFFSET. <paramref name="Queries"/>: the inner queries in them.</summary>
+/// <summary>A bound LIMIT and OFFSET. <paramref name="Queries"/> are the subqueries in their expressions.</summary>
 internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset, bool WithTies, IReadOnlyList<Subquery> Queries)
 {
-    // A parameter is taken for the size of a page.
+    // The assumed value of a count that is not a constant: a typical page size.
     private const double CountDefault = 50;
 
     public static RowLimit One { get; } = new(new ConstantValue(SqlTypes.Int8, SqlValue.From(1L)), Offset: null, WithTies: false, []);
 
-    /// <summary>For who asks only whether there is a row.</summary>
+    /// <summary>A limit of one row in any order, for an existence test.</summary>
     public static RowLimit Any { get; } = One with { IgnoresOrder = true };
 
     private bool IgnoresOrder { get; init; }
 
-    /// <summary>How many rows it is expected to read.</summary>
+    /// <summary>The estimated number of input rows read, including the offset.</summary>
     public double Rows => (Estimate(Limit) ?? double.PositiveInfinity) + (Estimate(Offset) ?? 0);
 
-    /// <summary>It has a count, which steps below it may compute as well.</summary>
+    /// <summary>Whether there is a non-volatile limit without WITH TIES, which lower operators may therefore evaluate too.</summary>
     public bool IsFixed =>
         !WithTies && Limit is not null && !VolatilityCheck.IsVolatile(Limit) && (Offset is null || !VolatilityCheck.IsVolatile(Offset));
 
@@ -41,7 +41,7 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
         return Queries.Count == 0 ? limited : limited.After(new SubqueryNode(new SingleRowNode(), Queries));
     }
 
-    /// <summary>Some steps do less if they know how many rows are wanted.</summary>
+    /// <summary>Pushes the limit down into operators that can do less work when they know how many rows are needed.</summary>
     private PlanNode Tell(PlanNode node) => StackGuard.Descend(node) switch
     {
         TableScanNode scan => scan.WithLimit(Limit, Offset) ?? node,

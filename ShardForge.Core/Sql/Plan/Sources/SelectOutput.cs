@@ -4,21 +4,23 @@ using ShardForge.Sql.Plan.Groups;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>What a SELECT makes of the rows that it has found.</summary>
+/// <summary>The bound clauses of a SELECT that apply after FROM and WHERE.</summary>
 internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Groups, BoundExpression? Having, List<SortKey> Order,
     List<BoundExpression> DistinctOn, AggregateList Aggregates, WindowList Windows, SetCallList Functions)
 {
     public bool IsGrouped => Groups is not null || Having is not null || Aggregates.Calls.Count > 0;
 
-    /// <summary>Each row that is found gives one row, at once.</summary>
+    /// <summary>
+    /// Whether each input row immediately produces one output row: there is no grouping, window function or set-returning function.
+    /// </summary>
     public bool Streams => !IsGrouped && Windows.Calls.Count == 0 && Functions.IsEmpty;
 
-    /// <summary>In a grouped query they must be the same for a whole group.</summary>
+    /// <summary>The expressions that must have a single value for each group if the query is grouped.</summary>
     public IEnumerable<BoundExpression> Values =>
         [.. Columns.Select(static column => column.Value), .. Order.Select(static key => key.Value), .. DistinctOn,
             .. Having is null ? [] : new[] { Having }, .. Windows.Values, .. Functions.Arguments, .. Aggregates.DirectArguments];
 
-    /// <summary>Gives volatile columns places of the row, so that order, DISTINCT and every reader see one value.</summary>
+    /// <summary>Stores volatile output columns in slots, so that ORDER BY, DISTINCT and every consumer see the same value.</summary>
     public List<(BoundExpression Value, int Slot)> PinVolatileColumns(RowLayout layout)
     {
         List<(BoundExpression, int)> pinned = [];

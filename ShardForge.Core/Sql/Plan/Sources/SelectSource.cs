@@ -6,12 +6,13 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>Builds the steps of a bound SELECT.</summary>
+/// <summary>Builds the operator tree of a bound SELECT.</summary>
 /// <remarks><code>
 /// join → group → having → windows → set functions → sort → distinct → lock → limit
 /// </code>
-/// Each of the <paramref name="queries"/> runs right before the first step that needs its value, so those that are only shown run for
-/// the rows within the limit alone.</remarks>
+/// Each subquery in <paramref name="queries"/> runs just before the first operator that needs its value. A subquery that is only in the
+/// select list therefore runs only for the rows within the limit.
+/// </remarks>
 internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions,
     SelectOutput output, IReadOnlyList<Subquery> queries) : QuerySource
 {
@@ -27,7 +28,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public bool IsVolatile { get; init; }
 
-    /// <summary>How often it refers to queries around it.</summary>
+    /// <summary>The number of references to outer queries.</summary>
     public int OuterUses { get; init; }
 
     public override bool IsPlain => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null && !HasWith;
@@ -36,7 +37,9 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     private IEnumerable<BoundExpression> Shown => output.Columns.Select(static column => column.Value);
 
-    /// <summary>DISTINCT ON chooses among sorted rows before set functions multiply them, unless it needs their values.</summary>
+    /// <summary>
+    /// Whether set-returning functions run after DISTINCT ON. They do unless DISTINCT ON or the sort may need their results.
+    /// </summary>
     private bool GivesRowsLast => output is { DistinctOn: [_, ..], Order: [_, ..] }
         && !SlotFinder.All(output.Order.Select(static key => key.Value).Concat(output.DistinctOn)).Any(slot => output.Functions.Owns(slot)
             || queries.Any(query => query.Slot == slot) || _pinned.Exists(each => each.Slot == slot));
@@ -59,7 +62,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public override bool FiltersOneTable => IsPlain && items is [TableItem] && conditions.Count > 0;
 
-    // A false condition is noticed only where it is the one condition of a table, or that of a join.
+    // PostgreSQL notices a constant false condition only if it is a table's single condition or a join condition.
     public override bool IsKnownEmpty(ConstantChoices constants) => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null
         && (items.Any(item => item.IsKnownEmpty(constants))
             || (items is not ([] or [DerivedItem { FiltersOneTable: true }]) && conditions.Any(constants.NeverHolds)));
@@ -80,7 +83,10 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     private bool IsMadeOf(BoundExpression value, IReadOnlyList<BoundExpression> parts) => parts.Any(value.Matches)
         || (value is SlotValue slot ? !IsOwned(slot.Slot) : value.Operands.All(operand => IsMadeOf(operand, parts)));
 
-    /// <summary>The query without the equalities that tie it to the query around it, if nothing else does.</summary>
+    /// <summary>
+    /// Removes the equalities that correlate the query with the outer query, and returns them separately. Returns null if any other
+    /// correlation remains.
+    /// </summary>
     public (SelectSource Query, List<Comparison> Ties)? Decorrelate(IReadOnlyList<SlotValue> references)
     {
         if (!output.Streams || Limit is not null || output.DistinctOn.Count > 0 || _pinned.Count > 0)
@@ -130,7 +136,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         bool pinsEarly = _pinned.Exists(each => SlotFinder.All(keys).Contains(each.Slot));
         access = (pinsEarly ? Pin(access, pending) : access).Compute(pending.Take(keys));
 
-        // Only DISTINCT ON depends on the order; otherwise there is less to sort afterwards.
+        // Plain DISTINCT runs before the sort, which leaves less to sort. DISTINCT ON depends on the order, so it runs after.
         if (IsDistinct && output.DistinctOn.Count == 0)
             access = Deduplicate(access, distinct, isReadWhole);
         if (output.Order.Count > 0 && !access.IsOrdered)
@@ -186,19 +192,22 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         FirstRows first = new(plan, items, all, whole);
         if (output.IsGrouped)
         {
-            // Each group's rows have to come together.
+            // The rows of each group must be adjacent, so every sort key must be a grouping expression.
             if (output.Groups is not { Sets: null, Values: var values } || IsDistinct || !order.All(key => values.Any(key.Value.Matches)))
                 return null;
             IEnumerable<BoundExpression> others = values.Where(value => !order.Any(key => key.Value.Matches(value)));
             return first.OfGroups([.. order, .. others.Select(SortKey.Ascending)], values, wanted);
         }
 
-        // A row that is to be locked may be left out after all.
+        // With a locking clause a candidate row may be skipped later, so the limit cannot be applied early.
         return IsDistinct ? first.OfGroups(order, output.DistinctOn.Count > 0 ? output.DistinctOn : Shown, wanted)
             : Limit is { IsFixed: true } && Locks?.IsEmpty != false && output.Order.Count > 0 ? first.Candidates(order, Limit) : null;
     }
 
-    /// <summary>If all aggregates are min and max, the first row from each end of an index is all the input that they need.</summary>
+    /// <summary>
+    /// Plans a query whose aggregates are all min or max as index scans that each read one row. Returns null if that is not possible or not
+    /// cheaper.
+    /// </summary>
     private Access? TryExtremes(BoundExpression[] all, Access whole)
     {
         if (items is not [TableItem table] || output.Groups is not null || output.Aggregates.Calls.Count == 0 || IsVolatile)

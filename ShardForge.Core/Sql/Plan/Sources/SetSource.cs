@@ -6,24 +6,24 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>UNION, INTERSECT or EXCEPT. A condition on the result holds for both sides.</summary>
-/// <remarks>Each side puts its columns, which have the common types, into <paramref name="columns"/>.</remarks>
+/// <summary>A bound UNION, INTERSECT or EXCEPT. Conditions on the result are pushed down into both sides.</summary>
+/// <remarks>Each side writes its columns, cast to the common types, into the slots of <paramref name="columns"/>.</remarks>
 internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryPlan left, QueryPlan right, SlotValue[] columns)
     : QuerySource
 {
-    // A side of so few rows is sorted, so that the other one need not be read to its end.
+    // A side with at most this many rows is sorted for a merge, so that the other side need not be read to its end.
     private const double SortedRowsMax = 1_000;
 
     private readonly int[] _slots = Array.ConvertAll(columns, static column => column.Slot);
 
-    /// <summary>No column of a side had to be cast.</summary>
+    /// <summary>Whether no column of either side needed a cast.</summary>
     public bool HasSameTypes { get; init; }
 
     public override Access Whole => field ??= Narrow([], RowGoal.All);
 
     public override bool Accepts(BoundExpression expression) => true;
 
-    /// <summary>The queries of a chain of UNION ALL that PostgreSQL plans as one; null: it is another operation.</summary>
+    /// <summary>Returns the branches of a UNION ALL chain that PostgreSQL would flatten, or null for any other set operation.</summary>
     public IEnumerable<QueryPlan>? FindBranches() =>
         operation is { Kind: SetOperationKind.Union, IsAll: true } && HasSameTypes
         && BranchesOf(left) is { } first && BranchesOf(right) is { } second ? first.Concat(second) : null;
@@ -53,7 +53,9 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
         return first.Then(node, second.Cost, rows) with { Setup = first.Setup + second.Setup };
     }
 
-    /// <summary>For a reader who wants the first rows in an order that indexes give.</summary>
+    /// <summary>
+    /// Plans UNION ALL as a merge of ordered inputs, for a consumer that wants only the first rows in an order that indexes provide.
+    /// </summary>
     private Access? TryMerge(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (goal.Order.Count == 0 || double.IsInfinity(goal.Rows) || left.HasSideEffects || right.HasSideEffects)

@@ -6,10 +6,13 @@ using ShardForge.Sql.Plan.Joins;
 
 namespace ShardForge.Sql.Plan.Sources;
 
-/// <summary>A query of WITH without side effects. A reader gets a plan of its own if that saves work; one of several, most of it.</summary>
+/// <summary>
+/// A CTE without side effects, which may be inlined. A single reference is inlined if that is cheaper. With several references, inlining
+/// must halve the cost.
+/// </summary>
 internal sealed class SharedSource(QuerySource query, SharedRowsNode shared) : QuerySource
 {
-    // Where each CTE reads the one before twice, plans of their own double the work with each level.
+    // If each CTE references the previous CTE twice, inlining doubles the work with each level, so tall plans are not copied.
     private const int CopiedHeightMax = 24;
 
     public override Access Whole { get; } = query.Whole.Then(shared);
