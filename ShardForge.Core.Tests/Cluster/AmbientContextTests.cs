@@ -49,7 +49,7 @@ public sealed class AmbientContextTests
     private static IEnumerable<string> Calls => s_calls.Keys;
 
     [Test]
-    public async Task A_node_does_not_keep_the_request_that_opened_it([Values] bool isBlocking)
+    public async Task A_node_does_not_capture_the_execution_context_of_the_request_that_opened_it([Values] bool isBlocking)
     {
         using TempFolder folder = new();
         ShardForgeConfig config = new() { DataDirectory = folder };
@@ -64,7 +64,7 @@ public sealed class AmbientContextTests
     }
 
     [Test]
-    public async Task A_cluster_does_not_keep_the_request_of_a_call([ValueSource(nameof(Calls))] string call)
+    public async Task A_cluster_does_not_capture_the_execution_context_of_a_caller([ValueSource(nameof(Calls))] string call)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         WeakReference request = await InRequestAsync(() => s_calls[call](cluster[0]));
@@ -73,7 +73,7 @@ public sealed class AmbientContextTests
     }
 
     [Test]
-    public async Task An_engine_alone_does_not_keep_the_request_that_opened_and_used_it([Values("lsm", "sqlite", "memory")] string name)
+    public async Task A_standalone_engine_does_not_capture_the_context_of_its_caller([Values("lsm", "sqlite", "memory")] string name)
     {
         using TempFolder folder = new();
         IStorageEngineFactory factory = name switch

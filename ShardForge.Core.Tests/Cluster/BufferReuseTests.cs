@@ -10,7 +10,7 @@ public sealed class BufferReuseTests
 {
     // Held back on its way into the engine: the first is in the log by then, the others may wait for a place in it.
     [Test]
-    public async Task R09_A_write_that_its_caller_has_left_keeps_its_own_key_and_value()
+    public async Task R09_A_write_abandoned_by_its_caller_keeps_its_own_copy_of_key_and_value()
     {
         TaskCompletionSource goesOn = new(TaskCreationOptions.RunContinuationsAsynchronously), isHeld = new(TaskCreationOptions.RunContinuationsAsynchronously);
         bool holds = false;
@@ -48,7 +48,7 @@ public sealed class BufferReuseTests
     }
 
     [Test]
-    public async Task R16_A_scanned_range_is_validated_as_it_was_when_it_was_scanned([Values] bool hasEnd)
+    public async Task R16_A_scanned_range_is_validated_with_the_bounds_it_had_when_scanned([Values] bool hasEnd)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync(

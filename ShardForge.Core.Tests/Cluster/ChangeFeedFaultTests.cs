@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class ChangeFeedFaultTests
 {
     [Test]
-    public async Task A_feed_goes_on_over_the_death_of_leaders_without_a_gap_or_a_repetition()
+    public async Task A_feed_continues_across_leader_failures_without_gaps_or_duplicates()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Seed = 5 });
         int watcher = 2;
@@ -38,7 +38,7 @@ public sealed class ChangeFeedFaultTests
     }
 
     [Test]
-    public async Task The_next_leader_has_what_a_feed_needs_and_does_not_look_for_it_in_its_engine()
+    public async Task A_new_leader_serves_a_feed_from_its_buffer_without_a_catch_up_scan()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 2 });
         await using FeedReader feed = new(() => cluster[2], KeyRange.All, FeedPosition.Now);
@@ -60,7 +60,7 @@ public sealed class ChangeFeedFaultTests
     }
 
     [Test]
-    public async Task A_feed_goes_on_over_splits_without_a_gap_or_a_repetition()
+    public async Task A_feed_continues_across_splits_without_gaps_or_duplicates()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
         await using FeedReader feed = new(() => cluster[1], KeyRange.All, FeedPosition.Now), range = new(
@@ -117,7 +117,7 @@ public sealed class ChangeFeedFaultTests
     }
 
     [Test]
-    public async Task Without_a_majority_a_move_ends_with_a_typed_error_in_its_time()
+    public async Task Without_a_majority_MoveNext_fails_with_a_typed_error_within_its_timeout()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { OperationTimeout = TimeSpan.FromSeconds(2) });
@@ -134,7 +134,7 @@ public sealed class ChangeFeedFaultTests
     }
 
     [Test]
-    public async Task Locks_that_a_dead_process_left_behind_hold_the_feed_back_until_somebody_ends_them()
+    public async Task Locks_left_by_a_dead_process_delay_the_feed_until_they_are_resolved()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using FeedReader feed = new(() => cluster[2], KeyRange.All, FeedPosition.Now);

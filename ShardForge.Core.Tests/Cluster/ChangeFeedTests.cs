@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class ChangeFeedTests
 {
     [Test]
-    public async Task Every_kind_of_write_is_delivered_in_the_order_of_the_commits_and_a_transaction_as_one()
+    public async Task Every_kind_of_write_is_delivered_in_commit_order_and_a_transaction_as_one_change_set()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using FeedReader feed = new(() => cluster[1], KeyRange.All, FeedPosition.Now);
@@ -42,7 +42,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public async Task A_watch_that_begins_at_any_position_goes_on_behind_it()
+    public async Task A_watch_resumes_after_any_position()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using FeedReader feed = new(() => node, KeyRange.All, FeedPosition.Beginning);
@@ -96,7 +96,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public async Task Marks_come_while_nothing_is_written_and_nothing_is_written_for_them()
+    public async Task Progress_marks_arrive_on_an_idle_feed_and_cause_no_writes()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await cluster[0].PutAsync(Bytes("a"), Bytes("1"));
@@ -116,7 +116,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public async Task A_mark_never_has_the_position_of_the_element_before_however_slow_the_consumer_is()
+    public async Task A_progress_mark_never_repeats_the_previous_position_even_for_a_slow_consumer()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 1, Limits = Limits.Default with { ScanPageBytesMax = 4096 } });
@@ -138,7 +138,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public async Task A_watched_range_gets_its_own_keys_only([Values] bool ofOnePartition)
+    public async Task A_watch_of_a_range_receives_only_keys_in_that_range([Values] bool ofOnePartition)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { PartitionRule = PartitionRule.UpTo((byte)'/') });
@@ -154,7 +154,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public async Task A_slow_consumer_gets_everything_and_holds_little_at_the_leaders()
+    public async Task A_slow_consumer_receives_everything_and_uses_little_leader_memory()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 2, Limits = new Limits { FeedBufferBytesMax = 8 * 1024, ScanPageBytesMax = 4 * 1024 } });
@@ -179,7 +179,7 @@ public sealed class ChangeFeedTests
 
     // Each has its first page and looks at it while the others come.
     [Test]
-    public async Task Dozens_of_consumers_of_old_positions_are_all_served_however_slow_they_are([Values] bool wantTheSame)
+    public async Task Dozens_of_slow_consumers_at_old_positions_are_all_served([Values] bool wantTheSame)
     {
         const int Consumers = 40, Writes = 60;
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
@@ -209,7 +209,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public async Task History_that_is_gone_is_an_error_and_never_a_gap([Values] bool isOpen)
+    public async Task Garbage_collected_history_is_an_error_and_never_a_gap([Values] bool isOpen)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 2, Limits = new Limits { FeedBufferBytesMax = 1024, ScanPageBytesMax = 1024 } });
@@ -238,7 +238,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public async Task A_watch_that_ends_leaves_nothing_at_the_leaders([Values] bool byToken)
+    public async Task A_finished_watch_leaves_no_state_on_the_leaders([Values] bool byToken)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         using CancellationTokenSource cancel = new();
@@ -296,7 +296,7 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
-    public void A_position_as_bytes_is_ordered_as_positions_are_and_what_is_none_is_refused()
+    public void Serialized_positions_keep_their_order_and_invalid_bytes_are_rejected()
     {
         FeedPosition first = new(new Timestamp(5)), second = new(new Timestamp(6 << 20));
         Assert.That(FeedPosition.Parse(first.ToBytes()), Is.EqualTo(first));

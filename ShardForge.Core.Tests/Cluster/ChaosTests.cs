@@ -33,7 +33,7 @@ public sealed class ChaosTests
     }
 
     [Test]
-    public Task Histories_hold_over_ends_of_nodes_partitions_delays_clock_jumps_and_hand_overs([ValueSource(nameof(Seeds))] int seed) =>
+    public Task Histories_hold_under_kills_partitions_delays_clock_jumps_and_leadership_transfers([ValueSource(nameof(Seeds))] int seed) =>
         RunAsync(seed, new() { Faults = Whole });
 
     [Test]
@@ -56,12 +56,12 @@ public sealed class ChaosTests
         });
 
     [Test]
-    public Task R57_Histories_hold_on_a_lone_node_that_fails_while_its_shards_are_split([ValueSource(nameof(SplitSeeds))] int seed) =>
+    public Task R57_Histories_hold_on_a_single_node_that_fails_while_its_shards_are_split([ValueSource(nameof(SplitSeeds))] int seed) =>
         RunAsync(seed, new() { Faults = FaultKinds.Ends | FaultKinds.Clocks, Nodes = 1, Shards = 2, Splits = 4 });
 
     // Most of all that is done to the cluster comes in the middle of a commit over all shards.
     [Test]
-    public Task R15_Every_key_of_large_commits_is_there_after_splits_moves_and_ends_of_nodes([ValueSource(nameof(SplitSeeds))] int seed) =>
+    public Task R15_Every_key_of_large_commits_survives_splits_moves_and_node_kills([ValueSource(nameof(SplitSeeds))] int seed) =>
         RunAsync(seed, new()
         {
             Faults = seed % 2 == 0 ? Whole : FaultKinds.Ends | FaultKinds.HandOvers | FaultKinds.Members,

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class CleanStopTests
 {
     [Test]
-    public async Task After_a_clean_stop_the_next_start_reads_little_of_the_log([Values] bool afterKill)
+    public async Task After_a_clean_shutdown_the_next_start_reads_little_of_the_log([Values] bool afterKill)
     {
         const int SegmentBytes = 1024 * 1024, Values = 300, ValueBytes = 64 * 1024;
         FaultyFileSystem files = new();

@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class ClockJumpTests
 {
     [Test]
-    public async Task R01_Timestamps_rise_on_every_node_while_clocks_jump_and_leaders_hand_over()
+    public async Task R01_Timestamps_increase_on_every_node_across_clock_jumps_and_leadership_transfers()
     {
         JumpingTime[] clocks = [new(), new(), new()];
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
@@ -47,7 +47,7 @@ public sealed class ClockJumpTests
     }
 
     [Test]
-    public async Task R01_After_a_night_off_the_first_commit_has_the_time_of_the_morning([Values(1, 3)] int nodes)
+    public async Task R01_After_a_long_downtime_the_first_commit_has_the_current_time([Values(1, 3)] int nodes)
     {
         JumpingTime clock = new();
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
@@ -77,7 +77,7 @@ public sealed class ClockJumpTests
     }
 
     [Test]
-    public async Task R01_After_a_clock_ran_ahead_the_status_says_so_and_a_read_by_time_never_shows_another_time()
+    public async Task R01_A_clock_that_ran_ahead_is_shown_in_the_status_and_never_falsifies_a_read_by_time()
     {
         JumpingTime clock = new();
         clock.JumpWall(TimeSpan.FromHours(8));
@@ -108,7 +108,7 @@ public sealed class ClockJumpTests
         node.GetStatus().Problems.Where(static problem => problem.Contains("clock", StringComparison.Ordinal));
 
     [Test]
-    public async Task Calls_find_the_next_leader_while_the_clock_stands_still()
+    public async Task Calls_find_the_new_leader_while_the_clock_is_frozen()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { ShardCount = 4, TimeProviderOf = static _ => new StoppedTime() });

@@ -15,7 +15,7 @@ public sealed class ClusterSecretTests
     [TestCase(Secret, null)]
     [TestCase(Secret, "another one")]
     [TestCase(null, Secret)]
-    public async Task Node_joins_only_with_the_secret_of_the_cluster(string? ofCluster, string? ofStranger)
+    public async Task Node_joins_only_with_the_cluster_secret(string? ofCluster, string? ofStranger)
     {
         using CancellationTokenSource limit = new(s_patience);
         IPEndPoint[] addresses = FreeAddresses(3);
@@ -37,7 +37,7 @@ public sealed class ClusterSecretTests
     }
 
     [Test]
-    public async Task Running_cluster_takes_on_a_secret_one_node_after_the_other()
+    public async Task Running_cluster_adopts_a_secret_in_a_rolling_restart()
     {
         using CancellationTokenSource limit = new(s_patience * 3);
         using TempFolder folder = new();

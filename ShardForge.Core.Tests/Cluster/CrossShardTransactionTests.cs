@@ -32,7 +32,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
     }
 
     [Test]
-    public async Task What_is_committed_is_seen_by_everything_that_begins_after_it()
+    public async Task A_commit_is_visible_to_everything_that_starts_after_it()
     {
         await using ShardForgeCluster node = await OpenAsync();
         for (int round = 0; round < 20; round++)
@@ -91,7 +91,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
     }
 
     [Test]
-    public async Task Transfers_keep_the_sum([Values] IsolationLevel isolation)
+    public async Task Transfers_preserve_the_total_balance([Values] IsolationLevel isolation)
     {
         await using ShardForgeCluster node = await OpenAsync();
         const int Accounts = 10, Clients = 8, Transfers = 25;
@@ -122,7 +122,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
     }
 
     [Test]
-    public async Task Serializable_transactions_over_shards_do_not_skew([Values] bool scans)
+    public async Task Serializable_cross_shard_transactions_have_no_write_skew([Values] bool scans)
     {
         await using ShardForgeCluster node = await OpenAsync();
         for (int pair = 0; pair < 8; pair++)
@@ -145,7 +145,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
     }
 
     [Test]
-    public async Task A_cancelled_commit_is_whole_or_absent()
+    public async Task A_cancelled_commit_is_atomic()
     {
         await using ShardForgeCluster node = await OpenAsync();
         for (int round = 0; round < 20; round++)

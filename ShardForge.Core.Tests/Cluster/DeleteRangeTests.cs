@@ -19,7 +19,7 @@ public sealed class DeleteRangeTests
     }
 
     [Test]
-    public async Task Every_key_of_the_range_is_gone_and_no_other([Values(1, 4)] int shards, [Values(50, 25_000)] int count)
+    public async Task Exactly_the_keys_in_the_range_are_deleted([Values(1, 4)] int shards, [Values(50, 25_000)] int count)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = shards });
         await FillAsync(node, count);
@@ -35,7 +35,7 @@ public sealed class DeleteRangeTests
     }
 
     [Test]
-    public async Task Few_keys_over_several_shards_go_in_one_step()
+    public async Task A_few_keys_across_several_shards_are_deleted_atomically()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
         FeedPosition from = await node.GetFeedPositionAsync();
@@ -51,7 +51,7 @@ public sealed class DeleteRangeTests
     }
 
     [Test]
-    public async Task An_ended_call_says_so_and_may_be_made_again()
+    public async Task A_cancelled_range_delete_reports_it_and_can_be_retried()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await FillAsync(node, 30_000);
@@ -73,7 +73,7 @@ public sealed class DeleteRangeTests
     }
 
     [Test]
-    public async Task A_transaction_deletes_what_it_sees_and_one_that_is_serializable_notices_a_newcomer()
+    public async Task A_transaction_deletes_the_keys_it_sees_and_a_serializable_one_detects_a_phantom()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
         await FillAsync(node, 100);

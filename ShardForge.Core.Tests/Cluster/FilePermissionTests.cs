@@ -15,7 +15,7 @@ public sealed class FilePermissionTests
     [TestCase("InMemory", null, "d700 f600")]
     [TestCase("Lsm", "0750", "d750 f640")]
     [TestCase("Sqlite", "770", "d770 f660")]
-    public async Task New_directories_are_private_or_as_the_setting_says(string engine, string? mode, string expected)
+    public async Task New_directories_are_private_or_have_the_configured_mode(string engine, string? mode, string expected)
     {
         using TempFolder folder = new();
         string data = Path.Combine(folder, "data"), backups = Path.Combine(folder, "backups");
@@ -31,7 +31,7 @@ public sealed class FilePermissionTests
     }
 
     [Test]
-    public async Task Empty_directory_is_closed_and_one_that_was_in_use_keeps_its_permissions()
+    public async Task Empty_directory_is_made_private_and_a_used_one_keeps_its_permissions()
     {
         using TempFolder folder = new();
         File.SetUnixFileMode(folder, Mode("755"));
@@ -48,7 +48,7 @@ public sealed class FilePermissionTests
     }
 
     [Test]
-    public async Task Store_that_was_widened_stays_so_for_a_writer_without_the_setting()
+    public async Task Store_keeps_wider_permissions_for_a_writer_without_the_setting()
     {
         using TempFolder folder = new();
         string path = Path.Combine(folder, "store");
@@ -60,7 +60,7 @@ public sealed class FilePermissionTests
     [TestCase("0500")]
     [TestCase("4755")]
     [TestCase("rwx")]
-    public void Mode_that_cannot_work_is_refused(string mode) => Assert.That(
+    public void Invalid_directory_mode_is_rejected(string mode) => Assert.That(
         () => ShardForgeCluster.OpenAsync(Read($"DataDirectoryMode={mode}")),
         Throws.InstanceOf<ConfigurationException>().With.Message.Contain(mode));
 

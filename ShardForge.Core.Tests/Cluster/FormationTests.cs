@@ -14,7 +14,7 @@ public sealed class FormationTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(60);
 
     [Test]
-    public async Task Three_nodes_form_one_cluster_and_find_each_other_again()
+    public async Task Three_nodes_form_one_cluster_and_reconnect_after_a_restart()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3);
@@ -36,7 +36,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task Operations_before_the_cluster_is_formed_wait_and_go_on()
+    public async Task Operations_issued_before_cluster_formation_wait_and_then_complete()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3, operationTimeout: s_limit);
@@ -51,7 +51,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public void Operations_that_wait_in_vain_end_at_their_deadline()
+    public void Operations_on_a_cluster_that_never_forms_fail_at_their_deadline()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3, operationTimeout: TimeSpan.FromMilliseconds(200));
@@ -78,7 +78,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task R37_A_node_that_lost_its_directory_forms_no_cluster_and_takes_its_place_again()
+    public async Task R37_A_node_that_lost_its_directory_forms_no_new_cluster_and_rejoins_the_old_one()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3);
@@ -142,7 +142,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task A_node_that_moved_while_it_was_behind_is_found_without_the_third()
+    public async Task A_node_that_changed_address_while_lagging_is_found_without_the_third_node()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3);
@@ -168,7 +168,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task Nodes_that_have_all_moved_find_each_other_by_their_settings([Values] bool hasJoined)
+    public async Task Nodes_that_all_changed_address_find_each_other_through_their_settings([Values] bool hasJoined)
     {
         using TempFolder folder = new();
         foreach (string value in (string[])["before", "after"])
@@ -198,7 +198,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task Nodes_that_do_not_trust_each_other_say_so_in_the_wait_for_readiness([Values] bool hasTls)
+    public async Task Nodes_that_do_not_trust_each_other_report_it_in_the_wait_for_readiness([Values] bool hasTls)
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 2);
@@ -219,7 +219,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task Members_or_join_that_meet_another_cluster_fail_in_the_wait_for_readiness([Values] bool join)
+    public async Task Members_or_Join_pointing_at_another_cluster_fail_the_wait_for_readiness([Values] bool join)
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 2);
@@ -262,7 +262,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task A_copy_of_a_directory_from_before_is_noticed_and_does_not_take_part()
+    public async Task A_stale_copy_of_a_data_directory_is_detected_and_does_not_participate()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3);
@@ -287,7 +287,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task R38_A_copy_that_lacks_one_write_is_noticed_and_does_not_take_part([Values] bool whileRunning)
+    public async Task R38_A_copy_that_lacks_one_write_is_detected_and_does_not_participate([Values] bool whileRunning)
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3);
@@ -319,7 +319,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task R38_A_copy_of_as_many_runs_is_known_by_the_end_of_its_log_even_after_all_nodes_were_down()
+    public async Task R38_A_copy_with_the_same_run_count_is_detected_by_its_log_end_even_after_a_full_restart()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3);
@@ -346,7 +346,7 @@ public sealed class FormationTests
     }
 
     [Test]
-    public async Task R38_A_node_that_was_killed_after_it_told_the_end_of_its_log_takes_part_again()
+    public async Task R38_A_node_killed_after_reporting_its_log_end_participates_again()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 2 });
         for (int round = 0; round < 3; round++)

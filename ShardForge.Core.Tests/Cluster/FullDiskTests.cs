@@ -15,7 +15,7 @@ public sealed class FullDiskTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(30);
 
     [Test]
-    public async Task R34_A_full_disk_refuses_puts_and_takes_deletes_on_a_single_node([Values] bool isCopyOnWrite)
+    public async Task R34_A_full_disk_rejects_puts_and_accepts_deletes_on_a_single_node([Values] bool isCopyOnWrite)
     {
         FaultyFileSystem files = new() { IsCopyOnWrite = isCopyOnWrite };
         ShardForgeConfig config = new() { DataDirectory = "/data", ShardCount = 2, StorageEngine = SmallEngine() };
@@ -33,7 +33,7 @@ public sealed class FullDiskTests
     }
 
     [Test]
-    public async Task R34_A_full_disk_refuses_puts_takes_deletes_and_elects_in_a_cluster()
+    public async Task R34_A_cluster_with_a_full_disk_rejects_puts_accepts_deletes_and_elects_leaders()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { Durable = false, ShardCount = 2, StorageEngine = SmallEngine() });

@@ -25,7 +25,7 @@ public sealed class GetManyTests
     }
 
     [Test]
-    public async Task All_values_are_of_one_snapshot_while_batches_over_shards_are_written()
+    public async Task All_values_come_from_one_snapshot_during_cross_shard_batch_writes()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         ReadOnlyMemory<byte>[] keys = [.. Enumerable.Range(0, 12).Select(Key)];
@@ -56,7 +56,7 @@ public sealed class GetManyTests
     }
 
     [Test]
-    public async Task An_answer_larger_than_a_page_comes_in_several()
+    public async Task A_response_larger_than_a_page_is_split_into_several()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 2, Limits = new Limits { ScanPageBytesMax = 4_096 } });
@@ -69,7 +69,7 @@ public sealed class GetManyTests
     }
 
     [Test]
-    public async Task More_keys_than_a_request_carries_are_read()
+    public async Task More_keys_than_fit_in_one_request_are_read()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.PutAsync(Key(2_999), Bytes("last"));
@@ -78,7 +78,7 @@ public sealed class GetManyTests
     }
 
     [Test]
-    public async Task R28_History_is_kept_for_as_long_as_an_earlier_moment_of_it_is_read()
+    public async Task R28_History_is_retained_while_a_historical_read_uses_it()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { HistoryWindow = TimeSpan.Zero });
         await node.PutAsync(Key(0), Bytes("old"));
@@ -115,7 +115,7 @@ public sealed class GetManyTests
     }
 
     [Test]
-    public async Task Without_a_majority_it_ends_with_a_typed_error_in_its_time()
+    public async Task Without_a_majority_GetMany_fails_with_a_typed_error_within_its_timeout()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         cluster.Partition([0], [1, 2]);
@@ -125,7 +125,7 @@ public sealed class GetManyTests
     }
 
     [Test]
-    public async Task A_transaction_reads_its_snapshot_and_its_own_writes_and_validates_what_it_read()
+    public async Task A_transaction_reads_its_snapshot_and_its_own_writes_and_validates_its_reads()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.PutAsync(Bytes("a"), Bytes("1"));

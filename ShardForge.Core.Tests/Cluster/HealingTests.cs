@@ -98,7 +98,7 @@ public sealed class HealingTests
     }
 
     [Test]
-    public async Task A_node_without_file_descriptors_goes_on_when_there_are_some_again([Values(1, 3)] int nodes)
+    public async Task A_node_out_of_file_descriptors_recovers_when_some_become_available([Values(1, 3)] int nodes)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
         {
@@ -138,7 +138,7 @@ public sealed class HealingTests
     }
 
     [Test]
-    public async Task R35_After_a_failed_flush_of_the_log_the_node_waits_for_a_new_start_and_says_so()
+    public async Task R35_After_a_failed_log_fsync_the_node_stops_until_restart_and_reports_it()
     {
         FaultyFileSystem files = new();
         ShardForgeConfig config = new() { DataDirectory = "/data", ShardCount = 1, OperationTimeout = TimeSpan.FromSeconds(1) };

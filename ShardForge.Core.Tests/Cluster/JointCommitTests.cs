@@ -31,7 +31,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_What_is_too_large_for_one_flush_takes_locks()
+    public async Task R57_A_commit_too_large_for_one_fsync_falls_back_to_locks()
     {
         await using ShardForgeCluster node = await OpenAsync(new FaultyFileSystem());
         await node.WriteAsync(BatchOf("a", 1, valueBytes: 16 * 1024));
@@ -41,7 +41,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_After_a_power_cut_each_batch_is_whole_and_none_that_was_acknowledged_is_missing([Range(1, 4)] int seed)
+    public async Task R57_After_a_power_cut_each_batch_is_atomic_and_no_acknowledged_batch_is_lost([Range(1, 4)] int seed)
     {
         FaultyFileSystem files = new();
         Random random = new(seed);
@@ -71,7 +71,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_Who_has_got_one_key_of_a_commit_gets_the_others_too()
+    public async Task R57_A_reader_that_sees_one_key_of_a_commit_sees_the_others()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.WriteAsync(BatchOf("a", 0));
@@ -93,7 +93,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_A_commit_whose_flush_takes_too_long_is_unknown_until_it_is_asked_for()
+    public async Task R57_A_commit_whose_fsync_times_out_has_an_unknown_outcome_until_it_is_resolved()
     {
         FaultyFileSystem files = new();
         await using ShardForgeCluster node = await OpenAsync(files, s_config with { OperationTimeout = TimeSpan.FromSeconds(1) });
@@ -111,7 +111,7 @@ public sealed class JointCommitTests
 
     [Test]
     [SuppressMessage("Usage", "MA0012", Justification = "It plays the runtime.")]
-    public async Task R57_A_commit_that_a_fault_leaves_in_doubt_is_found_or_made_again([Values] bool isWritten)
+    public async Task R57_A_commit_left_in_doubt_by_a_fault_is_found_or_retried([Values] bool isWritten)
     {
         FaultyFileSystem files = new();
         await using ShardForgeCluster node = await OpenAsync(files, s_config with { OperationTimeout = TimeSpan.FromMinutes(1) });
@@ -138,7 +138,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_Its_timestamp_is_above_every_read_and_what_is_closed_stays_below_it()
+    public async Task R57_The_commit_timestamp_is_above_every_read_and_above_the_closed_timestamp()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         JointPart part = Hold(node);
@@ -156,7 +156,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_A_split_comes_behind_an_entry_that_is_being_appended_and_refuses_a_later_one()
+    public async Task R57_A_split_is_ordered_after_an_entry_being_appended_and_rejects_a_later_one()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         JointPart first = Hold(node), second = Hold(node, "l");
@@ -174,7 +174,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_No_entry_under_the_range_of_a_split_comes_before_the_split()
+    public async Task R57_No_entry_with_the_range_of_a_pending_split_is_appended_before_the_split()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         JointPart first = Hold(node);
@@ -193,7 +193,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_Its_timestamp_is_above_the_versions_of_its_keys()
+    public async Task R57_The_commit_timestamp_is_above_the_existing_versions_of_its_keys()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.PutAsync("ready", "now");
@@ -207,7 +207,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R57_What_it_has_read_is_not_written_below_it_and_counts_only_while_the_replica_leads()
+    public async Task R57_Keys_read_by_a_commit_block_earlier_writes_only_while_the_replica_is_leader()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         JointPart reader = Hold(node, "k", read: "l"), writer = Hold(node, "l");
@@ -226,7 +226,7 @@ public sealed class JointCommitTests
     [TestCase(40, false, true)]
     [TestCase(0, true, true)]
     [TestCase(0, false, false)]
-    public async Task R16_A_write_lands_above_a_validation_of_its_key_however_it_was_read(int keyCount, bool hasRange, bool isAbove)
+    public async Task R16_A_write_commits_above_a_validation_of_its_key_however_the_key_was_read(int keyCount, bool hasRange, bool isAbove)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         JointPart writer = Hold(node, "l0");
@@ -245,7 +245,7 @@ public sealed class JointCommitTests
     }
 
     [Test]
-    public async Task R20_A_write_lands_above_the_moment_of_a_lock_on_its_key()
+    public async Task R20_A_write_commits_above_the_timestamp_of_a_lock_on_its_key()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         Timestamp early = node.Node.Timestamps.NextAtOnce();

@@ -13,7 +13,7 @@ public sealed class LocksAtHandOverTests
     private static readonly byte[] s_key = Bytes("counter");
 
     [Test]
-    public async Task R20_Who_locks_what_it_writes_meets_no_conflict_while_the_leadership_is_handed_on()
+    public async Task R20_Transactions_that_lock_their_writes_have_no_conflict_during_leadership_transfers()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         ShardId shard = cluster[0].Node.Router.Maps.Current!.Find(s_key).Shard;

@@ -46,7 +46,7 @@ public sealed class MembershipTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_removed_node_gives_its_replicas_away_and_says_so()
+    public async Task A_removed_node_hands_off_its_replicas_and_reports_it()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 4 });
         await using SteadyWriter writer = new(cluster);
@@ -69,7 +69,7 @@ public sealed class MembershipTests
     }
 
     [Test]
-    public async Task A_node_that_is_down_for_good_can_be_removed()
+    public async Task A_permanently_down_node_can_be_removed()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using SteadyWriter writer = new(cluster);
@@ -88,7 +88,7 @@ public sealed class MembershipTests
     }
 
     [Test]
-    public async Task A_node_can_take_itself_out()
+    public async Task A_node_can_remove_itself()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 4 });
         await cluster[0].RemoveNodeAsync("node-1").WaitAsync(TimeSpan.FromSeconds(30));
@@ -96,7 +96,7 @@ public sealed class MembershipTests
     }
 
     [Test]
-    public async Task A_removal_that_cannot_be_is_refused()
+    public async Task An_impossible_removal_is_refused()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1 });
         Assert.That(async () => await cluster[0].RemoveNodeAsync("node-9"), Throws.ArgumentException);
@@ -106,7 +106,7 @@ public sealed class MembershipTests
     }
 
     [Test]
-    public async Task R38_A_wiped_node_comes_back_in_its_own_place([Values(0, 2)] int victim)
+    public async Task R38_A_wiped_node_rejoins_under_its_own_id([Values(0, 2)] int victim)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using SteadyWriter writer = new(cluster);
@@ -153,7 +153,7 @@ public sealed class MembershipTests
 
     [Category("Slow")]
     [Test]
-    public async Task Joins_and_removals_go_on_under_kills([Values(1, 2)] int seed)
+    public async Task Joins_and_removals_complete_despite_kills([Values(1, 2)] int seed)
     {
         Random random = new(seed);
         using TestLog log = new();

@@ -18,7 +18,7 @@ public sealed class NamespaceTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(30);
 
     [Test]
-    public async Task One_transaction_writes_rows_and_keys_and_neither_meets_the_others()
+    public async Task One_transaction_writes_rows_and_keys_in_separate_namespaces()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         ShardForgeCluster node = cluster[0];
@@ -86,7 +86,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task A_scan_that_is_told_its_slots_asks_their_shards_only()
+    public async Task A_scan_restricted_to_slots_contacts_only_their_shards()
     {
         ShardForgeTestClusterOptions settings = new() { ReplicationFactor = 1, ShardCount = 3, OperationTimeout = TimeSpan.FromSeconds(2) };
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(settings);
@@ -115,7 +115,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task Rows_move_with_a_split_and_what_is_left_of_them_is_dropped([Values("lsm", "memory")] string engine)
+    public async Task Rows_move_with_a_split_and_their_leftovers_are_dropped([Values("lsm", "memory")] string engine)
     {
         ShardForgeTestClusterOptions settings = new() { ShardCount = 1, StorageEngine = EngineOf(engine) };
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(settings);
@@ -139,7 +139,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task A_large_shard_is_cut_where_its_rows_are()
+    public async Task A_large_shard_is_split_according_to_the_distribution_of_its_rows()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         ShardReplica replica = node.Node.Replicas.Single();
@@ -150,7 +150,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task Old_versions_of_rows_are_collected([Values("lsm", "memory")] string engine)
+    public async Task Old_row_versions_are_garbage_collected([Values("lsm", "memory")] string engine)
     {
         ShardForgeConfig config = new() { ShardCount = 1, StorageEngine = EngineOf(engine) };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config);
@@ -173,7 +173,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task R18_The_record_of_a_commit_of_rows_is_found_and_removed()
+    public async Task R18_The_transaction_record_of_a_row_commit_is_found_and_removed()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await WriteRowsAsync(node.WithLocks(), RowAt(1, 0), RowAt(2, ushort.MaxValue));
@@ -189,7 +189,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task Ranges_of_deleted_rows_and_keys_end_with_their_name_space()
+    public async Task Deleted_ranges_of_rows_and_keys_end_at_their_namespace_boundary()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         byte[][] numbers = [.. Enumerable.Range(0, 2_000).Select(static i => (byte[])[(byte)(i >> 8), (byte)i])];
@@ -217,7 +217,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task Rows_survive_kills_and_come_to_a_new_replica()
+    public async Task Rows_survive_kills_and_reach_a_new_replica()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 2 });
         await WriteRowsAsync(cluster[0], [.. Enumerable.Range(0, 50).Select(Row)]);
@@ -251,7 +251,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task The_feed_of_all_keys_tells_of_no_row_and_one_of_rows_tells_of_them_alone([Values] bool fromEngine)
+    public async Task The_key_feed_contains_no_rows_and_the_row_feed_contains_only_rows([Values] bool fromEngine)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         FeedPosition from = await cluster[0].GetFeedPositionAsync();
@@ -291,7 +291,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task R42_The_first_row_raises_the_feature_level_and_waits_for_all_nodes_to_know_it()
+    public async Task R42_The_first_row_raises_the_feature_level_and_waits_until_all_nodes_support_it()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.PutAsync(Bytes("k"), Bytes("v"));
@@ -306,7 +306,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task A_users_key_or_bound_that_is_reserved_is_refused_everywhere()
+    public async Task A_reserved_user_key_or_bound_is_rejected_everywhere()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         byte[] row = Row(1), value = Bytes("v");

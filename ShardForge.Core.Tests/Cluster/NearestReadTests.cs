@@ -12,7 +12,7 @@ public sealed class NearestReadTests
     private static readonly TimeSpan s_long = TimeSpan.FromMinutes(2);
 
     [Test]
-    public async Task Within_the_bound_a_node_that_is_cut_off_answers_and_no_other_read_does()
+    public async Task Within_the_staleness_bound_a_partitioned_node_serves_nearest_reads_and_no_others()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { OperationTimeout = TimeSpan.FromSeconds(2) });
@@ -38,7 +38,7 @@ public sealed class NearestReadTests
     // Counted on the same clock: whatever was acknowledged longer ago than the bound before a read began is in it; batches over shards are
     // whole.
     [Test]
-    public async Task No_read_is_older_than_its_bound_and_none_sees_half_of_a_batch()
+    public async Task No_read_exceeds_its_staleness_bound_or_sees_half_of_a_batch()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         TimeSpan bound = TimeSpan.FromMilliseconds(60);
@@ -95,7 +95,7 @@ public sealed class NearestReadTests
     }
 
     [Test]
-    public async Task Nothing_is_closed_or_written_while_nobody_reads_so()
+    public async Task Without_nearest_reads_no_timestamp_is_closed_and_nothing_is_written()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await cluster[0].PutAsync(Key(0), Bytes("0"));

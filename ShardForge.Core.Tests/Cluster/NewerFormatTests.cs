@@ -54,7 +54,7 @@ public sealed class NewerFormatTests
     }
 
     [Test]
-    public async Task A_cluster_that_went_on_to_a_newer_feature_level_is_refused_before_anything_changes([Values] bool isInTopology)
+    public async Task A_cluster_at_a_newer_feature_level_is_refused_before_anything_changes([Values] bool isInTopology)
     {
         InMemoryFileSystem files = await WriteAsync("lsm");
         (string name, ulong magic) = isInTopology

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class OpenScanTests
 {
     [Test]
-    public async Task A_scan_that_nobody_disposed_of_keeps_nothing_once_its_enumerator_is_collected()
+    public async Task An_undisposed_scan_releases_its_resources_when_its_enumerator_is_garbage_collected()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         for (int i = 0; i < 10; i++)
@@ -34,7 +34,7 @@ public sealed class OpenScanTests
     }
 
     [Test]
-    public async Task A_scan_that_stands_still_is_told_of_and_then_ends_with_an_error_while_one_that_moves_goes_on()
+    public async Task An_idle_scan_is_reported_and_then_fails_while_an_active_scan_continues()
     {
         JumpingTime clock = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(

@@ -72,7 +72,7 @@ public sealed class OpeningTests
     }
 
     [TestCaseSource(nameof(Impossible))]
-    public void An_impossible_setting_is_refused_by_name_and_nothing_is_written(string setting, ShardForgeConfig config)
+    public void An_invalid_setting_is_rejected_by_name_and_nothing_is_written(string setting, ShardForgeConfig config)
     {
         using TempFolder folder = new();
         ShardForgeConfig onDisk = config.DataDirectory is null ? config with { DataDirectory = folder } : config;
@@ -97,7 +97,7 @@ public sealed class OpeningTests
     }
 
     [Test]
-    public async Task A_directory_of_another_node_cluster_or_engine_is_refused_and_left_as_it_was()
+    public async Task A_directory_of_another_node_cluster_or_engine_is_refused_and_left_unchanged()
     {
         using TempFolder folder = new();
         ShardForgeConfig config = new() { DataDirectory = folder };
@@ -124,7 +124,7 @@ public sealed class OpeningTests
     }
 
     [Test]
-    public async Task Initial_settings_of_a_formed_cluster_are_the_stored_ones()
+    public async Task A_formed_cluster_uses_its_stored_initial_settings()
     {
         using TempFolder folder = new();
         ShardForgeConfig config = new() { DataDirectory = folder, ShardCount = 3 };
@@ -168,7 +168,7 @@ public sealed class OpeningTests
     }
 
     [Test]
-    public async Task A_damaged_log_is_reported_with_file_and_offset()
+    public async Task A_corrupt_log_is_reported_with_file_and_offset()
     {
         using TempFolder folder = new();
         ShardForgeConfig config = new() { DataDirectory = folder };

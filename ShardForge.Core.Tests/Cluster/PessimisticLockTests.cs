@@ -18,7 +18,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         (await ShardForgeCluster.OpenAsync(new() { ShardCount = ShardCount, Limits = limits ?? Limits.Default })).WithLocks(takesLocks);
 
     [Test]
-    public async Task R20_Nobody_else_writes_a_locked_key_before_its_holder_has_ended([Values] bool commits)
+    public async Task R20_No_other_transaction_writes_a_locked_key_until_its_holder_ends([Values] bool commits)
     {
         await using ShardForgeCluster node = await OpenAsync();
         await node.PutAsync(Bytes("k"), Number(1));
@@ -58,7 +58,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task R20_Waiters_are_served_in_the_order_in_which_they_came()
+    public async Task R20_Waiters_are_served_in_FIFO_order()
     {
         await using ShardForgeCluster node = await OpenAsync();
         await using ShardForgeTransaction first = await node.BeginTransactionAsync();
@@ -85,7 +85,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task A_lock_shows_the_newest_value_and_what_is_locked_does_not_conflict()
+    public async Task A_locking_read_returns_the_latest_value_and_locked_keys_do_not_conflict()
     {
         await using ShardForgeCluster node = await OpenAsync();
         await node.WriteAsync(new WriteBatch().Put(Bytes("a"), Bytes("1")).Put(Bytes("b"), Bytes("1")).Put(Bytes("c"), Bytes("1")));
@@ -118,7 +118,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task A_cancelled_wait_leaves_its_place_and_the_transaction_open()
+    public async Task A_cancelled_wait_leaves_the_queue_and_keeps_the_transaction_open()
     {
         await using ShardForgeCluster node = await OpenAsync();
         await using ShardForgeTransaction holder = await node.BeginTransactionAsync(), waiter = await node.BeginTransactionAsync();
@@ -137,7 +137,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task A_wait_ends_with_a_typed_error_when_its_time_is_over()
+    public async Task A_lock_wait_times_out_with_a_typed_error()
     {
         FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55)) { AutoAdvanceAmount = TimeSpan.FromTicks(1) };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
@@ -184,7 +184,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task R20_A_deadlock_over_shards_and_nodes_is_found_and_named()
+    public async Task R20_A_deadlock_across_shards_and_nodes_is_detected_and_described()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = ShardCount });
         string[] keys = ["a", "b", "c", "d"];
@@ -214,7 +214,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task Transfers_that_lock_in_any_order_all_commit_and_keep_the_sum([Values] IsolationLevel isolation)
+    public async Task Transfers_that_lock_in_any_order_all_commit_and_preserve_the_total([Values] IsolationLevel isolation)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         const int Accounts = 5, Clients = 6, Transfers = 8;
@@ -245,7 +245,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task R19_Locks_of_a_killed_node_end_by_its_silence()
+    public async Task R19_Locks_of_a_killed_node_expire_when_its_heartbeats_stop()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { OperationTimeout = TimeSpan.FromSeconds(20) });
@@ -264,7 +264,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task R20_A_lock_lost_with_its_leader_is_a_conflict_only_where_somebody_wrote(
+    public async Task R20_A_lock_lost_with_its_leader_is_a_conflict_only_if_the_key_was_written(
         [Values] bool somebodyWrites, [Values] bool writesLockedKey)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
@@ -290,7 +290,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task R20_A_snapshot_that_moved_shows_one_moment_although_a_lock_was_lost_before_it()
+    public async Task R20_An_advanced_snapshot_is_consistent_even_after_a_lost_lock()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { OperationTimeout = TimeSpan.FromSeconds(20) });
@@ -309,7 +309,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     }
 
     [Test]
-    public async Task Work_may_write_its_own_keys_from_outside_whenever_it_is_run_again()
+    public async Task A_retried_callback_may_write_its_own_keys_from_outside_the_transaction()
     {
         await using ShardForgeCluster node = await OpenAsync();
         int attempts = 0;

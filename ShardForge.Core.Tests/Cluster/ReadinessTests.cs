@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class ReadinessTests
 {
     [Test]
-    public async Task A_node_whose_only_replica_has_stopped_says_why_it_is_not_ready()
+    public async Task A_node_whose_only_replica_has_stopped_reports_why_it_is_not_ready()
     {
         FaultyFileSystem files = new();
         ShardForgeConfig config = new() { DataDirectory = "/data", ShardCount = 1, OperationTimeout = TimeSpan.FromSeconds(1) };

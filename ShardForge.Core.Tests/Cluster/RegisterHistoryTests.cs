@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class RegisterHistoryTests
 {
     [Test]
-    public void A_stale_read_is_found()
+    public void A_stale_read_is_detected()
     {
         RegisterHistory history = new();
         history.Put("k", "1", history.Now(), isKnown: true);
@@ -17,7 +17,7 @@ public sealed class RegisterHistoryTests
     }
 
     [Test]
-    public void A_lost_write_is_found()
+    public void A_lost_write_is_detected()
     {
         RegisterHistory history = new();
         history.Put("k", "1", history.Now(), isKnown: true);
@@ -27,7 +27,7 @@ public sealed class RegisterHistoryTests
     }
 
     [Test]
-    public void Two_winners_of_one_value_are_found()
+    public void Two_winners_of_one_compare_and_set_are_detected()
     {
         RegisterHistory history = new();
         history.Put("k", "1", history.Now(), isKnown: true);
@@ -38,7 +38,7 @@ public sealed class RegisterHistoryTests
     }
 
     [Test]
-    public void An_unknown_write_may_take_effect_late_or_never_but_only_once()
+    public void A_write_with_unknown_outcome_may_take_effect_late_or_never_but_only_once()
     {
         RegisterHistory late = new(), twice = new();
         late.Put("k", "1", late.Now(), isKnown: true);
@@ -56,7 +56,7 @@ public sealed class RegisterHistoryTests
     }
 
     [Test]
-    public void Overlapping_operations_may_come_in_either_order()
+    public void Overlapping_operations_may_be_linearized_in_either_order()
     {
         RegisterHistory history = new();
         long first = history.Now(), second = history.Now();

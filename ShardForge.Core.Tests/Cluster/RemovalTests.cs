@@ -11,7 +11,7 @@ public sealed class RemovalTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_living_node_is_not_removed_while_it_is_needed_and_the_dead_one_is()
+    public async Task A_live_node_that_is_still_needed_cannot_be_removed_but_a_dead_one_can()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using SteadyWriter writer = new(cluster);
@@ -41,7 +41,7 @@ public sealed class RemovalTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_removal_that_began_before_another_node_was_lost_waits_and_says_for_whom([Values] bool isLostForGood)
+    public async Task A_removal_begun_before_another_node_was_lost_waits_and_names_that_node([Values] bool isLostForGood)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using SteadyWriter writer = new(cluster);
@@ -75,7 +75,7 @@ public sealed class RemovalTests
     }
 
     [Test]
-    public async Task A_node_that_joins_takes_the_place_of_the_one_that_is_down()
+    public async Task A_joining_node_replaces_the_one_that_is_down()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 4 });
         await using SteadyWriter writer = new(cluster);

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class SettingsTests
 {
     [Test]
-    public async Task A_change_counts_on_all_nodes_and_is_there_after_a_restart()
+    public async Task A_setting_change_applies_on_all_nodes_and_survives_a_restart()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         SettingValue set = await cluster[0].Settings.SetAsync("history.window", "02:00:00");
@@ -32,7 +32,7 @@ public sealed class SettingsTests
     }
 
     [Test]
-    public async Task What_cannot_be_set_is_refused_and_changes_nothing()
+    public async Task An_invalid_setting_is_rejected_and_changes_nothing()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         ConfigurationException unknown = Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.windw", "1h"))!;
@@ -45,7 +45,7 @@ public sealed class SettingsTests
     }
 
     [Test]
-    public async Task A_change_that_compares_loses_against_one_that_came_before()
+    public async Task A_conditional_change_fails_after_a_concurrent_change()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         SettingValue read = await node.Settings.GetAsync("shard.max-bytes");
@@ -56,7 +56,7 @@ public sealed class SettingsTests
     }
 
     [Test]
-    public async Task A_setting_waits_until_all_nodes_know_it()
+    public async Task A_setting_is_refused_until_all_nodes_support_cluster_settings()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         node.Node.Transactions.Features = new ClusterFeatures(
@@ -68,7 +68,7 @@ public sealed class SettingsTests
     }
 
     [Test]
-    public async Task More_replicas_come_where_the_factor_rises()
+    public async Task Raising_the_replication_factor_adds_replicas()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ReplicationFactor = 1, ShardCount = 2 });
         await cluster[0].PutAsync(Bytes("a"), Bytes("1"));
@@ -82,7 +82,7 @@ public sealed class SettingsTests
     }
 
     [Test]
-    public async Task A_shard_is_split_where_the_largest_size_falls()
+    public async Task Lowering_the_maximum_shard_size_splits_a_shard()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         for (int i = 0; i < 20; i++)
@@ -93,7 +93,7 @@ public sealed class SettingsTests
     }
 
     [Test]
-    public async Task A_drained_node_leads_nothing_until_it_may_again()
+    public async Task A_drained_node_leads_no_shard_until_the_drain_is_lifted()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         string drained = cluster[0].NodeId;
@@ -107,7 +107,7 @@ public sealed class SettingsTests
     }
 
     [Test]
-    public async Task Labels_of_a_node_are_in_the_status_and_change_with_it()
+    public async Task Node_labels_appear_in_the_status_and_follow_changes()
     {
         using TempFolder data = new();
         ShardForgeConfig config = new()
@@ -129,7 +129,7 @@ public sealed class SettingsTests
 
     [Category("Slow")]
     [Test]
-    public async Task History_goes_once_the_window_is_shorter()
+    public async Task Shortening_the_history_window_releases_old_history()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.PutAsync(Bytes("a"), Bytes("1"));

@@ -19,7 +19,7 @@ public sealed class SingleNodeTests
     };
 
     [Test]
-    public async Task A_closed_node_is_forgotten_and_leaves_no_error_that_nobody_looked_at()
+    public async Task A_disposed_node_is_garbage_collected_and_leaves_no_unobserved_exception()
     {
         ConcurrentQueue<Exception> unobserved = [];
         void Keep(object? sender, UnobservedTaskExceptionEventArgs error) => unobserved.Enqueue(error.Exception);
@@ -55,7 +55,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task What_is_put_is_got_until_it_is_deleted([ValueSource(nameof(s_engines))] string engine)
+    public async Task A_stored_value_is_readable_until_it_is_deleted([ValueSource(nameof(s_engines))] string engine)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { StorageEngine = Engine(engine) });
 
@@ -69,7 +69,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task A_shard_that_is_left_alone_gives_the_memory_of_its_memtable_back()
+    public async Task An_idle_shard_releases_its_memtable_memory()
     {
         using TempFolder folder = new();
         Microsoft.Extensions.Time.Testing.FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55)) { AutoAdvanceAmount = TimeSpan.FromTicks(1) };
@@ -94,7 +94,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task R28_Old_versions_leave_the_disk_of_a_shard_that_is_left_alone()
+    public async Task R28_Old_versions_of_an_idle_shard_are_removed_from_disk()
     {
         using TempFolder folder = new();
         Microsoft.Extensions.Time.Testing.FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55)) { AutoAdvanceAmount = TimeSpan.FromTicks(1) };
@@ -131,7 +131,7 @@ public sealed class SingleNodeTests
 
     // Readers know a new limit a moment before the engine does: a merge in between drops nothing and must not count as one.
     [Test]
-    public async Task R28_A_merge_waits_until_the_engine_has_the_limit_that_it_is_for()
+    public async Task R28_A_compaction_waits_until_the_engine_has_its_history_limit()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, HistoryWindow = TimeSpan.Zero });
         ShardForge.Replication.ShardReplica shard = node.Node.Replicas.Single();
@@ -149,7 +149,7 @@ public sealed class SingleNodeTests
     [TestCase(16, 2)]
     [TestCase(4, 1)]
     [TestCase(600, 10)]
-    public async Task R28_Shards_that_are_left_alone_are_looked_at_eight_times_in_a_history_window_within_bounds(
+    public async Task R28_Idle_shards_are_checked_eight_times_per_history_window_within_bounds(
         int windowSeconds, int lookSeconds)
     {
         Microsoft.Extensions.Time.Testing.FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55)) { AutoAdvanceAmount = TimeSpan.FromTicks(1) };
@@ -167,7 +167,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task A_write_that_does_not_wait_for_readiness_is_taken_fresh_and_reopened()
+    public async Task A_write_before_readiness_succeeds_on_a_new_and_on_a_reopened_directory()
     {
         using TempFolder folder = new();
         for (int open = 0; open < 2; open++)
@@ -190,7 +190,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task A_reopened_directory_holds_what_was_acknowledged([ValueSource(nameof(s_engines))] string engine)
+    public async Task A_reopened_directory_contains_every_acknowledged_write([ValueSource(nameof(s_engines))] string engine)
     {
         using TempFolder folder = new();
         ShardForgeConfig config = new() { DataDirectory = folder, StorageEngine = Engine(engine) };
@@ -207,7 +207,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task A_get_on_the_leader_is_answered_at_once_and_allocates_only_its_value()
+    public async Task A_get_on_the_leader_completes_synchronously_and_allocates_only_its_value()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         byte[] key = Bytes("key");
@@ -223,7 +223,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task Compare_and_set_writes_only_what_was_expected()
+    public async Task Compare_and_set_writes_only_if_the_expected_value_matches()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         byte[] key = Bytes("k");
@@ -274,7 +274,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task A_scan_reads_the_moment_of_its_first_move()
+    public async Task A_scan_reads_the_snapshot_taken_at_its_first_MoveNext()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 4, Limits = new Limits { ScanPageBytesMax = 1024 } });
@@ -315,7 +315,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task A_batch_over_shards_is_written_as_one()
+    public async Task A_cross_shard_batch_is_atomic()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 64 });
         WriteBatch batch = new();
@@ -331,7 +331,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task What_is_over_a_limit_is_refused_by_name()
+    public async Task Input_over_a_limit_is_rejected_with_the_name_of_the_limit()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         byte[] longKey = new byte[8193];
@@ -352,7 +352,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task What_appending_would_make_too_long_is_refused_by_name()
+    public async Task An_append_that_exceeds_the_value_limit_is_rejected_with_the_name_of_the_limit()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { Limits = new Limits { ValueBytesMax = 10 } });
@@ -363,7 +363,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task The_largest_key_and_value_are_held()
+    public async Task The_largest_key_and_value_can_be_stored()
     {
         using TempFolder folder = new();
         ShardForgeConfig config = new() { DataDirectory = folder };
@@ -381,7 +381,7 @@ public sealed class SingleNodeTests
     }
 
     [Test]
-    public async Task A_disposed_node_says_so()
+    public async Task A_disposed_node_throws_on_use()
     {
         ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.DisposeAsync();

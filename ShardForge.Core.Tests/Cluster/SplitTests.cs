@@ -14,7 +14,7 @@ public sealed class SplitTests
     public static IEnumerable<string> Engines => ["lsm", "sqlite", "memory"];
 
     [TestCaseSource(nameof(Engines))]
-    public async Task A_shard_is_split_while_clients_write_and_every_acknowledged_write_is_there(string engine)
+    public async Task A_shard_splits_during_writes_without_losing_an_acknowledged_write(string engine)
     {
         using TestLog log = new();
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
@@ -44,7 +44,7 @@ public sealed class SplitTests
     }
 
     [TestCaseSource(nameof(Engines))]
-    public async Task Both_parts_come_back_after_all_nodes_were_killed(string engine)
+    public async Task Both_halves_of_a_split_recover_after_all_nodes_were_killed(string engine)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { ShardCount = 1, StorageEngine = EngineOf(engine) });
@@ -64,7 +64,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task A_scan_that_is_open_goes_on_over_both_parts_as_of_its_moment([Values] bool reverse)
+    public async Task An_open_scan_continues_over_both_halves_at_its_snapshot([Values] bool reverse)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { ShardCount = 1, Limits = Limits.Default with { ScanPageBytesMax = 1024 } });
@@ -94,7 +94,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task Transactions_that_are_open_commit_over_the_parts_there_are_then([Values] IsolationLevel isolation)
+    public async Task Open_transactions_commit_across_the_shards_that_exist_after_the_split([Values] IsolationLevel isolation)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
         WriteBatch batch = new();
@@ -120,7 +120,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task A_serializable_transaction_that_scanned_before_the_split_sees_what_came_into_the_new_part()
+    public async Task A_serializable_scan_from_before_the_split_detects_writes_to_the_new_shard()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
         await cluster[0].PutAsync(Bytes("a"), Bytes("0"));
@@ -135,7 +135,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task A_watch_that_is_open_sees_every_change_once_and_in_order()
+    public async Task An_open_watch_sees_every_change_once_and_in_order()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
         using CancellationTokenSource end = new(s_splitLimit);
@@ -176,7 +176,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task A_node_that_was_down_during_the_split_gets_its_part_when_it_is_back([Values] bool replays)
+    public async Task A_node_that_was_down_during_the_split_receives_the_new_shard_on_restart([Values] bool replays)
     {
         using TestLog log = new();
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1, LoggerFactory = log });
@@ -210,7 +210,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task What_a_split_left_that_did_not_come_to_its_end_on_a_node_is_not_taken_for_its_part()
+    public async Task Leftovers_of_an_unfinished_split_are_not_mistaken_for_the_new_shard()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
         await using SteadyWriter writer = new(cluster);
@@ -246,7 +246,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task A_node_that_joins_after_a_split_gets_replicas_of_both_parts()
+    public async Task A_node_that_joins_after_a_split_gets_replicas_of_both_halves()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, ShardCount = 1 });
         await using SteadyWriter writer = new(cluster);
@@ -265,7 +265,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task The_leader_can_be_killed_right_behind_the_split()
+    public async Task The_leader_can_be_killed_immediately_after_the_split()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
         await using SteadyWriter writer = new(cluster);
@@ -283,7 +283,7 @@ public sealed class SplitTests
         Enumerable.Range(1, int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS"), out int many) ? many : 3);
 
     [TestCaseSource(nameof(Seeds))]
-    public async Task The_power_may_go_at_any_moment_of_a_split(int seed)
+    public async Task A_split_survives_a_power_cut_at_any_point(int seed)
     {
         Random random = new(seed);
         using TestLog log = new();
@@ -332,7 +332,7 @@ public sealed class SplitTests
 
     [Category("Slow")]
     [TestCaseSource(nameof(Engines))]
-    public async Task A_shard_that_grows_too_large_is_split_by_itself(string engine)
+    public async Task An_oversized_shard_splits_automatically(string engine)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { Nodes = 1, ShardCount = 1, StorageEngine = EngineOf(engine), MaxShardBytes = 256 * 1024 });
@@ -347,7 +347,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task A_node_without_a_directory_splits_too([ValueSource(nameof(Engines))] string engine)
+    public async Task An_in_memory_node_also_splits_shards([ValueSource(nameof(Engines))] string engine)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, StorageEngine = EngineOf(engine) });
         for (int i = 0; i < 50; i++)
@@ -361,7 +361,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public async Task A_split_that_cannot_be_is_refused()
+    public async Task An_impossible_split_is_refused()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { ShardCount = 2, OperationTimeout = TimeSpan.FromSeconds(4) });
@@ -387,7 +387,7 @@ public sealed class SplitTests
     }
 
     [Test]
-    public void A_size_that_cannot_be_is_refused() => Assert.That(
+    public void An_invalid_shard_size_is_rejected() => Assert.That(
         async () => await ShardForgeCluster.OpenAsync(new() { MaxShardBytes = 1_000 }),
         Throws.InstanceOf<ConfigurationException>().With.Property(nameof(ConfigurationException.Setting)).EqualTo(nameof(ShardForgeConfig.MaxShardBytes)));
 

@@ -14,7 +14,7 @@ public sealed class StoppedReplicasTests
     public void Begin() => _stopped = new StoppedReplicas();
 
     [Test]
-    public void Pauses_double_up_to_half_a_minute_while_it_stops_again_soon()
+    public void Reopen_delays_double_up_to_half_a_minute_while_the_replica_keeps_stopping()
     {
         TimeSpan now = TimeSpan.FromHours(1), before = TimeSpan.Zero;
         for (int i = 0; i < 20; i++)
@@ -31,7 +31,7 @@ public sealed class StoppedReplicasTests
     }
 
     [Test]
-    public void One_that_served_for_a_minute_begins_with_the_shortest_pause()
+    public void A_replica_that_served_for_a_minute_restarts_with_the_shortest_delay()
     {
         TimeSpan now = TimeSpan.FromHours(1);
         for (int i = 0; i < 5; i++)
@@ -43,7 +43,7 @@ public sealed class StoppedReplicasTests
     }
 
     [Test]
-    public void A_final_fault_keeps_it_closed_also_as_the_cause_of_another()
+    public void A_fatal_fault_keeps_the_replica_closed_even_as_an_inner_exception()
     {
         Exception[] final = [new FlushFailedException("flush"), new CorruptionException("table", 5, "checksum"),
             new InvariantViolatedException("order"), new InvalidDataException("record")];

@@ -16,7 +16,7 @@ public sealed class TelemetryTests
 
     [TestCase(true, "prewrite")]
     [TestCase(false, "commit_shard")]
-    public async Task A_commit_over_shards_has_a_span_with_one_for_each_shard(bool takesLocks, string step)
+    public async Task A_cross_shard_commit_has_a_span_with_a_child_for_each_shard(bool takesLocks, string step)
     {
         ConcurrentQueue<Activity> ended = new();
         using ActivityListener listener = Listen(ended);
@@ -36,7 +36,7 @@ public sealed class TelemetryTests
     }
 
     [Test]
-    public async Task A_get_with_a_span_gives_what_one_without_gives()
+    public async Task A_traced_get_returns_the_same_result_as_an_untraced_one()
     {
         ConcurrentQueue<Activity> ended = new();
         using ActivityListener listener = Listen(ended);
@@ -50,7 +50,7 @@ public sealed class TelemetryTests
     }
 
     [Test]
-    public async Task Every_call_is_counted_and_a_failed_one_has_its_error()
+    public async Task Every_call_is_counted_and_a_failed_call_records_its_error()
     {
         string nodeId = $"calls-{Guid.NewGuid():N}";
         ConcurrentQueue<(string Operation, string? Error)> calls = new();
@@ -82,7 +82,7 @@ public sealed class TelemetryTests
     }
 
     [Test]
-    public async Task A_node_knows_what_its_engines_and_loops_do()
+    public async Task A_node_reports_its_storage_statistics_and_background_task_states()
     {
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         for (byte i = 0; i < 10; i++)

@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class TestClusterTests
 {
     [Test]
-    public async Task What_one_node_writes_every_node_reads([Values] TestTransport transport)
+    public async Task Every_node_reads_a_write_made_on_another_node([Values] TestTransport transport)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Transport = transport });
 
@@ -35,7 +35,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task A_killed_node_costs_no_acknowledged_write_and_comes_back([Values(0, 1, 2)] int victim)
+    public async Task A_killed_node_loses_no_acknowledged_write_and_recovers([Values(0, 1, 2)] int victim)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         int other = (victim + 1) % 3;
@@ -70,7 +70,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task All_nodes_killed_at_once_hold_every_acknowledged_write_afterwards(
+    public async Task Killing_all_nodes_at_once_loses_no_acknowledged_write(
         [Values("lsm", "sqlite", "memory")] string engine, [Values] bool powerCut)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
@@ -105,7 +105,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task A_node_cut_off_refuses_and_the_others_go_on()
+    public async Task A_partitioned_node_refuses_calls_and_the_others_continue()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { OperationTimeout = TimeSpan.FromSeconds(3) });
@@ -125,7 +125,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task Without_a_majority_writes_are_refused_within_their_time()
+    public async Task Without_a_majority_writes_fail_within_their_timeout()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { OperationTimeout = TimeSpan.FromSeconds(1) });
@@ -164,7 +164,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task Delayed_links_slow_the_cluster_down_and_no_more()
+    public async Task Delayed_links_only_slow_the_cluster_down()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
 
@@ -197,7 +197,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task Increments_by_compare_and_set_from_all_nodes_are_all_counted_over_kills()
+    public async Task Compare_and_set_increments_from_all_nodes_are_all_counted_despite_kills()
     {
         const int Workers = 3, Rounds = 40;
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
@@ -253,7 +253,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task One_node_and_five_nodes_are_clusters_too([Values(1, 5)] int nodes)
+    public async Task Clusters_of_one_and_of_five_nodes_work([Values(1, 5)] int nodes)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ShardCount = 2 });
         await cluster[nodes - 1].PutAsync(Bytes("k"), Bytes("v"));
@@ -285,7 +285,7 @@ public sealed class TestClusterTests
     }
 
     [Test]
-    public async Task What_became_of_a_write_can_be_asked_again_where_the_question_got_no_answer()
+    public async Task Resolving_an_unknown_outcome_can_be_retried_after_it_got_no_answer()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { ShardCount = 1, OperationTimeout = TimeSpan.FromMilliseconds(500), ElectionTimeout = TimeSpan.FromMilliseconds(300) });

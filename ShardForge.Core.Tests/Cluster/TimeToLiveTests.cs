@@ -13,7 +13,7 @@ public sealed class TimeToLiveTests
     private static readonly WriteOptions s_hour = new() { TimeToLive = TimeSpan.FromHours(1) }, s_moment = new() { TimeToLive = TimeSpan.FromMilliseconds(1) };
 
     [Test]
-    public async Task A_value_expires_however_it_was_written_and_an_earlier_moment_shows_it()
+    public async Task A_value_expires_however_it_was_written_and_stays_visible_to_historical_reads()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 4 });
         ShardForgeCluster node = cluster[0];
@@ -50,7 +50,7 @@ public sealed class TimeToLiveTests
     }
 
     [Test]
-    public async Task Scans_and_the_feed_tell_when_a_value_expires_and_the_feed_that_it_has()
+    public async Task Scans_and_the_feed_report_the_expiry_time_and_the_feed_reports_the_expiry()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         FeedPosition from = await node.GetFeedPositionAsync();
@@ -78,7 +78,7 @@ public sealed class TimeToLiveTests
     }
 
     [Test]
-    public async Task A_time_that_cannot_be_is_refused_and_so_is_one_for_a_delete()
+    public async Task An_invalid_TTL_and_a_TTL_on_a_delete_are_rejected()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         foreach (TimeSpan life in (TimeSpan[])[TimeSpan.Zero, TimeSpan.FromTicks(-1), TimeSpan.MaxValue, TimeSpan.FromDays(36_501)])
@@ -100,7 +100,7 @@ public sealed class TimeToLiveTests
     }
 
     [Test]
-    public async Task R42_While_a_node_does_not_know_expiry_nothing_with_it_is_written()
+    public async Task R42_No_value_with_a_TTL_is_written_until_every_node_supports_expiry()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         ClusterFeatures present = node.Node.Transactions.Features;
@@ -119,7 +119,7 @@ public sealed class TimeToLiveTests
     }
 
     [Test]
-    public async Task R27_A_serializable_transaction_that_writes_what_it_read_fails_if_that_has_expired([Values] bool readsMany)
+    public async Task R27_A_serializable_read_modify_write_fails_if_the_value_it_read_has_expired([Values] bool readsMany)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         byte[] key = Bytes("k");
@@ -143,7 +143,7 @@ public sealed class TimeToLiveTests
     private readonly record struct Version(Timestamp Commit, string? Value, TimeSpan? TimeToLive);
 
     [Test]
-    public async Task What_was_committed_is_seen_as_of_every_moment_also_after_the_node_was_opened_again(
+    public async Task Committed_values_are_readable_at_every_timestamp_even_after_reopening(
         [Values("lsm", "sqlite")] string engine, [Values(1, 2)] int seed)
     {
         TestContext.Out.WriteLine($"seed {seed}");

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class TransactionFeatureTests
 {
     [Test]
-    public async Task A_savepoint_takes_back_what_was_written_after_it()
+    public async Task Rollback_to_a_savepoint_undoes_later_writes()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync(), other = await node.BeginTransactionAsync();
@@ -31,7 +31,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task A_savepoint_that_was_gone_back_behind_stays_gone_whatever_is_written_afterwards()
+    public async Task A_savepoint_stays_invalid_after_a_rollback_to_an_earlier_one()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync();
@@ -47,7 +47,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task A_savepoint_keeps_of_each_key_what_it_held_then_and_nothing_from_between()
+    public async Task A_savepoint_keeps_one_prior_value_per_key_and_no_intermediate_values()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync();
@@ -61,7 +61,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task Changes_at_the_leader_are_neither_lost_nor_doubled()
+    public async Task Atomic_mutations_at_the_leader_are_neither_lost_nor_applied_twice()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await Task.WhenAll(Enumerable.Range(0, 16).Select(async i =>
@@ -84,7 +84,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task A_read_at_an_earlier_moment_shows_what_was_there()
+    public async Task A_historical_read_returns_the_value_at_its_timestamp()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.WriteAsync(new WriteBatch().Put(Bytes("a"), Bytes("old")).Put(Bytes("b"), Bytes("old")));
@@ -98,7 +98,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task A_commit_timestamp_is_a_moment_that_can_be_read_again()
+    public async Task A_commit_timestamp_can_be_used_for_a_historical_read()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         Timestamp committed;
@@ -137,7 +137,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task What_is_older_than_the_history_window_cannot_be_read()
+    public async Task A_timestamp_older_than_the_history_window_cannot_be_read()
     {
         Assert.That(Assert.Throws<ConfigurationException>(() =>
             ShardForgeCluster.Open(new ShardForgeConfig { HistoryWindow = TimeSpan.FromSeconds(-1) }))!.Setting,
@@ -168,7 +168,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task R28_A_scan_of_an_earlier_moment_keeps_its_history_while_it_is_open()
+    public async Task R28_An_open_historical_scan_retains_its_history()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 1, HistoryWindow = TimeSpan.Zero, Limits = new Limits { ScanPageBytesMax = 1024 } });
@@ -188,7 +188,7 @@ public sealed class TransactionFeatureTests
     }
 
     [Test]
-    public async Task Versions_below_the_limit_of_history_are_collected_and_reads_below_it_fail([Values("lsm", "memory")] string engine)
+    public async Task Versions_below_the_history_limit_are_collected_and_reads_below_it_fail([Values("lsm", "memory")] string engine)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 1, StorageEngine = engine == "lsm" ? StorageEngines.Lsm() : StorageEngines.InMemory() });

@@ -13,7 +13,7 @@ public sealed class TransactionTests(bool sendsRequests)
 
     // Thousands of transactions side by side would all run out of time together, with outcomes that nobody knows.
     [Test]
-    public async Task Each_step_of_a_transaction_waits_for_its_turn_among_the_calls_of_its_node_unless_it_holds_locks()
+    public async Task Each_transaction_step_passes_admission_control_unless_the_transaction_holds_locks()
     {
         const long MoreThanIsLetIn = 1L << 60;
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
@@ -43,7 +43,7 @@ public sealed class TransactionTests(bool sendsRequests)
     }
 
     [Test]
-    public async Task Reads_see_the_snapshot_and_the_own_writes()
+    public async Task Reads_see_the_snapshot_and_own_writes()
     {
         await using ShardForgeCluster node = await OpenAsync();
         await node.PutAsync(Bytes("a/1"), Bytes("old"));
@@ -115,7 +115,7 @@ public sealed class TransactionTests(bool sendsRequests)
     }
 
     [Test]
-    public async Task A_serializable_scan_that_ends_early_conflicts_with_what_it_showed_and_not_with_what_lies_behind(
+    public async Task A_serializable_scan_that_stops_early_conflicts_only_on_the_range_it_returned(
         [Values] bool reverse, [Values] bool isLimited)
     {
         await using ShardForgeCluster node = await OpenAsync();
@@ -178,7 +178,7 @@ public sealed class TransactionTests(bool sendsRequests)
     }
 
     [Test]
-    public async Task Work_that_meets_conflicts_is_run_again_until_it_commits()
+    public async Task A_conflicting_callback_is_retried_until_it_commits()
     {
         await using ShardForgeCluster node = await OpenAsync();
         const int Workers = 8, Rounds = 10;
@@ -203,7 +203,7 @@ public sealed class TransactionTests(bool sendsRequests)
     }
 
     [Test]
-    public async Task When_attempts_run_out_the_last_error_comes_out()
+    public async Task The_last_error_is_thrown_when_attempts_run_out()
     {
         await using ShardForgeCluster node = await OpenAsync();
         int attempts = 0;
@@ -222,7 +222,7 @@ public sealed class TransactionTests(bool sendsRequests)
     }
 
     [Test]
-    public async Task An_error_that_is_not_transient_is_not_tried_again()
+    public async Task A_non_transient_error_is_not_retried()
     {
         await using ShardForgeCluster node = await OpenAsync();
         int attempts = 0;
@@ -237,7 +237,7 @@ public sealed class TransactionTests(bool sendsRequests)
     }
 
     [Test]
-    public async Task Impossible_options_are_refused()
+    public async Task Invalid_options_are_rejected()
     {
         await using ShardForgeCluster node = await OpenAsync();
 
@@ -248,7 +248,7 @@ public sealed class TransactionTests(bool sendsRequests)
     }
 
     [Test]
-    public async Task A_commit_after_the_timeout_writes_nothing_and_says_so()
+    public async Task A_commit_after_the_timeout_fails_and_writes_nothing()
     {
         Microsoft.Extensions.Time.Testing.FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55))
         { AutoAdvanceAmount = TimeSpan.FromMilliseconds(1) };

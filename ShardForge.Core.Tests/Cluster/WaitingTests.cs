@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class WaitingTests
 {
     [Test]
-    public async Task One_of_three_nodes_names_those_that_are_missing_and_where()
+    public async Task One_of_three_nodes_reports_the_missing_nodes_and_their_addresses()
     {
         using TestLog log = new();
         (ShardForgeConfig config, IPEndPoint[] others) = Member(2);
@@ -31,7 +31,7 @@ public sealed class WaitingTests
     }
 
     [Test]
-    public async Task A_peer_that_accepts_and_stays_silent_is_named([Values] bool joins)
+    public async Task A_peer_that_accepts_connections_but_never_answers_is_reported([Values] bool joins)
     {
         using Socket silent = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
         silent.Bind(new IPEndPoint(IPAddress.Loopback, 0));
@@ -46,7 +46,7 @@ public sealed class WaitingTests
     }
 
     [Test]
-    public async Task A_call_that_nobody_could_take_says_what_the_node_knows()
+    public async Task A_call_that_no_node_could_serve_reports_the_known_cluster_problems()
     {
         (ShardForgeConfig config, IPEndPoint[] others) = Member(1);
         await using ShardForgeCluster node = ShardForgeCluster.Open(config with { OperationTimeout = TimeSpan.FromSeconds(1) });

@@ -14,7 +14,7 @@ public sealed class WildcardListenerTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(60);
 
     [Test]
-    public async Task Nodes_that_join_are_dialled_where_they_reach_the_cluster_from([Values] bool isFounderToo)
+    public async Task Joining_nodes_are_dialled_at_the_address_they_connect_from([Values] bool isFounderToo)
     {
         using TempFolder folder = new();
         int[] ports = TestPorts.Free(3);
@@ -36,7 +36,7 @@ public sealed class WildcardListenerTests
     }
 
     [Test]
-    public async Task A_node_that_could_only_give_an_address_of_every_machine_does_not_join()
+    public async Task A_node_that_could_only_advertise_a_wildcard_address_does_not_join()
     {
         using TempFolder folder = new();
         int[] ports = TestPorts.Free(2);
@@ -53,7 +53,7 @@ public sealed class WildcardListenerTests
     }
 
     [Test]
-    public async Task A_member_that_nobody_reaches_says_so_and_is_not_healthy()
+    public async Task An_unreachable_member_reports_it_and_is_not_healthy()
     {
         using TempFolder folder = new();
         int[] ports = TestPorts.Free(3);

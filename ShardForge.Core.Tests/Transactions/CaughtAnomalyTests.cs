@@ -45,7 +45,7 @@ internal sealed class CaughtAnomalyTests
 
     // Acknowledged when one of two locks is there. Who begins after that does not see the other.
     [Test]
-    public async Task R15_A_write_that_is_acknowledged_and_not_seen_is_caught([Values] bool keepsTheRule)
+    public async Task R15_An_acknowledged_write_that_is_not_visible_is_caught([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Context.Rules = new TransactionRules { R15WaitsForAll = keepsTheRule };
@@ -157,7 +157,7 @@ internal sealed class CaughtAnomalyTests
 
     // The decision is made and its answer lost. "Nothing was written" is said by who does not know.
     [Test]
-    public async Task R21_A_commit_that_is_told_to_be_none_is_caught([Values] bool keepsTheRule)
+    public async Task R21_A_commit_that_is_reported_as_aborted_is_caught([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Context.Rules = new TransactionRules { R21AsksPrimary = keepsTheRule };
@@ -194,7 +194,7 @@ internal sealed class CaughtAnomalyTests
 
     // Not an anomaly but a standstill: each holds what the other one waits for.
     [Test]
-    public async Task R20_Two_that_wait_for_each_other_end_by_their_age_and_without_the_rule_by_their_time([Values] bool keepsTheRule)
+    public async Task R20_A_deadlock_is_ended_by_transaction_age_or_without_that_rule_by_timeout([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Context.Rules = new TransactionRules { R20OldestWaits = keepsTheRule };
@@ -242,7 +242,7 @@ internal sealed class CaughtAnomalyTests
 
     // The next leader has the entry and has not applied it: what was acknowledged is not there, and comes back later.
     [Test]
-    public async Task R10_An_acknowledged_write_that_the_next_leader_does_not_show_is_caught([Values] bool keepsTheRule)
+    public async Task R10_An_acknowledged_write_that_the_next_leader_loses_is_caught([Values] bool keepsTheRule)
     {
         await using Replication.ScriptedShard shard = await Replication.ScriptedShard.OpenAsync(
             configure: options => options with { Rules = new() { R10WaitsForOwnEntry = keepsTheRule } });

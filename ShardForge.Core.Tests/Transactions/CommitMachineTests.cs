@@ -44,7 +44,7 @@ public sealed class CommitMachineTests
     }
 
     [TestCaseSource(nameof(Cells))]
-    public void A_phase_is_followed_by_what_the_table_says(string from, int happening, string expected)
+    public void Phase_transitions_follow_the_table(string from, int happening, string expected)
     {
         CommitMachine machine = Reach(from);
         string phase = "-";
@@ -69,7 +69,7 @@ public sealed class CommitMachineTests
     }
 
     [Test]
-    public void An_earlier_attempt_in_doubt_leaves_the_outcome_to_the_primary()
+    public void An_earlier_attempt_in_doubt_leaves_the_outcome_to_the_primary_key()
     {
         CommitMachine machine = new(hasReads: false, isInDoubt: true);
         Assert.That(machine.OnFailed(), Is.EqualTo(CommitPhase.Undecided));

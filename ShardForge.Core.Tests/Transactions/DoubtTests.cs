@@ -21,7 +21,7 @@ internal sealed class DoubtTests
     // Written in one entry, the answer lost, the shard split: the prewrites find what is there, but one of them is not answered. The
     // primary tells.
     [Test]
-    public async Task R21_A_commit_in_one_entry_whose_answer_was_lost_is_found_by_a_rollback_after_a_split([Values] bool isBatch)
+    public async Task R21_A_single_entry_commit_whose_response_was_lost_is_found_by_a_rollback_after_a_split([Values] bool isBatch)
     {
         await using SplitShard world = await SplitShard.OpenAsync();
         await world.Context.Timestamps.NextAsync(CancellationToken.None);
@@ -45,7 +45,7 @@ internal sealed class DoubtTests
 
     // As before, but no timestamp comes for the prewrites: the batch gives up before it has asked anybody what became of its first attempt.
     [Test]
-    public async Task R21_A_batch_whose_answer_was_lost_is_not_said_to_be_unwritten_after_a_split()
+    public async Task R21_A_batch_whose_response_was_lost_is_not_reported_as_unwritten_after_a_split()
     {
         await using SplitShard world = await SplitShard.OpenAsync();
         await world.Context.Timestamps.NextAsync(CancellationToken.None);
@@ -70,7 +70,7 @@ internal sealed class DoubtTests
     // As before, but others have written since, and the versions by which the attempt would be known are collected: nobody can tell, and
     // nobody writes again.
     [Test]
-    public async Task R21_A_commit_in_one_entry_that_may_be_collected_is_an_unknown_outcome([Values] bool keepsTheRule)
+    public async Task R21_A_single_entry_commit_that_may_have_been_collected_has_an_unknown_outcome([Values] bool keepsTheRule)
     {
         await using SplitShard world = await SplitShard.OpenAsync(
             options => options with { Rules = new ReplicationRules { R22BeginsAboveLimit = keepsTheRule } });
@@ -101,7 +101,7 @@ internal sealed class DoubtTests
 
     // The same of a write of one key, asked for later.
     [Test]
-    public async Task R21_Nobody_says_that_a_write_has_not_happened_whose_version_may_be_collected([Values] bool keepsTheRule)
+    public async Task R21_A_write_whose_version_may_have_been_collected_is_never_reported_as_unwritten([Values] bool keepsTheRule)
     {
         await using SplitShard world = await SplitShard.OpenAsync(
             options => options with { Rules = new ReplicationRules { R22BeginsAboveLimit = keepsTheRule } });
@@ -128,7 +128,7 @@ internal sealed class DoubtTests
 #if RULE_SWITCHES
     // The first answer is lost; the key goes to the child, and another of its replicas leads when the second attempt comes.
     [Test]
-    public async Task R22_What_became_of_a_request_is_found_again_after_a_split_and_a_change_of_leader(
+    public async Task R22_The_outcome_of_a_request_is_found_after_a_split_and_a_leader_change(
         [Values] WriteKind kind, [Values] bool keepsTheRule)
     {
         await using SplitShard world = await SplitShard.OpenAsync(
@@ -189,7 +189,7 @@ internal sealed class DoubtTests
 #if RULE_SWITCHES
     // The prewrite of the primary is late: the rollback finds no lock there.
     [Test]
-    public async Task R21_A_rollback_that_finds_no_lock_at_the_primary_keeps_the_late_prewrite_out([Values] bool keepsTheRule)
+    public async Task R21_A_rollback_that_finds_no_lock_at_the_primary_rejects_a_late_prewrite([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync(
             configure: options => options with { Rules = new ReplicationRules { R14FindsOwnTraces = keepsTheRule } });
@@ -214,7 +214,7 @@ internal sealed class DoubtTests
 
     // Its first run is refused: the limit has passed what it knew. It keeps its age, which is below the limit for good.
     [Test]
-    public async Task R12_A_batch_over_shards_that_the_limit_of_history_has_passed_is_written_in_its_next_run()
+    public async Task R12_A_cross_shard_batch_overtaken_by_the_history_limit_succeeds_on_retry()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         int refusedCount = 0;

@@ -13,7 +13,7 @@ internal sealed class FinishedCommitTests
 
     // The resolution of the lock in shard 2 is under way all the time. The snapshot of whoever begins now has what the lock holds.
     [Test]
-    public async Task R16_A_lock_of_a_commit_below_the_start_is_no_conflict_for_a_read([Values] bool overShards, [Values] bool scans)
+    public async Task R16_A_lock_committed_below_the_start_timestamp_is_no_read_conflict([Values] bool overShards, [Values] bool scans)
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         TaskCompletionSource resolutions = new();
@@ -44,7 +44,7 @@ internal sealed class FinishedCommitTests
 
     // Above its start the same lock is one: the reader has not seen what it holds.
     [Test]
-    public async Task R16_A_lock_of_a_commit_above_the_start_is_a_conflict_for_a_read()
+    public async Task R16_A_lock_committed_above_the_start_timestamp_is_a_read_conflict()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         TaskCompletionSource resolutions = new();

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Transactions;
 internal sealed class KeyMomentsModelTests
 {
     [Test]
-    public void Keys_keep_their_first_moment_in_any_order([Values(10, 5_000)] int count, [Values(0, 5, 100)] int strayPercent)
+    public void Keys_keep_their_first_read_timestamp_in_any_order([Values(10, 5_000)] int count, [Values(0, 5, 100)] int strayPercent)
     {
         Random random = new(count + strayPercent);
         KeyMoments moments = new();

@@ -17,7 +17,7 @@ internal sealed class LingeringEndTests
     private static readonly TimeSpan s_forEver = TimeSpan.FromHours(1);
 
     [Test]
-    public async Task R15_The_end_of_locks_goes_into_the_next_entry_of_the_shard()
+    public async Task R15_Lock_resolution_is_piggybacked_on_the_next_entry_of_the_shard()
     {
         await using TwoShards world = await OpenAsync();
         await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, CancellationToken.None);
@@ -38,7 +38,7 @@ internal sealed class LingeringEndTests
     }
 
     [Test]
-    public async Task R15_A_write_takes_along_the_lock_that_it_meets_once_the_decision_is_durable([Values] bool overShards)
+    public async Task R15_A_write_resolves_a_lock_that_it_meets_once_the_decision_is_durable([Values] bool overShards)
     {
         await using TwoShards world = await OpenAsync();
         (byte[] first, byte[] second) = (world.Key(1), world.Key(2));
@@ -84,7 +84,7 @@ internal sealed class LingeringEndTests
     }
 
     [Test]
-    public async Task R15_Everybody_reads_through_the_locks_of_a_commit_whose_decision_is_not_durable_yet()
+    public async Task R15_All_readers_read_through_the_locks_of_a_commit_whose_decision_is_not_yet_durable()
     {
         await using TwoShards world = await OpenAsync();
         Timestamp committed = await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(
@@ -96,7 +96,7 @@ internal sealed class LingeringEndTests
     }
 
     [Test]
-    public async Task R15_What_lingers_goes_on_when_the_leadership_is_lost()
+    public async Task R15_Deferred_lock_resolution_continues_after_leadership_is_lost()
     {
         await using TwoShards world = await OpenAsync();
         Timestamp committed = await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(

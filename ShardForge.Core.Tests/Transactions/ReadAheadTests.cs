@@ -10,7 +10,7 @@ internal sealed class ReadAheadTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
 
     [Test]
-    public async Task What_was_read_ahead_is_shown_as_of_the_snapshot_and_asked_for_once()
+    public async Task Prefetched_keys_are_read_at_the_snapshot_and_requested_once()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         (byte[] first, byte[] second) = (world.Key(1), world.Key(2));
@@ -31,7 +31,7 @@ internal sealed class ReadAheadTests
     }
 
     [Test]
-    public async Task A_snapshot_that_moves_up_to_a_lock_lets_go_of_what_was_read_ahead()
+    public async Task Advancing_the_snapshot_to_a_lock_discards_prefetched_values()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         (byte[] first, byte[] second) = (world.Key(1), world.Key(2));

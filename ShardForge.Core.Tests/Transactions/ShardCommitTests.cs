@@ -13,7 +13,7 @@ internal sealed class ShardCommitTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
 
     [Test]
-    public async Task R15_The_caller_goes_on_after_one_round_of_consensus()
+    public async Task R15_A_commit_returns_after_one_round_of_consensus()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         foreach (Replication.ScriptedShard shard in world.Shards)
@@ -41,7 +41,7 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
-    public async Task R23_A_transaction_that_only_reads_proposes_nothing()
+    public async Task R23_A_read_only_transaction_proposes_nothing()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, CancellationToken.None);
@@ -59,7 +59,7 @@ internal sealed class ShardCommitTests
     // The decision is durable at the primary, and the other shard has not heard of it. What ends the lock is sent behind the reader, which
     // waits for nothing.
     [Test]
-    public async Task R23_A_transaction_that_only_reads_passes_decided_locks_and_proposes_nothing()
+    public async Task R23_A_read_only_transaction_reads_past_decided_locks_and_proposes_nothing()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         TaskCompletionSource resolutions = new();
@@ -92,7 +92,7 @@ internal sealed class ShardCommitTests
 
     // The shards that are split are different ones by the id, since that chooses the primary, which is prewritten first.
     [Test]
-    public async Task R15_No_write_is_left_out_when_shards_are_split_while_the_prewrites_are_sent([Values(0, 1, 2, 3)] int id)
+    public async Task R15_No_write_is_omitted_when_shards_split_while_prewrites_are_sent([Values(0, 1, 2, 3)] int id)
     {
         await using TwoShards world = await TwoShards.OpenAsync(spareCount: 6);
         world.Current = Quarters(1, splitQuarter: null);
@@ -135,7 +135,7 @@ internal sealed class ShardCommitTests
 #if RULE_SWITCHES
     // The coordinator dies after its prewrites: its decision never leaves.
     [Test]
-    public async Task R17_A_commit_whose_coordinator_died_is_found_out_by_who_meets_its_locks([Values] bool resolvesLargestM)
+    public async Task R17_A_commit_whose_coordinator_died_is_resolved_by_whoever_meets_its_locks([Values] bool resolvesLargestM)
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         await world.GetAsync(world.Context, world.Key(2));
@@ -162,7 +162,7 @@ internal sealed class ShardCommitTests
 
     // All questions at once would run out of time together, again and again, and the locks would stay.
     [Test]
-    public async Task R17_A_large_commit_whose_coordinator_died_is_found_out_in_parts()
+    public async Task R17_A_large_commit_whose_coordinator_died_is_resolved_in_parts()
     {
         const int KeyCount = 2_500, AskedMax = 1_024;
         await using TwoShards world = await TwoShards.OpenAsync();
@@ -190,7 +190,7 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
-    public async Task R17_A_prewrite_that_never_came_is_marked_and_its_transaction_rolled_back()
+    public async Task R17_A_prewrite_that_never_arrived_is_marked_and_its_transaction_rolled_back()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         TaskCompletionSource late = new();
@@ -238,7 +238,7 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
-    public async Task R16_A_read_that_changed_up_to_C_is_a_conflict([Values] bool keepsTheRule)
+    public async Task R16_A_read_key_that_changed_before_the_commit_timestamp_is_a_conflict([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Context.Rules = new TransactionRules { R16Validates = keepsTheRule };
@@ -254,7 +254,7 @@ internal sealed class ShardCommitTests
 
     // A bug of ours, say. Heartbeats that went on would keep the other locks for as long as the node lives.
     [Test]
-    public async Task R19_An_owner_is_not_heard_of_any_more_after_any_error()
+    public async Task R19_A_coordinator_stops_its_heartbeats_after_any_error()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.OnRequest = static request => request is { Shard.Value: 2, Request: WriteRequest { Step: WriteStep.Prewrite } }
@@ -295,7 +295,7 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
-    public async Task R21_Once_an_answer_is_lost_only_the_primary_says_what_became_of_it()
+    public async Task R21_After_a_lost_response_only_the_primary_determines_the_outcome()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         using CancellationTokenSource stop = new();
@@ -318,7 +318,7 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
-    public async Task R21_Without_the_primary_the_outcome_is_unknown_until_it_is_asked_later()
+    public async Task R21_Without_the_primary_the_outcome_is_unknown_until_it_is_resolved_later()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         bool isCut = false;
@@ -340,7 +340,7 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
-    public async Task R20_A_batch_that_finds_others_in_its_way_all_the_time_is_no_conflict_but_has_found_no_way()
+    public async Task R20_A_batch_that_always_meets_other_locks_fails_as_unavailable_and_not_as_a_conflict()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.OnRequest = static request => request.Request is WriteRequest { Step: WriteStep.Prewrite }
@@ -353,7 +353,7 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
-    public async Task The_question_to_the_primary_comes_out_of_the_time_of_its_call()
+    public async Task The_status_request_to_the_primary_counts_against_the_timeout_of_the_call()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         List<TimeSpan> limits = [];

@@ -31,7 +31,7 @@ internal sealed class StoreClientTests
     public async Task EndAsync() => await _world.DisposeAsync();
 
     [Test]
-    public async Task Reads_and_writes_go_over_all_shards()
+    public async Task Reads_and_writes_span_all_shards()
     {
         byte[] x = _world.Key(1), y = _world.Key(2);
         await _client.PutAsync(x, Requests.Bytes("old"), options: null, CancellationToken.None);
@@ -49,7 +49,7 @@ internal sealed class StoreClientTests
     }
 
     [Test]
-    public async Task Work_that_met_a_conflict_runs_again_and_sees_what_it_met()
+    public async Task A_conflicting_callback_is_retried_and_sees_the_conflicting_write()
     {
         byte[] key = _world.Key(1);
         int attempts = await WriteAfterAnotherAsync(key, options: null);
@@ -58,7 +58,7 @@ internal sealed class StoreClientTests
     }
 
     [Test]
-    public void Work_that_may_run_once_ends_with_its_conflict() => Assert.That(
+    public void A_callback_limited_to_one_attempt_fails_with_its_conflict() => Assert.That(
         () => WriteAfterAnotherAsync(_world.Key(1), new TransactionOptions { MaxAttempts = 1 }),
         Throws.InstanceOf<TransactionConflictException>());
 

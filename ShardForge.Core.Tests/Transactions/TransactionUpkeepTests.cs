@@ -17,7 +17,7 @@ internal sealed class TransactionUpkeepTests
     // A lock of somebody who is gone lies in shard 1, and its primary is out of reach: whoever looks after it waits for that until its time
     // is over.
     [Test]
-    public async Task R19_Owners_are_heard_of_while_a_shard_is_out_of_reach()
+    public async Task R19_Heartbeats_continue_while_a_shard_is_unreachable()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         TaskCompletionSource cut = new();
@@ -100,7 +100,7 @@ internal sealed class TransactionUpkeepTests
 
     // More than one look takes. The clock moves on by one round only: what has to wait for the next one would pile up.
     [Test]
-    public async Task R18_One_round_forgets_all_whose_horizon_has_passed()
+    public async Task R18_One_round_removes_all_records_whose_horizon_has_passed()
     {
         const int Count = 25_000;
         await using TwoShards world = await TwoShards.OpenAsync();
@@ -141,7 +141,7 @@ internal sealed class TransactionUpkeepTests
 
     [Category("Slow")]
     [Test]
-    public async Task R18_Records_that_have_to_stay_for_too_long_are_told_of()
+    public async Task R18_Records_that_must_be_retained_too_long_are_logged()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(1)));
@@ -166,7 +166,7 @@ internal sealed class TransactionUpkeepTests
 #if RULE_SWITCHES
     // Without the refusal, a prewrite that was under way for longer than the horizon would find its mark gone, and make half a commit.
     [Test]
-    public async Task R18_A_prewrite_from_before_the_horizon_is_refused_once_its_mark_is_gone([Values] bool keepsTheRule)
+    public async Task R18_A_prewrite_from_before_the_horizon_is_refused_once_its_rollback_marker_is_gone([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync(
             configure: options => options with { Rules = ReplicationRules.All with { R18RefusesTooOld = keepsTheRule } });
@@ -207,7 +207,7 @@ internal sealed class TransactionUpkeepTests
     // It was asked for before it came: a mark keeps it out, and "it has not happened" was said. It is under way for longer than the mark is
     // kept.
     [Test]
-    public async Task R18_A_write_that_was_told_to_be_none_does_not_come_once_its_mark_is_gone([Values] bool keepsTheRule)
+    public async Task R18_A_write_reported_as_unwritten_is_not_applied_once_its_rollback_marker_is_gone([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync(
             configure: options => options with { Rules = ReplicationRules.All with { R18RefusesTooOld = keepsTheRule } });
@@ -232,7 +232,7 @@ internal sealed class TransactionUpkeepTests
 
     // It was written, overwritten and collected: a mark would find nothing, and "it has not happened" would be a lie.
     [Test]
-    public async Task R18_Nobody_tells_what_became_of_a_write_once_its_traces_may_be_gone()
+    public async Task R18_The_outcome_of_a_write_is_unknown_once_its_records_may_be_gone()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(1)));
@@ -249,7 +249,7 @@ internal sealed class TransactionUpkeepTests
     }
 
     [Test]
-    public async Task R18_Nobody_tells_what_became_of_a_commit_over_shards_once_its_traces_may_be_gone()
+    public async Task R18_The_outcome_of_a_cross_shard_commit_is_unknown_once_its_records_may_be_gone()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(1)));
@@ -272,7 +272,7 @@ internal sealed class TransactionUpkeepTests
     }
 
     [Test]
-    public async Task R19_A_new_leader_of_the_primary_counts_the_owners_silence_afresh()
+    public async Task R19_A_new_leader_of_the_primary_restarts_the_heartbeat_timeout()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         TaskCompletionSource late = new();
@@ -302,7 +302,7 @@ internal sealed class TransactionUpkeepTests
 
     // B's lock lands, A's prewrite is lost, the coordinator dies: somebody must count.
     [Test]
-    public async Task R19_A_transaction_that_its_primary_does_not_know_is_counted_from_the_first_question_or_heartbeat_on()
+    public async Task R19_A_transaction_unknown_to_its_primary_times_out_from_the_first_status_request_or_heartbeat()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         OperationId id = new(9, 2);

@@ -83,7 +83,7 @@ public sealed class ClusterLockTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_large_update_beside_single_row_writers_ends_and_loses_nothing()
+    public async Task A_large_update_concurrent_with_single_row_writers_finishes_and_loses_no_update()
     {
         const int Rows = 20_000;
         await _cluster[0].RunAsync($"""

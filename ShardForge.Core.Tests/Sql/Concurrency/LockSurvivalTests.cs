@@ -41,7 +41,7 @@ public sealed class LockSurvivalTests
 
     [Category("Slow")]
     [Test]
-    public async Task The_row_and_table_locks_of_a_killed_node_end_by_themselves([Values] bool leadsTheShard)
+    public async Task The_row_and_table_locks_of_a_killed_node_are_released_automatically([Values] bool leadsTheShard)
     {
         await using ShardForgeTestCluster cluster = await StartAsync();
         await cluster[0].RunAsync("""

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Sql.Definitions;
 public sealed class DefinitionTests
 {
     [Test]
-    public async Task Definitions_give_what_PostgreSQL_gives(
+    public async Task DDL_statements_match_PostgreSQL(
         [Values("Indexes.txt", "Migrations.txt", "References.txt", "Tables.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

@@ -12,7 +12,7 @@ public sealed class ReferenceRaceTests
 
     [Category("Slow")]
     [Test]
-    public async Task No_row_refers_to_one_that_was_deleted_meanwhile(
+    public async Task No_row_references_a_row_that_was_deleted_concurrently(
         [Values("alone", "read committed", "repeatable read", "serializable")] string level,
         [Values("no action", "cascade")] string onDelete)
     {

@@ -34,7 +34,7 @@ public sealed class KeyEncodingTests
     [TestCase("numeric", "NaN", "91")]
     [TestCase("numeric", "-Infinity", "70")]
     [TestCase("interval", "1 mon", "8000000000000000000002" + "5B7F3D4000")]
-    public void Values_have_golden_bytes(string type, string text, string bytes) =>
+    public void Key_encodings_match_the_golden_bytes(string type, string text, string bytes) =>
         Assert.That(Encode(KeyColumn.Ascending(Type(type)), Parse(type, text)), Is.EqualTo(bytes));
 
     [TestCase("int4", "1", "7EFE")]
@@ -44,7 +44,7 @@ public sealed class KeyEncodingTests
         Assert.That(Encode(KeyColumn.Descending(Type(type)), Parse(type, text)), Is.EqualTo(bytes));
 
     [Test]
-    public void Nulls_are_last_unless_the_column_says_first()
+    public void Nulls_sort_last_unless_the_column_is_nulls_first()
     {
         Assert.That(Encode(KeyColumn.Ascending(SqlTypes.Int4), SqlValue.Null), Is.EqualTo("FF"));
         Assert.That(Encode(new KeyColumn(SqlTypes.Int4, IsDescending: false, IsNullsFirst: true), SqlValue.Null), Is.EqualTo("00"));
@@ -54,7 +54,7 @@ public sealed class KeyEncodingTests
 
     /// <summary>accounts is table 108, orders 109; both are placed by the customer 42.</summary>
     [Test]
-    public void Rows_that_are_placed_by_the_same_value_share_a_slot()
+    public void Rows_with_the_same_placement_value_share_a_slot()
     {
         Slot slot = TableKey.SlotOf([SqlTypes.Int4], [SqlValue.From(42)]);
         Assert.That(Key(108, 1, slot, (KeyColumn.Ascending(SqlTypes.Int4), SqlValue.From(42))), Is.EqualTo("816C8101812A0D5B"));
@@ -73,7 +73,7 @@ public sealed class KeyEncodingTests
     }
 
     [Test]
-    public void Bytes_are_in_the_order_of_the_values_and_come_back()
+    public void Encoded_keys_sort_like_their_values_and_round_trip()
     {
         Random random = new(20261221);
         foreach ((SqlType type, Func<SqlValue> next) in Generators(random))

@@ -8,14 +8,14 @@ public sealed class RowEncodingTests
     private static readonly SqlValue s_balance = SqlValue.From(NumericText.Parse("12.50"));
 
     [Test]
-    public void A_row_has_golden_bytes()
+    public void The_row_encoding_matches_the_golden_bytes()
     {
         byte[] row = RowEncoding.Encode(123, [2, 3], [SqlTypes.Text, SqlTypes.Numeric], [SqlValue.From("Ann"), s_balance]);
         Assert.That(Convert.ToHexString(row), Is.EqualTo("017B00000002000203" + "0306416E6E0204E2"));
     }
 
     [Test]
-    public void A_column_in_neither_list_is_younger_than_the_row()
+    public void A_column_added_after_the_row_was_written_reads_as_missing()
     {
         RowReader row = new(
             RowEncoding.Encode(7, [2, 5, 9], [SqlTypes.Text, SqlTypes.Int4, SqlTypes.Numeric],
@@ -32,7 +32,7 @@ public sealed class RowEncodingTests
     [TestCase(200)]
     [TestCase(300)]
     [TestCase(70_000)]
-    public void Ids_and_offsets_grow_with_the_row(int length)
+    public void Column_ids_and_offsets_widen_for_large_rows(int length)
     {
         string text = new('x', length);
         RowReader row = new(RowEncoding.Encode(1, [1, 2], [SqlTypes.Text, SqlTypes.Int8], [SqlValue.From(text), SqlValue.From(-5)]));
@@ -64,7 +64,7 @@ public sealed class RowEncodingTests
     [TestCase("json", "{ \"a\":1 }")]
     [TestCase("_int4", "[0:1]={1,NULL}")]
     [TestCase("_text", "{{a,\"b c\"},{\"\",\"null\"}}")]
-    public void Values_come_back_as_they_were(string typeName, string text)
+    public void Row_values_round_trip(string typeName, string text)
     {
         Assert.That(SqlTypes.TryGet(typeName, out SqlType? type));
         SqlValue value = type!.Format.Parse(text, EvaluationContext.Default);
@@ -74,7 +74,7 @@ public sealed class RowEncodingTests
     }
 
     [Test]
-    public void Damaged_rows_are_reported_and_read_nothing_else()
+    public void Corrupt_rows_are_reported_without_reading_out_of_bounds()
     {
         byte[] row = RowEncoding.Encode(123, [2, 3], [SqlTypes.Text, SqlTypes.Numeric], [SqlValue.From("Ann"), s_balance]);
         for (int length = 0; length < row.Length; length++)

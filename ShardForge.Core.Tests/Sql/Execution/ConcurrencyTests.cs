@@ -57,7 +57,7 @@ public sealed class ConcurrencyTests
     }
 
     [Test]
-    public async Task An_index_that_is_built_while_rows_are_written_has_all_of_them()
+    public async Task An_index_built_during_concurrent_writes_contains_every_row()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[0].Sql.OpenConnectionAsync();
@@ -95,7 +95,7 @@ public sealed class ConcurrencyTests
     }
 
     [Test]
-    public async Task Read_committed_sees_what_others_have_committed_and_repeatable_read_does_not()
+    public async Task Read_committed_sees_concurrent_commits_and_repeatable_read_does_not()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection reader = await node.Sql.OpenConnectionAsync();
@@ -117,7 +117,7 @@ public sealed class ConcurrencyTests
     }
 
     [Test]
-    public async Task Repeatable_read_resolves_no_conflict_with_a_row_that_its_snapshot_does_not_have(
+    public async Task On_conflict_at_repeatable_read_fails_with_40001_on_a_row_version_newer_than_its_snapshot(
         [Values("update t set a = 5", "delete from t; insert into t values (1, 'one', 5)")] string change,
         [Values("on conflict (id) do update set a = 1", "on conflict (name) do update set a = 1", "on conflict do nothing")] string clause)
     {

@@ -41,7 +41,7 @@ public sealed class DataTests
     }
 
     [Test]
-    public async Task Parameters_are_found_by_place_and_by_name()
+    public async Task Parameters_are_bound_by_position_and_by_name()
     {
         Assert.That(await ScalarAsync("select name from t where id = $1", (null, 7)), Is.EqualTo("n7"));
         Assert.That(await ScalarAsync("select name from t where id = @id", ("id", 7)), Is.EqualTo("n7"));
@@ -54,7 +54,7 @@ public sealed class DataTests
     }
 
     [Test]
-    public async Task Values_come_back_as_the_types_of_dotnet()
+    public async Task Values_are_returned_as_dotnet_types()
     {
         DateTime utc = new(2024, 7, 1, 12, 30, 15, DateTimeKind.Utc);
         object[] values =
@@ -82,7 +82,7 @@ public sealed class DataTests
     }
 
     [Test]
-    public async Task Columns_are_known_before_the_first_row_and_several_results_follow_each_other()
+    public async Task Column_metadata_is_available_before_the_first_row_and_a_command_returns_multiple_result_sets()
     {
         await using ShardForgeCommand command =
             new("select id, name::varchar(20) as n from t where id < 3 order by id; select 1 where false; select 2", _connection);
@@ -100,7 +100,7 @@ public sealed class DataTests
     }
 
     [Test]
-    public async Task Several_statements_are_written_together_or_not_at_all()
+    public async Task A_multi_statement_command_is_atomic()
     {
         ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(
             () => ExecuteAsync("insert into t values (6000, 'a'); insert into t values (1, 'b')"))!;
@@ -162,7 +162,7 @@ public sealed class DataTests
     }
 
     [Test]
-    public async Task Time_out_and_cancellation_end_a_statement_with_57014()
+    public async Task Timeout_and_cancellation_abort_a_statement_with_57014()
     {
         const string Endless = "select count(*) from generate_series(1, 100000) a, generate_series(1, 100000) b";
         await using ShardForgeCommand command = new(Endless, _connection) { CommandTimeout = 1 };
@@ -174,7 +174,7 @@ public sealed class DataTests
     }
 
     [Test]
-    public async Task A_join_looks_up_the_rows_of_a_batch_at_once()
+    public async Task A_lookup_join_fetches_its_rows_in_batches()
     {
         await ExecuteAsync("create table u (id int primary key, t_id int)");
         await ExecuteAsync("insert into u select i, i % 6000 from generate_series(1, 9000) i");

@@ -16,7 +16,7 @@ public sealed class DifferentialTests
 
     [Category("Slow")]
     [Test]
-    public async Task Generated_statements_give_what_PostgreSQL_gives()
+    public async Task Generated_statements_match_PostgreSQL()
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)
@@ -54,7 +54,7 @@ public sealed class DifferentialTests
 
     [Category("Slow")]
     [Test]
-    public async Task Generated_reports_over_three_nodes_give_what_PostgreSQL_gives()
+    public async Task Generated_analytical_queries_on_three_nodes_match_PostgreSQL()
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)
@@ -81,7 +81,7 @@ public sealed class DifferentialTests
     [TestCase("coalesce(n::numeric(3,1), null + n)", "coalesce numeric(3,1)")]
     [TestCase("nullif(case when n > 0 and false then n else n::numeric(5,1) end, 3)", "nullif numeric(5,1)")]
     [TestCase("case when n > 0 then n else n::numeric(5,1) end", "n numeric")]
-    public async Task A_column_has_the_type_of_the_branch_that_constants_choose(string column, string header)
+    public async Task A_column_has_the_type_of_the_branch_that_constant_folding_selects(string column, string header)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
@@ -91,7 +91,7 @@ public sealed class DifferentialTests
 
     [Category("Slow")]
     [Test]
-    public async Task Constants_of_inner_queries_choose_a_branch_as_in_PostgreSQL()
+    public async Task Constants_from_subqueries_select_a_branch_as_in_PostgreSQL()
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)

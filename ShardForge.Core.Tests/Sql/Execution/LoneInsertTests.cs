@@ -26,7 +26,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     [TestCase("set default_transaction_read_only = on", 9, 9, "25006")]
     [TestCase("create role guest; set role guest", 9, 9, "42501")]
     [TestCase("create schema s; set search_path = s", 9, 9, "42P01")]
-    public async Task It_is_checked_as_the_first_one_was(string before, int? id, int? code, string state)
+    public async Task A_repeated_insert_gets_the_same_checks_as_its_first_execution(string before, int? id, int? code, string state)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.OpenAsync(Table);
@@ -38,7 +38,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task In_a_transaction_it_is_a_part_of_that()
+    public async Task A_repeated_insert_inside_a_transaction_is_part_of_that_transaction()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.OpenAsync(Table);
@@ -51,7 +51,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task Each_row_has_its_own_time_and_transaction()
+    public async Task Each_autocommit_insert_has_its_own_timestamp_and_transaction_id()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.OpenAsync("create table t (id int primary key, at timestamptz)");
@@ -68,7 +68,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task Its_commit_empties_a_temporary_table()
+    public async Task An_autocommit_insert_empties_an_on_commit_delete_rows_table()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.OpenAsync("create temp table t (id int primary key, code int) on commit delete rows");
@@ -78,7 +78,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task It_waits_for_a_transaction_that_has_its_key_or_has_closed_its_table(
+    public async Task An_autocommit_insert_waits_for_a_transaction_that_has_locked_its_key_or_its_table(
         [Values("insert into t values (3, 30)", "truncate t; insert into t values (3, 30)")] string change)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -93,7 +93,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task An_index_that_is_begun_while_it_builds_its_row_gets_that_row()
+    public async Task An_index_created_while_an_autocommit_insert_builds_its_row_contains_that_row()
     {
         InterruptingTime time = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
@@ -118,7 +118,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task Of_many_with_one_unique_value_one_wins_while_indexes_are_built()
+    public async Task One_of_many_concurrent_inserts_of_a_unique_value_succeeds_while_indexes_are_built()
     {
         const int Sessions = 4;
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -147,7 +147,7 @@ public sealed class LoneInsertTests(bool keepsCommand)
     }
 
     [Test]
-    public async Task A_flush_that_fails_leaves_it_unknown()
+    public async Task A_failed_fsync_leaves_the_outcome_of_an_autocommit_insert_unknown()
     {
         FaultyFileSystem files = new();
         ShardForgeConfig config = new() { DataDirectory = "/data", ShardCount = 2 };

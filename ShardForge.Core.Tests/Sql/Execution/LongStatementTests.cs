@@ -7,7 +7,7 @@ public sealed class LongStatementTests
 {
     [TestCase("select count(*) from generate_series(1, 1000000000000)")]
     [TestCase("do $$ begin loop null; end loop; end $$")]
-    public async Task Other_work_waits_for_one_turn_of_each_and_no_longer(string endless)
+    public async Task Other_work_waits_at_most_one_time_slice_for_each_long_running_statement(string endless)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         using CancellationTokenSource stop = new();

@@ -13,7 +13,7 @@ public sealed class LongValuesTests
     ];
 
     [Test]
-    public async Task Literals_give_what_they_give_in_parentheses(
+    public async Task Bare_literals_in_a_long_values_list_behave_like_parenthesized_ones(
         [Values("smallint", "int", "bigint", "numeric(5, 1)", "float8", "text", "varchar(3)", "char(3)", "positive")] string type)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
@@ -36,7 +36,7 @@ public sealed class LongValuesTests
     [TestCase("values # order by 1 desc limit 1", "column1 integer")]
     [TestCase("values #, (1)", "ERROR 42601")]
     [TestCase("values #,", "ERROR 42601")]
-    public async Task So_do_lists_outside_of_an_insert(string text, string start)
+    public async Task Long_values_lists_outside_an_insert_behave_like_parenthesized_ones(string text, string start)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

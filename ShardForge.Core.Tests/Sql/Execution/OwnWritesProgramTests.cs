@@ -16,7 +16,7 @@ public sealed class OwnWritesProgramTests
 
     [Category("Slow")]
     [Test]
-    public async Task They_give_what_they_give_after_the_commit([Values("read committed", "serializable")] string level)
+    public async Task Pushdown_over_own_writes_matches_the_results_after_commit([Values("read committed", "serializable")] string level)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

@@ -40,7 +40,7 @@ public sealed class ProgramTests
 
     // A program that cannot travel gives the same answers, so those alone do not show that one does.
     [Test]
-    public void A_program_travels_with_its_parameters_and_comes_back_as_partial_groups()
+    public void A_pushdown_is_serialized_with_its_parameters_and_returns_partial_aggregates()
     {
         SqlType number = SqlTypes.Int4;
         SlotValue column = new(number, TypeModifier.None, 0);
@@ -63,7 +63,7 @@ public sealed class ProgramTests
     }
 
     [Test]
-    public async Task A_join_lets_another_node_send_only_the_rows_that_have_a_partner([Values] bool isOuter)
+    public async Task A_join_filter_is_pushed_down_so_that_other_nodes_send_only_matching_rows([Values] bool isOuter)
     {
         SlotValue column = new(SqlTypes.Int4, TypeModifier.None, 0), own = new(SqlTypes.Int8, TypeModifier.None, 1);
         StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 2 };
@@ -81,7 +81,7 @@ public sealed class ProgramTests
     }
 
     [Test]
-    public async Task A_join_gives_the_many_partners_of_one_row_in_batches()
+    public async Task A_join_returns_the_many_matches_of_one_row_in_batches()
     {
         StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 1 };
         BoundExpression[] one = [new ConstantValue(SqlTypes.Int8, SqlValue.From(1L))];
@@ -93,7 +93,7 @@ public sealed class ProgramTests
 
     // No limit of the statement sees what a page holds, and every shard has one.
     [Test]
-    public void A_page_of_large_values_ends_early_and_loses_none([Values] bool isTop)
+    public void A_page_of_large_values_ends_early_without_losing_rows([Values] bool isTop)
     {
         SlotValue column = new(SqlTypes.Text, TypeModifier.None, 0);
         StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 1 };
@@ -108,7 +108,7 @@ public sealed class ProgramTests
 
     [TestCase("select id from t order by repeat(id::text, 10000) desc limit 150", "150|32014")]
     [TestCase("select min(id) id from t group by repeat((id % 200)::text, 10000)", "200|20100")]
-    public async Task A_scan_goes_on_behind_a_page_of_large_values(string query, string expected)
+    public async Task A_scan_continues_after_a_page_of_large_values(string query, string expected)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.RunAsync("create table t (id int primary key); insert into t select generate_series(1, 400)");
@@ -117,7 +117,7 @@ public sealed class ProgramTests
 
     [Category("Slow")]
     [Test]
-    public async Task Pages_that_take_many_turns_give_the_same_rows_while_others_write([Values(1, 3)] int nodes)
+    public async Task Pages_that_span_many_time_slices_return_the_same_rows_during_concurrent_writes([Values(1, 3)] int nodes)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ShardCount = 3 });
         await using ShardForgeConnection reader = await cluster[0].OpenAsync(
@@ -137,7 +137,7 @@ public sealed class ProgramTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_table_answers_as_the_same_rows_do_without_shards()
+    public async Task Queries_on_a_sharded_table_match_the_same_queries_on_a_subquery_of_its_rows()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[1].Sql.OpenConnectionAsync();

@@ -26,7 +26,7 @@ public sealed class ProviderTests
     }
 
     [Test]
-    public async Task Asking_for_the_schema_alone_changes_nothing()
+    public async Task SchemaOnly_execution_changes_no_data()
     {
         await ScalarAsync("create table described (name varchar(20), price numeric(10, 2)); insert into described values ('a', 1)");
         await using ShardForgeCommand delete = _node.Sql.CreateCommand("delete from described returning *");
@@ -54,7 +54,7 @@ public sealed class ProviderTests
     }
 
     [Test]
-    public async Task A_closed_connection_ends_its_reader_and_its_transaction()
+    public async Task Closing_a_connection_closes_its_reader_and_rolls_back_its_transaction()
     {
         await using ShardForgeConnection connection = _node.Sql.CreateConnection();
         List<ConnectionState> states = [];
@@ -75,7 +75,7 @@ public sealed class ProviderTests
 
     [TestCase(System.Data.IsolationLevel.RepeatableRead)]
     [TestCase(System.Data.IsolationLevel.Serializable)]
-    public async Task The_snapshot_of_a_transaction_is_that_of_its_first_statement(System.Data.IsolationLevel level)
+    public async Task A_transaction_takes_its_snapshot_at_its_first_statement(System.Data.IsolationLevel level)
     {
         await ScalarAsync($"create table t{level} (n int primary key)");
         await using ShardForgeConnection connection = await _node.Sql.OpenConnectionAsync();

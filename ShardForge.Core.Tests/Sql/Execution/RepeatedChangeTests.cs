@@ -29,7 +29,7 @@ public sealed class RepeatedChangeTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_text_that_comes_again_gives_what_a_new_one_gives([Values(1, 2)] int seed)
+    public async Task A_repeated_statement_gives_the_same_result_as_a_newly_planned_one([Values(1, 2)] int seed)
     {
         await using ShardForgeCluster one = await OpenAsync(), other = await OpenAsync();
         await using ShardForgeConnection repeats = await one.Sql.OpenConnectionAsync(), varies = await other.Sql.OpenConnectionAsync();
@@ -50,7 +50,7 @@ public sealed class RepeatedChangeTests
 
     [TestCase("update t set n = n + 1 where id = 1")]
     [TestCase("delete from t where id = 1")]
-    public async Task Its_row_is_locked_until_the_transaction_ends(string change)
+    public async Task A_repeated_update_or_delete_locks_its_row_until_the_transaction_ends(string change)
     {
         await using ShardForgeCluster node = await OpenAsync();
         await using ShardForgeConnection own = await node.Sql.OpenConnectionAsync(), other = await node.Sql.OpenConnectionAsync();
@@ -66,7 +66,7 @@ public sealed class RepeatedChangeTests
     }
 
     [Test]
-    public async Task No_increment_is_lost_among_callers_in_and_outside_of_transactions()
+    public async Task No_increment_is_lost_between_autocommit_statements_and_explicit_transactions()
     {
         await using ShardForgeCluster node = await OpenAsync();
         await using ShardForgeConnection own = await node.Sql.OpenConnectionAsync();
@@ -90,7 +90,7 @@ public sealed class RepeatedChangeTests
     }
 
     [Test]
-    public async Task A_statement_after_a_first_savepoint_sees_what_was_committed_since(
+    public async Task A_statement_after_an_initial_savepoint_sees_later_commits(
         [Values("read committed", "repeatable read", "serializable")] string level)
     {
         await using ShardForgeCluster node = await OpenAsync();
@@ -108,7 +108,7 @@ public sealed class RepeatedChangeTests
     }
 
     [Test]
-    public async Task It_meets_the_locks_of_others_as_a_new_text_does(
+    public async Task A_repeated_update_waits_for_locks_like_a_newly_planned_one(
         [Values("select n from t for update", "select n from t for share", "update t set n = 0", "lock table t")] string holding,
         [Values] bool isInTransaction)
     {
@@ -132,7 +132,7 @@ public sealed class RepeatedChangeTests
 
     [TestCase("select log(1 + $1::numeric, 2) > 0 from t where id = 1")]
     [TestCase("update t set n = sign(log(1 + $1::numeric, 2)) where id = 1")]
-    public async Task A_long_function_in_a_text_that_comes_again_ends_at_the_time_out(string text)
+    public async Task A_slow_function_in_a_repeated_statement_is_stopped_by_the_timeout(string text)
     {
         await using ShardForgeCluster node = await OpenAsync();
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -145,7 +145,7 @@ public sealed class RepeatedChangeTests
     }
 
     [Test]
-    public async Task New_commands_with_one_text_bind_their_parameters_by_name()
+    public async Task New_commands_with_the_same_text_bind_their_parameters_by_name()
     {
         await using ShardForgeCluster node = await OpenAsync();
         await using ShardForgeConnection connection = await node.OpenAsync("create table t (id int primary key, n int)");

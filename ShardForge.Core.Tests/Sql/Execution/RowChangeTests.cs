@@ -30,14 +30,14 @@ public sealed class RowChangeTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_text_that_comes_again_gives_what_a_new_one_gives([Values(1, 2)] int seed)
+    public async Task A_repeated_statement_gives_the_same_result_as_a_newly_planned_one([Values(1, 2)] int seed)
     {
         await using ShardForgeCluster one = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await CompareWithNewTextsAsync(one, seed, count: 700);
     }
 
     [Test]
-    public async Task So_does_one_whose_catalog_and_timestamps_come_from_other_nodes()
+    public async Task A_repeated_statement_matches_a_newly_planned_one_when_catalog_and_timestamps_are_remote()
     {
         await using ShardForgeTestCluster cluster = await StartClusterAsync();
         for (int node = 0; node < 3; node++)
@@ -49,7 +49,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task On_every_node_a_change_in_a_transaction_sees_what_others_have_committed_since_it_began()
+    public async Task On_every_node_DML_in_a_transaction_sees_commits_made_since_the_transaction_began()
     {
         const string Update = "update t set n = n + 1 where id = nullif($1, 0) returning n", Insert = "insert into t values ($1, $1)";
         (string ByAnother, string Change, long Id, string Answer)[] cases =
@@ -88,7 +88,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task On_every_node_what_a_change_reads_without_a_lock_is_as_new_as_its_call()
+    public async Task On_every_node_the_unlocked_reads_of_DML_are_as_fresh_as_the_start_of_the_statement()
     {
         const string Update = "update t set n = 1 where id = 1 and n = 0", Insert = "insert into t values (2, 0)";
         await using ShardForgeTestCluster cluster = await StartClusterAsync();
@@ -113,7 +113,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task On_every_node_what_changed_before_a_lock_does_not_fail_the_commit()
+    public async Task On_every_node_a_change_committed_before_a_lock_was_taken_does_not_fail_the_commit()
     {
         const string Other = "update t set n = n + 1 where id = 2";
         (string ByAnother, string[] Own)[] cases =
@@ -147,7 +147,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task On_every_node_a_key_that_was_read_after_a_lock_is_checked_from_there()
+    public async Task On_every_node_a_key_read_after_a_lock_is_validated_from_the_time_of_that_lock()
     {
         await using ShardForgeTestCluster cluster = await StartClusterAsync();
         await cluster[0].RunAsync("create table t (id int primary key, n int); insert into t values (1, 0)");
@@ -164,7 +164,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task On_every_node_an_index_that_comes_while_a_change_waits_for_its_row_does_not_miss_that()
+    public async Task On_every_node_an_index_created_while_an_update_waits_for_its_row_includes_the_update()
     {
         const string Update = "update t set n = n + 1 where id = 1";
         await using ShardForgeTestCluster cluster = await StartClusterAsync();
@@ -186,7 +186,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task On_every_node_an_insert_that_fails_draws_one_number()
+    public async Task On_every_node_a_failed_insert_consumes_one_sequence_value()
     {
         const string Insert = "insert into t (n) values ($1) returning id";
         await using ShardForgeTestCluster cluster = await StartClusterAsync();
@@ -204,7 +204,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task A_change_that_waits_for_its_row_is_ended([Values("timeout", "token", "cancel")] string by)
+    public async Task An_update_that_waits_for_a_row_lock_can_be_cancelled([Values("timeout", "token", "cancel")] string by)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
@@ -226,7 +226,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task On_every_node_a_change_that_locks_first_keeps_to_its_lock_timeout()
+    public async Task On_every_node_an_update_that_locks_before_reading_respects_lock_timeout()
     {
         const string Update = "update t set n = n + 1 where id = 1";
         await using ShardForgeTestCluster cluster = await StartClusterAsync();
@@ -283,7 +283,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task Changes_of_one_row_in_a_long_queue_all_count([Values(1, 3)] int nodes)
+    public async Task No_update_is_lost_in_a_long_lock_queue_for_one_row([Values(1, 3)] int nodes)
     {
         await using ShardForgeTestCluster cluster = await StartClusterAsync(nodes);
         await using ShardForgeConnection reader = await cluster[0].Sql.OpenConnectionAsync();
@@ -303,7 +303,7 @@ public sealed class RowChangeTests
     [TestCase("revoke update on t from clerk", "", "ERROR 42501")]
     [TestCase("", "begin read only", "ERROR 25006")]
     [TestCase("", "reset role; begin; alter table t add check (n < 3); set role clerk", "ERROR 23514")]
-    public async Task What_has_changed_since_the_last_run_counts(string byAnother, string own, string answer)
+    public async Task A_cached_plan_obeys_schema_privilege_and_read_only_changes(string byAnother, string own, string answer)
     {
         const string Change = "update t set n = n + 1 where id = 1";
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -318,7 +318,7 @@ public sealed class RowChangeTests
 
     [TestCase("delete from parent where id = 2", "ERROR 23503", TestName = "A change waits for the delete of its parent")]
     [TestCase("truncate child", "1 rows", TestName = "A change waits for a table that is closed and goes on with its new definition")]
-    public async Task A_change_behind_another_transaction(string first, string answer)
+    public async Task A_cached_insert_waits_for_a_conflicting_transaction(string first, string answer)
     {
         const string Insert = "insert into child values ($1, $1)";
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -337,7 +337,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task A_change_that_begins_again_does_not_meet_its_own_first_write()
+    public async Task A_restarted_statement_does_not_see_the_writes_of_its_first_attempt()
     {
         const string Delete = "delete from parent where id = $1";
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -357,7 +357,7 @@ public sealed class RowChangeTests
     }
 
     [Test]
-    public async Task A_change_within_a_function_does_not_move_the_snapshot_of_its_caller()
+    public async Task DML_inside_a_function_does_not_advance_the_snapshot_of_its_caller()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), caller = await node.Sql.OpenConnectionAsync();

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Sql.Execution;
 public sealed class RowLockTests
 {
     [Test]
-    public async Task Locks_are_taken_up_to_the_limit_and_others_pass_them()
+    public async Task Only_rows_within_the_limit_are_locked_and_other_sessions_skip_them()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
@@ -29,7 +29,7 @@ public sealed class RowLockTests
     }
 
     [Test]
-    public async Task Workers_share_a_queue_and_none_of_its_rows_is_done_twice()
+    public async Task Workers_share_a_queue_and_no_row_is_processed_twice()
     {
         const int JobCount = 40;
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Sql.Execution;
 internal sealed class RowProgramTests
 {
     [Test]
-    public async Task A_page_without_a_filter_ends_at_the_row_after_a_cancellation()
+    public async Task A_page_without_a_filter_stops_at_the_next_row_after_cancellation()
     {
         using CancellationTokenSource cancel = new();
         await using StatementRun run =

@@ -22,7 +22,7 @@ public sealed class RowSorterTests
     ];
 
     [Test]
-    public void Rows_come_as_a_stable_sort_by_comparisons_gives_them([Range(1, 3)] int seed)
+    public void The_sorter_matches_a_stable_comparison_sort([Range(1, 3)] int seed)
     {
         Random random = new(seed);
         for (int round = 0; round < 60; round++)

@@ -16,7 +16,7 @@ public sealed class SerializableScanTests
     [TestCase("select id from t where n = 5000", "insert into t values (9000, 5001)", false)]
     [TestCase("select id from t order by id limit 3", "delete from t where id = 3", true)]
     [TestCase("select id from t order by id limit 3", "delete from t where id = 30", false)]
-    public async Task A_change_of_what_was_read_is_not_seen_and_fails_the_commit(string query, string change, bool conflicts)
+    public async Task A_concurrent_change_of_scanned_rows_is_invisible_and_fails_the_commit(string query, string change, bool conflicts)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection own = await FillAsync(node), other = await node.Sql.OpenConnectionAsync();
@@ -29,7 +29,7 @@ public sealed class SerializableScanTests
     }
 
     [Test]
-    public async Task Its_own_writes_count()
+    public async Task A_serializable_scan_sees_the_writes_of_its_own_transaction()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection own = await FillAsync(node);

@@ -168,7 +168,7 @@ public sealed class ShortScanTests
     }
 
     [Test]
-    public async Task Writes_to_a_shard_that_another_node_leads_by_now_are_seen()
+    public async Task Writes_to_a_shard_whose_leadership_moved_to_another_node_are_seen()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, ShardCount = 4 });
         await using ShardForgeConnection reader = await cluster[0].OpenAsync(Table);

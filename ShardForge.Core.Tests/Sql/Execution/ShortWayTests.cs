@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Sql.Execution;
 public sealed class ShortWayTests
 {
     [Test]
-    public async Task A_query_by_key_sees_changes_of_rows_and_definitions_on_every_node()
+    public async Task A_primary_key_lookup_sees_row_and_schema_changes_on_every_node()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection writer = await cluster[0].Sql.OpenConnectionAsync();
@@ -34,7 +34,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_query_by_key_in_a_transaction_sees_its_own_writes_and_new_definitions_on_every_node()
+    public async Task A_primary_key_lookup_in_a_transaction_sees_own_writes_and_schema_changes_on_every_node()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection other = await cluster[0].Sql.OpenConnectionAsync();
@@ -62,7 +62,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_query_by_key_sees_a_new_definition_while_others_on_its_node_ask_for_the_catalog()
+    public async Task A_primary_key_lookup_sees_a_schema_change_while_other_sessions_on_its_node_load_the_catalog()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection writer = await cluster[0].Sql.OpenConnectionAsync();
@@ -95,7 +95,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_query_by_key_reads_its_parameters_with_the_time_of_its_call()
+    public async Task A_primary_key_lookup_evaluates_its_parameters_at_the_time_of_each_execution()
     {
         FakeTimeProvider time = new(new DateTimeOffset(2030, 1, 1, 23, 0, 0, TimeSpan.Zero));
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
@@ -111,7 +111,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_query_by_key_shows_its_values_with_the_settings_of_its_call()
+    public async Task A_primary_key_lookup_formats_its_values_with_the_current_session_settings()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
@@ -127,7 +127,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task Rows_of_all_shards_come_in_order_where_their_keys_differ_late([Values("asc", "desc")] string direction)
+    public async Task Rows_merged_from_all_shards_are_ordered_when_keys_share_a_long_prefix([Values("asc", "desc")] string direction)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -146,7 +146,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task An_index_that_is_searched_often_finds_old_rows_and_new_ones()
+    public async Task A_frequently_searched_index_finds_both_old_and_new_rows()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -168,7 +168,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task Rows_are_locked_beyond_the_bound_of_key_locks([Values] bool isOvertaken)
+    public async Task Rows_stay_locked_beyond_the_per_transaction_limit_of_key_locks([Values] bool isOvertaken)
     {
         await using ShardForgeCluster node =
             await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { TransactionLocksMax = 8 } });
@@ -183,7 +183,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_statement_alone_waits_for_a_locked_row_as_long_as_lock_timeout_says()
+    public async Task An_autocommit_statement_waits_for_a_row_lock_until_lock_timeout()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
@@ -199,7 +199,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task Rows_that_nobody_reads_are_computed_all_the_same()
+    public async Task Result_rows_are_evaluated_even_if_the_caller_does_not_read_them()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -211,7 +211,7 @@ public sealed class ShortWayTests
     [TestCase(1000, 299, "23505")]
     [TestCase(-1, 1000, "23505")]
     [TestCase(1000, -5, "23514")]
-    public async Task The_rows_of_a_long_load_are_checked_as_its_first_ones(int id, int code, string state)
+    public async Task Late_rows_of_a_long_load_get_the_same_constraint_checks_as_the_first(int id, int code, string state)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -234,7 +234,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_load_that_has_lost_its_locks_fails_if_another_has_taken_one_of_its_keys()
+    public async Task A_load_that_lost_its_locks_fails_if_another_transaction_inserted_one_of_its_keys()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
@@ -254,7 +254,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_query_by_key_shows_nothing_of_the_row_before()
+    public async Task A_primary_key_lookup_leaks_no_value_from_the_previous_execution()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -268,7 +268,7 @@ public sealed class ShortWayTests
     }
 
     [Test]
-    public async Task A_query_by_key_that_begins_a_transaction_settles_its_level()
+    public async Task A_primary_key_lookup_as_first_statement_fixes_the_isolation_level()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -288,7 +288,7 @@ public sealed class ShortWayTests
     [TestCase("1, '😀😀😀', '7'", "1|😀😀😀|7.0")]
     [TestCase("1, 'abcd', 0", "ERROR 22001")]
     [TestCase("3000000000, 'a', 0", "ERROR 22003")]
-    public async Task Literals_in_a_list_of_rows_are_fitted_to_their_columns(string values, string answer)
+    public async Task Literals_in_a_values_list_are_coerced_to_their_column_types(string values, string answer)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

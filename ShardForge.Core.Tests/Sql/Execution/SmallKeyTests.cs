@@ -23,7 +23,7 @@ public sealed class SmallKeyTests
     [TestCase("select f.id, d.* from facts f join kinds d on d.id{0} = f.k{0} order by f.id + 0")]
     [TestCase("select d.id, d.twin, d.n, d.some_n, d.nothing, d.name, sum(f.id) from facts f left join kinds d on d.id{0} = f.k{0} "
         + "group by 1, 2, 3, 4, 5, 6 order by 1")]
-    public async Task The_answer_does_not_depend_on_the_type(string query)
+    public async Task Integer_grouping_joins_and_sums_match_the_same_queries_on_text_and_numeric(string query)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Sql.Execution;
 public sealed class StatementTests
 {
     [Test]
-    public async Task Statements_give_what_PostgreSQL_gives(
+    public async Task Statements_match_PostgreSQL(
         [Values("Definitions.txt", "Changes.txt", "Queries.txt", "Joins.txt", "Groups.txt", "Transactions.txt",
             "Alterations.txt", "Applications.txt", "With.txt", "GroupingSets.txt", "Sessions.txt", "RowLocks.txt", "Edges.txt",
             "Dependencies.txt", "RareForms.txt", "NamesInStrings.txt", "StoredTexts.txt", "Sizes.txt", "IndexWays.txt",

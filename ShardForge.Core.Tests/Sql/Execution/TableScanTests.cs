@@ -15,7 +15,7 @@ public sealed class TableScanTests
     [TestCase("@ % 100 = 0", 300, 1)]
     [TestCase("@ / 9000 = 0 or @ % 100 = 0", 9_210, 1)]
     [TestCase("@ % 2 = 0", 15_000, 0)]
-    public async Task A_filter_goes_to_the_shards_once_when_it_passes_few_rows(string filter, int rows, int programs)
+    public async Task A_filter_is_pushed_down_once_and_only_if_it_is_selective(string filter, int rows, int programs)
     {
         Table table = SystemTables.Version with { Schema = "public", Name = "t" };
         string key = $"\"{table.Columns[0].Name}\"";

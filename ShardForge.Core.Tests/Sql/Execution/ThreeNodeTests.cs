@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Sql.Execution;
 public sealed class ThreeNodeTests
 {
     [Test]
-    public async Task A_row_that_one_node_wrote_is_read_changed_and_deleted_on_others()
+    public async Task A_row_written_on_one_node_is_read_updated_and_deleted_on_others()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await ExecuteAsync(cluster[0], "create table users (id int primary key, name text not null)");
@@ -30,7 +30,7 @@ public sealed class ThreeNodeTests
     [TestCase("update accounts set balance = 70 where id = @id", 1, "71")]
     [TestCase("update accounts set balance = 100 where id = @id", 1, "101")]
     [TestCase("delete from accounts where id = @id", 0, "")]
-    public async Task An_update_begins_from_what_others_made_of_the_row_since_its_transaction_read_it(string other, int count, string left)
+    public async Task An_update_applies_to_the_latest_committed_row_after_an_earlier_read(string other, int count, string left)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await ExecuteAsync(cluster[0], "create table accounts (id int primary key, balance int not null)");

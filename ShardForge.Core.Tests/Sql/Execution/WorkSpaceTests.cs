@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Sql.Execution;
 internal sealed class WorkSpaceTests
 {
     [Test]
-    public void The_files_of_a_test_cluster_do_not_keep_every_temporary_file()
+    public void The_test_file_system_does_not_retain_every_deleted_temporary_file()
     {
         FaultyFileSystem files = new();
         WorkSpace space = new(files, Path.GetFullPath("/tmp"), bytesMax: 0) { IsInMemory = false, HasRoomFor = static _ => true };

@@ -6,17 +6,17 @@ namespace ShardForge.Tests.Sql.Language;
 public sealed class ParserTests
 {
     [Test]
-    public void Statements_become_the_recorded_trees() =>
+    public void Statements_parse_to_the_recorded_syntax_trees() =>
         GoldenCases.Check("Statements.txt",
             text => string.Join('\n', SqlParser.Parse(text).Select(parsed => SyntaxText.Of(parsed.Statement))));
 
     [Test]
-    public void Expressions_bind_as_recorded() =>
+    public void Operator_precedence_matches_the_recorded_syntax_trees() =>
         GoldenCases.Check("Expressions.txt", text => SyntaxText.Of(SqlParser.ParseExpression(text)));
 
     /// <summary>Message and place are what PostgreSQL 15 answered.</summary>
     [Test]
-    public void Mistakes_are_told_where_and_as_PostgreSQL_tells_them() => GoldenCases.Check("Mistakes.txt", text =>
+    public void Syntax_errors_have_the_message_and_position_of_PostgreSQL() => GoldenCases.Check("Mistakes.txt", text =>
     {
         SqlException error = Assert.Throws<SqlException>(() => SqlParser.Parse(text))!;
         return $"{error.SqlState} at {error.Position}: {error.Message}";
@@ -30,7 +30,7 @@ public sealed class ParserTests
     }
 
     [Test]
-    public void Positions_count_characters_and_not_their_halves()
+    public void Error_positions_count_code_points_and_not_UTF16_units()
     {
         SqlException error = Assert.Throws<SqlException>(() => SqlParser.Parse("select '😀😀' from from"))!;
         Assert.That(error.Position, Is.EqualTo(18));
@@ -57,7 +57,7 @@ public sealed class ParserTests
     [TestCase("select 1 group by {0}a{1}", "grouping sets (", ")")]
     [TestCase("{0}select 1{1}", "explain ", "")]
     [TestCase("{0}select 1{1}", "prepare a as ", "")]
-    public void Deep_nesting_is_refused_before_the_stack_is_full(string format, string open, string close)
+    public void Deep_nesting_is_rejected_before_the_stack_overflows(string format, string open, string close)
     {
         string text = string.Format(format, string.Concat(Enumerable.Repeat(open, 10_000)),
             string.Concat(Enumerable.Repeat(close, 10_000)));
@@ -68,7 +68,7 @@ public sealed class ParserTests
     }
 
     [Test]
-    public void On_a_small_stack_less_is_allowed_and_nothing_breaks()
+    public void A_small_stack_lowers_the_nesting_limit_and_does_not_overflow()
     {
         string text = $"select {string.Concat(Enumerable.Repeat("f((", 450))}1{string.Concat(Enumerable.Repeat("))", 450))}";
         string? state = null;
@@ -80,7 +80,7 @@ public sealed class ParserTests
     }
 
     [Test]
-    public void Long_conditions_are_not_deep()
+    public void Long_and_or_chains_do_not_count_as_deep_nesting()
     {
         string text = $"select {string.Join(" or ", Enumerable.Repeat("a = 1 and b = 2", 10_000))}";
         Assert.That(SqlParser.Parse(text), Has.Count.EqualTo(1));
@@ -88,7 +88,7 @@ public sealed class ParserTests
 
     /// <summary>Statements of the golden files, cut, doubled and mixed: whatever comes, an answer or a typed error.</summary>
     [Test]
-    public void Broken_statements_give_typed_errors_only()
+    public void Malformed_statements_raise_only_typed_errors()
     {
         const int Seed = 20261221;
         string folder = Path.Combine(AppContext.BaseDirectory, "Sql", "Language");

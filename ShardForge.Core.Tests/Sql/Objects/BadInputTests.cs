@@ -14,7 +14,7 @@ public sealed partial class BadInputTests
     /// <remarks><c>SHARDFORGE_SEED</c> and <c>SHARDFORGE_STATEMENTS</c> give other and longer runs.</remarks>
     [Category("Slow")]
     [Test]
-    public async Task Statements_that_are_cut_doubled_and_mixed_end_with_an_SQLSTATE()
+    public async Task Truncated_duplicated_and_spliced_statements_end_with_an_SQLSTATE()
     {
         int seed = int.Parse(Environment.GetEnvironmentVariable("SHARDFORGE_SEED") ?? "1");
         int count = int.Parse(Environment.GetEnvironmentVariable("SHARDFORGE_STATEMENTS") ?? "10000");
@@ -118,7 +118,7 @@ public sealed partial class BadInputTests
 
     [TestCase("create view x0 as select 1 as a", "create view x{0} as select a from x{1}")]
     [TestCase("create domain x0 as int", "create domain x{0} as x{1}")]
-    public async Task A_chain_of_definitions_has_an_end(string first, string next)
+    public async Task A_long_chain_of_views_or_domains_fails_with_54001(string first, string next)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

@@ -23,7 +23,7 @@ public sealed class ObjectTests
     [TestCase("create table u partition of t for values in (1)")]
     [TestCase("create table u (c int) inherits (t)")]
     [TestCase("alter index sums alter column 1 set statistics 100")]
-    public async Task Form_that_only_PostgreSQL_has_is_refused_as_such(string statement)
+    public async Task Unsupported_PostgreSQL_syntax_is_rejected_as_not_supported(string statement)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.RunAsync("create type pair as (a int, b int); create table t (a int, b int); create index sums on t ((a + b))");
@@ -31,7 +31,7 @@ public sealed class ObjectTests
     }
 
     [Test]
-    public async Task Objects_give_what_PostgreSQL_gives(
+    public async Task Schema_objects_match_PostgreSQL(
         [Values("Blocks", "Domains", "Enums", "Functions", "Rights", "Temporary", "Values", "Views")] string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
@@ -100,7 +100,7 @@ public sealed class ObjectTests
     }
 
     [Test]
-    public async Task Calls_of_a_writing_function_from_many_sessions_lose_no_change()
+    public async Task Concurrent_calls_of_a_data_modifying_function_lose_no_update()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await RunAsync("create table t (id int primary key, n int); insert into t values (1, 0);"

@@ -14,7 +14,7 @@ public sealed class OverloadTests
     [TestCase("alter table t add check (size(a) = 'big')", "alter function other rename to size", "ERROR 0A000")]
     [TestCase("create index on t (size(a::bigint))", Better, "done")]
     [TestCase("create index on t (size(a))", "create function size(text) returns int language sql return 1", "done")]
-    public async Task A_function_that_would_take_over_a_call_is_refused(string definition, string change, string answer)
+    public async Task An_overload_that_would_rebind_a_stored_call_is_refused(string definition, string change, string answer)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[0].Sql.OpenConnectionAsync();

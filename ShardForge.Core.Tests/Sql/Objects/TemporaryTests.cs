@@ -9,7 +9,7 @@ public sealed class TemporaryTests
 {
     [Category("Slow")]
     [Test]
-    public async Task Sessions_have_their_own_tables_which_go_with_the_session_or_its_node()
+    public async Task Temporary_tables_are_private_and_are_dropped_with_their_session_or_node()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection staying = await cluster[0].Sql.OpenConnectionAsync();

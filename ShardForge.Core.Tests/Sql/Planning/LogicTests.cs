@@ -14,7 +14,7 @@ public sealed class LogicTests
         .Append(s_own).Select(static path => new TestCaseData(path).SetArgDisplayNames(Path.GetFileName(path)));
 
     [TestCaseSource(nameof(Files))]
-    public async Task Every_record_passes_that_PostgreSQL_passes(string path)
+    public async Task Every_sqllogictest_record_that_passes_on_PostgreSQL_passes(string path)
     {
         LogicRecord[] records = [.. LogicRecord.Read(path)];
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

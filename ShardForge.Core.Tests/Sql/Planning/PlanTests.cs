@@ -90,14 +90,14 @@ public sealed partial class PlanTests
     [TestCase("select rank() over w, lag(s) over w, count(*) over (partition by k) from a window w as (partition by k order by s)",
         "Sort", 1)]
     [TestCase("select count(*) from a join b on b.k = a.k where a.id = 7", "Hash Join", 1)]
-    public async Task Plan_has_a_step_so_often(string query, string step, int count)
+    public async Task Plan_contains_an_operator_the_expected_number_of_times(string query, string step, int count)
     {
         string plan = await AskAsync($"explain {query}");
         Assert.That(plan.AsSpan().Count(step), Is.EqualTo(count), plan);
     }
 
     [Test]
-    public async Task Correlated_query_runs_once_for_the_same_outer_values()
+    public async Task Correlated_subquery_runs_once_for_the_same_outer_values()
     {
         string plan = await AskAsync(
             "explain analyze select (select max(n) from b where b.k < v.r) from (select id % 3 r from a offset 0) v");
@@ -105,14 +105,14 @@ public sealed partial class PlanTests
     }
 
     [Test]
-    public async Task Volatile_query_runs_for_each_row([Values("nextval('numbers')", "gen_random_uuid()")] string call) => Assert.That(
+    public async Task Volatile_subquery_runs_for_each_row([Values("nextval('numbers')", "gen_random_uuid()")] string call) => Assert.That(
         await AskAsync("create sequence if not exists numbers",
             $"select count(distinct (select {call} from b where b.id = v.r)) from (select id % 3 + 1 r from a where id <= 99 offset 0) v"),
         Does.EndWith("\n99"));
 
     // Each look-up is expected to read one row, and reads hundreds.
     [Test]
-    public async Task Look_up_turns_to_its_table_when_it_has_cost_more_than_expected()
+    public async Task Repeated_lookup_switches_to_a_table_scan_when_it_costs_more_than_estimated()
     {
         string plan = await AskAsync("create table skewed (g int, id int, n int, primary key (g, id))",
             "insert into skewed select least(i, 2000), i, i from generate_series(1, 4000) i", "analyze skewed",
@@ -121,7 +121,7 @@ public sealed partial class PlanTests
     }
 
     [Test]
-    public async Task Aggregate_that_holds_more_than_the_session_may_spills_or_is_refused()
+    public async Task Aggregate_that_exceeds_the_session_memory_limit_spills_or_is_refused()
     {
         using TempFolder folder = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_limited with { DataDirectory = folder, ShardCount = 1 });
@@ -161,7 +161,7 @@ public sealed partial class PlanTests
     }
 
     [Test]
-    public async Task Limits_of_memory_and_files_fail_the_statement_and_leave_the_session_usable()
+    public async Task Memory_and_temporary_file_limits_fail_the_statement_and_leave_the_session_usable()
     {
         const string Large = "select array(select repeat('x', 100000 + id) from a)";
         Assert.That(await AskAsync(Large), Is.EqualTo("ERROR 53200"));
@@ -173,7 +173,7 @@ public sealed partial class PlanTests
     [TestCase("select count(*) from generate_series(1, 1e12::bigint)")]
     [TestCase("select count(*) from a, b, a c, b d where a.k + b.k + c.k + d.k < 0")]
     [TestCase("select count(*) from a, b where (select count(*) from a c where c.k + a.k < b.k) < 0")]
-    public async Task Statement_that_never_waits_can_be_cancelled_by_its_caller(string query)
+    public async Task CPU_bound_statement_can_be_cancelled_by_its_caller(string query)
     {
         using CancellationTokenSource cancellation = new(TimeSpan.FromMinutes(1));
         await using System.Data.Common.DbCommand command = _node.Sql.CreateCommand(query);
@@ -186,7 +186,7 @@ public sealed partial class PlanTests
     [TestCase("update a set s = {0}")]
     [TestCase("alter table a add check ({0} <> '')")]
     [TestCase("alter table a alter s type text using {0}")]
-    public async Task Statement_ends_between_the_calls_of_one_row(string statement)
+    public async Task Statement_is_cancelled_between_the_function_calls_of_one_row(string statement)
     {
         // The row that takes long would fail at its end.
         string slow = string.Join(" || ", Enumerable.Repeat("md5(repeat(s, case id when 5 then 5000000 else 1 end))", 100));
@@ -197,25 +197,25 @@ public sealed partial class PlanTests
     [TestCase(@"repeat('ab', 2000) || 'c' ~ '^(.*)(.*)(.*)(.*)\4\3\2\1$'")]
     [TestCase(@"count(*) from regexp_matches(repeat('a', 1000000), 'a*b|a', 'g')")]
     [TestCase("to_jsonb(array_fill(1, array[5000])) @? '$[*] ? (exists($[*] ? (exists($[*] ? (@ < 0)))))'")]
-    public async Task Statement_ends_within_a_call_that_takes_long(string query) =>
+    public async Task Statement_is_cancelled_inside_a_slow_function_call(string query) =>
         Assert.That(await AskAsync("set statement_timeout = 100", $"select {query}"), Is.EqualTo("ERROR 57014"));
 
     [Test]
-    public async Task Call_that_is_too_long_for_the_planner_is_left_to_the_run() =>
+    public async Task Call_that_is_too_slow_for_constant_folding_is_evaluated_at_execution() =>
         Assert.That(await AskAsync("select regexp_count(repeat('ab', 500000), 'b')"), Does.EndWith("500000"));
 
     [Test]
-    public async Task Index_whose_entries_each_take_long_ends_between_them() => Assert.That(
+    public async Task Index_build_with_a_slow_expression_is_cancelled_between_entries() => Assert.That(
         await AskAsync("set statement_timeout = 500", "create index on a (md5(repeat(s, 5000000)))"), Is.EqualTo("ERROR 57014"));
 
     [TestCase("begin; declare c cursor for select count(*) from generate_series(1, 1e12::bigint)", "fetch c")]
     [TestCase("begin; declare c cursor for select generate_series(1, 1e12::bigint)", "move all in c")]
     [TestCase("begin", "declare c cursor with hold for select count(*) from generate_series(1, 1e12::bigint)")]
-    public async Task Query_of_a_cursor_ends_with_the_statement_that_runs_it(string before, string endless) =>
+    public async Task Cursor_query_obeys_the_timeout_of_the_statement_that_runs_it(string before, string endless) =>
         Assert.That(await AskAsync(before, "set local statement_timeout = 50", endless), Is.EqualTo("ERROR 57014"));
 
     [Test]
-    public async Task Cursor_passes_more_rows_than_fit_into_memory_and_gives_no_more_at_once()
+    public async Task Cursor_can_move_past_more_rows_than_fit_in_memory_but_cannot_fetch_them_at_once()
     {
         const string Wide = "select id, repeat('x', 10000 + id) from a order by id";
         Assert.That(await AskAsync("begin", $"declare c cursor for {Wide}", "move 2999 in c", "fetch c"), Does.Contain("\n3000|x"));
@@ -223,7 +223,7 @@ public sealed partial class PlanTests
     }
 
     [Test]
-    public async Task Cursors_that_were_rolled_back_give_their_memory_back([Values("rollback; begin", "rollback to s")] string back)
+    public async Task Rolled_back_cursors_release_their_memory([Values("rollback; begin", "rollback to s")] string back)
     {
         string[] rounds = [.. Enumerable.Range(0, 12).Select(i =>
             $"savepoint s; declare c{i} cursor for select repeat('x', 10000 + id) from a where id <= 150; move all in c{i}; {back}")];
@@ -244,7 +244,7 @@ public sealed partial class PlanTests
     }
 
     [Test]
-    public async Task Concurrent_merges_choose_their_branch_by_the_newest_row([Values("begin", "select")] string first)
+    public async Task Concurrent_merges_choose_their_branch_by_the_latest_row_version([Values("begin", "select")] string first)
     {
         string table = $"counter_{first}";
         await AskAsync($"create table {table} (id int primary key, n int, laps int)", $"insert into {table} values (1, 0, 0)");

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Sql.Planning;
 public sealed class PlanningGoldenTests
 {
     [Test]
-    public async Task Statements_give_what_PostgreSQL_gives([Values("Merge.txt", "Statistics.txt", "Rewrites.txt")] string file)
+    public async Task Statements_match_PostgreSQL([Values("Merge.txt", "Statistics.txt", "Rewrites.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -42,7 +42,7 @@ public sealed class CancellationTests
     [TestCase("select to_char(now(), repeat('x', 50000000))", 0)]
     [TestCase("select to_char(1, repeat('9', 50000000))", 0)]
     [TestCase("select jsonb_path_exists('‖[‖‖]‖', '$.**.**.**.**.**.** ? (@ == 1)')", 200)]
-    public async Task A_statement_ends_with_statement_timeout(string pattern, int rounds)
+    public async Task A_statement_is_cancelled_by_statement_timeout(string pattern, int rounds)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
@@ -63,7 +63,7 @@ public sealed class CancellationTests
     }
 
     [Test]
-    public async Task Planning_for_a_Parse_message_ends_with_statement_timeout()
+    public async Task Planning_for_a_Parse_message_is_cancelled_by_statement_timeout()
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync(Table);
@@ -73,7 +73,7 @@ public sealed class CancellationTests
     }
 
     [Test]
-    public async Task Planning_ends_with_a_cancel_request()
+    public async Task Planning_is_stopped_by_a_cancel_request()
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync(Table);
@@ -94,7 +94,7 @@ public sealed class CancellationTests
     [TestCase("with c0 as (table t)‖, c# as (table c§ union table c§)‖ select a from c# where a = 2", 40, 2)]
     [TestCase("with c0 as (table t)‖, c# as (select a from c§ x join c§ y using (a))‖ select max(a) from c#", 40, 2)]
     [TestCase("with c0 (a) as (select 0)‖, c# as (select a + 1 as a from c§)‖ table c#", 1_000, 1_000)]
-    public async Task Layers_of_queries_are_planned_and_run(string pattern, int layers, int expected)
+    public async Task Deeply_nested_subqueries_and_CTEs_are_planned_and_executed(string pattern, int layers, int expected)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();

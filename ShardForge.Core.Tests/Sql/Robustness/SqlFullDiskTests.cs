@@ -35,7 +35,7 @@ public sealed class SqlFullDiskTests
 
     [Category("Slow")]
     [Test]
-    public async Task Every_writing_statement_fails_with_53100_until_there_is_room([Values(1, 3)] int nodes)
+    public async Task Every_write_statement_fails_with_53100_until_disk_space_is_freed([Values(1, 3)] int nodes)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new ShardForgeTestClusterOptions
         {

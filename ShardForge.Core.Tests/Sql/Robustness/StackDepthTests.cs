@@ -22,7 +22,7 @@ public sealed class StackDepthTests
         + "alter table t alter a set default f()", "select f()")]
     [TestCase("create view v as select 1 as a; create function f() returns int language sql as 'table v';"
         + "create or replace view v as select f() as a", "table v")]
-    public async Task A_definition_that_needs_itself_fails_with_54001(string definitions, string statement)
+    public async Task A_self_referencing_schema_object_fails_with_54001(string definitions, string statement)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -31,7 +31,7 @@ public sealed class StackDepthTests
     }
 
     [Test]
-    public async Task A_domain_may_check_itself_where_the_recursion_ends()
+    public async Task A_domain_check_may_be_recursive_if_the_recursion_terminates()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -67,7 +67,7 @@ public sealed class StackDepthTests
     [TestCase("select jsonb_path_query(to_jsonb(a), '‖-‖$‖ + 1‖') from t", 300)]
     [TestCase("select a::text ~ '‖(‖1‖)‖' from t", 300)]
     [TestCase("do $$ ‖begin ‖‖end; ‖ $$", 95)]
-    public async Task A_deep_statement_on_a_small_thread_succeeds_or_fails_with_54001(string pattern, int levels)
+    public async Task A_deeply_nested_statement_on_a_small_stack_succeeds_or_fails_with_54001(string pattern, int levels)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

@@ -41,7 +41,7 @@ public sealed partial class WireFuzzTests
     ];
 
     [Test]
-    public async Task Mutated_conversations_cause_no_internal_error()
+    public async Task Mutated_protocol_messages_cause_no_internal_error()
     {
         FuzzRun run = new(statements: 600);
         await using WireNode node = await WireNode.OpenAsync();

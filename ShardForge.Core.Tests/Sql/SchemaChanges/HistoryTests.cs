@@ -31,7 +31,7 @@ public sealed class HistoryTests
     public Task Histories_hold_under_kills_splits_and_schema_changes(int seed) => RunAsync(seed, s_levels[seed % 3], hasFaults: true);
 
     [TestCaseSource(nameof(Seeds), new object[] { 1 })]
-    public Task Histories_hold_on_a_lone_node(int seed) => RunAsync(seed, s_levels[(seed + 1) % 3], hasFaults: true, nodes: 1);
+    public Task Histories_hold_on_a_single_node(int seed) => RunAsync(seed, s_levels[(seed + 1) % 3], hasFaults: true, nodes: 1);
 
     [TestCaseSource(nameof(Seeds), new object[] { 1 })]
     public async Task Schema_changes_make_no_writer_fail(int seed)

@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 public sealed class IndexUseTests
 {
     [Test]
-    public async Task An_index_is_used_where_it_has_all_rows_that_are_asked_for()
+    public async Task An_index_is_used_only_when_it_contains_all_requested_rows()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.RunAsync("""
@@ -23,7 +23,7 @@ public sealed class IndexUseTests
     }
 
     [Test]
-    public async Task Rows_and_entries_that_are_placed_by_one_value_share_a_slot()
+    public async Task Rows_and_index_entries_with_the_same_placement_value_share_a_slot()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.RunAsync("""
@@ -44,7 +44,7 @@ public sealed class IndexUseTests
     }
 
     [Test]
-    public async Task Indexes_of_many_pages_are_built_without_a_second_walk_through_a_table_that_nobody_writes()
+    public async Task A_multi_page_index_on_an_idle_table_is_built_in_one_scan()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await node.RunAsync("""
@@ -58,7 +58,7 @@ public sealed class IndexUseTests
     }
 
     [Test]
-    public async Task An_error_in_a_late_page_of_an_index_leaves_nothing()
+    public async Task An_error_in_a_late_page_of_an_index_build_leaves_no_index()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         node.Hurry();
@@ -68,7 +68,7 @@ public sealed class IndexUseTests
     }
 
     [Test]
-    public async Task The_rows_that_an_index_names_come_in_its_order_whatever_their_size(
+    public async Task An_index_scan_returns_rows_in_index_order_whatever_their_size(
         [Values(10, 30_000)] int bytes, [Values("index on t (a)", "unique index on t (a)")] string index)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
@@ -100,7 +100,7 @@ public sealed class IndexUseTests
     }
 
     [Test]
-    public async Task A_sequence_that_is_set_on_one_node_is_set_on_all()
+    public async Task Setval_on_one_node_takes_effect_on_all_nodes()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
         await cluster[0].RunAsync("create sequence s; select nextval('s')");
@@ -109,7 +109,7 @@ public sealed class IndexUseTests
     }
 
     [Test]
-    public void Entries_are_sorted_by_their_bytes([Values(1, 300, 6_000)] int count)
+    public void Index_entries_are_sorted_bytewise([Values(1, 300, 6_000)] int count)
     {
         Random random = new(count);
         byte[][] keys = [.. Enumerable.Range(0, count).Select(_ => (byte[])[.. random.GetItems<byte>([0, 255], random.Next(30)), 1])

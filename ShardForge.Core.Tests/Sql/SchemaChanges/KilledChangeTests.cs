@@ -46,7 +46,7 @@ public sealed class KilledChangeTests
     }
 
     [Test]
-    public async Task A_node_that_was_taken_for_dead_does_not_apply_its_statement()
+    public async Task A_node_that_was_presumed_dead_does_not_apply_its_statement()
     {
         await using ShardForgeTestCluster cluster = await StartAsync();
         cluster[0].Changes().OnPhase = async entered =>
@@ -62,7 +62,7 @@ public sealed class KilledChangeTests
     }
 
     [Test]
-    public async Task A_truncate_and_load_that_was_not_committed_leaves_the_table_as_it_was()
+    public async Task An_uncommitted_truncate_and_load_leaves_the_table_unchanged()
     {
         await using ShardForgeTestCluster cluster = await StartAsync();
         await using ShardForgeConnection session = await cluster[0].OpenAsync(

@@ -33,7 +33,7 @@ public sealed class LargeChangeTests
     }
 
     [Test]
-    public async Task Loaded_rows_are_private_and_go_with_a_rollback([Values("read committed", "serializable")] string level)
+    public async Task Loaded_rows_are_private_and_are_discarded_by_rollback([Values("read committed", "serializable")] string level)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
         await node.RunAsync("create table t (id int primary key, a int, b text unique); insert into t values (0)");
@@ -53,7 +53,7 @@ public sealed class LargeChangeTests
     }
 
     [Test]
-    public async Task A_load_that_is_too_large_names_the_limit_and_a_way_that_works()
+    public async Task An_oversized_load_reports_the_limit_and_a_working_alternative()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
         await node.RunAsync("create table t (id int primary key, a int, b text)");
@@ -78,7 +78,7 @@ public sealed class LargeChangeTests
     }
 
     [Test]
-    public async Task A_duplicate_is_found_although_its_twin_was_sorted_and_written_before()
+    public async Task A_duplicate_key_is_found_after_its_first_occurrence_was_sorted_and_written()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             s_small with { Limits = s_small.Limits with { StatementBytesMax = 1024 * 1024 } });
@@ -110,7 +110,7 @@ public sealed class LargeChangeTests
     [TestCase("default", "select", "25P04")]
     [TestCase("'1h'", "select", "done")]
     [TestCase("'1h'", "create index on t (a)", "40001")]
-    public async Task A_transaction_lasts_as_long_as_its_setting_says(string timeout, string meanwhile, string state)
+    public async Task The_transaction_lifetime_follows_its_setting(string timeout, string meanwhile, string state)
     {
         JumpingTime clock = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small with { TimeProvider = clock });

@@ -37,7 +37,7 @@ public sealed class OutdatedIndexTests
     }
 
     [Test]
-    public async Task Only_indexes_that_need_Unicode_or_zone_data_record_its_version()
+    public async Task Only_indexes_that_depend_on_Unicode_or_time_zone_data_record_its_version()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.RunAsync("""

@@ -29,7 +29,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R43_Two_definitions_wait_for_each_other_only_if_they_take_one_name(
+    public async Task R43_Two_DDL_statements_block_each_other_only_if_they_use_the_same_name(
         [Values("create table y (b int)", "begin; create table y (b int); commit")] string text)
     {
         await using ShardForgeConnection first = await _node.OpenAsync("begin; create table x (a int)");
@@ -40,7 +40,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R44_A_statement_has_the_catalog_of_its_snapshot()
+    public async Task R44_A_statement_uses_the_catalog_of_its_snapshot()
     {
         await using ShardForgeConnection old = await _node.OpenAsync("begin isolation level repeatable read; select * from t where id = 1");
         await _node.RunAsync("alter table t alter a type text using 'x' || a");
@@ -50,7 +50,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R44_A_read_of_the_past_has_the_rows_and_columns_of_then()
+    public async Task R44_A_historical_read_returns_the_rows_and_columns_of_its_timestamp()
     {
         Timestamp then = await _node.Node.Client.TakeTimestampAsync(default);
         await SqlCalls.UntilAsync(async () => (await _node.Node.Client.TakeTimestampAsync(default)).Time > then.Time, "a later time");
@@ -66,7 +66,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R45_A_statement_that_waited_for_a_row_runs_again_with_the_newer_catalog()
+    public async Task R45_A_statement_that_waited_for_a_row_lock_restarts_with_the_newer_catalog()
     {
         await using ShardForgeConnection first = await _node.OpenAsync("begin; alter table t add b int; update t set b = 7 where id = 1");
         await using ShardForgeConnection second = await _node.OpenAsync("begin");
@@ -77,7 +77,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R46_The_check_of_a_row_covers_its_entries()
+    public async Task R46_The_conflict_check_of_a_row_covers_its_index_entries()
     {
         await _node.RunAsync("create index on t (a)");
         await using ShardForgeConnection first = await _node.OpenAsync("begin isolation level serializable; insert into t values (6, 1)");
@@ -95,7 +95,7 @@ public sealed class RuleTests
     [TestCase("alter table r rename to q", null)]
     [TestCase("drop index of_r", "40001")]
     [TestCase("create or replace function limit_of() returns int language sql as 'select 2'", null)]
-    public async Task R43_A_serializable_writer_fails_only_by_a_change_of_what_it_has_read(string change, string? state)
+    public async Task R43_A_serializable_writer_fails_only_on_DDL_that_affects_what_it_read(string change, string? state)
     {
         await _node.RunAsync("""
             create table r (id int primary key, a int); create index of_r on r (a); create table unread (n int);
@@ -113,7 +113,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R43_A_change_that_comes_during_the_commit_of_a_serializable_writer_is_a_conflict()
+    public async Task R43_DDL_during_the_commit_of_a_serializable_writer_is_a_conflict()
     {
         await _node.RunAsync("create table r (id int primary key)");
         await using ShardForgeConnection writer =
@@ -126,7 +126,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R47_A_change_waits_for_a_writer_while_others_go_on_and_shows_its_progress()
+    public async Task R47_DDL_waits_for_a_writer_without_blocking_others_and_reports_its_progress()
     {
         await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
         Task change = _node.RunAsync("create index concurrently on t (a)");
@@ -194,7 +194,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R44_A_table_is_not_changed_under_an_open_cursor_of_the_same_session(
+    public async Task R44_DDL_is_refused_on_a_table_with_an_open_cursor_in_the_same_session(
         [Values("truncate t", "drop table t", "alter table t drop a", "create index on t (a)")] string change)
     {
         await using ShardForgeConnection reader = await _node.OpenAsync("begin; declare k cursor for select * from t");
@@ -202,7 +202,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R63_A_temporary_table_holds_up_no_other_definition()
+    public async Task R63_A_temporary_table_blocks_no_other_DDL()
     {
         await _node.RunAsync("create function f() returns int return 1; create type mood as enum ('fine')");
         await using ShardForgeConnection own = await _node.OpenAsync("begin; create temp table x (a int); alter table x add b int");
@@ -213,7 +213,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R48_A_change_lets_no_writer_in_that_could_wait_for_its_earlier_locks(
+    public async Task R48_DDL_admits_no_writer_that_could_wait_for_its_earlier_locks(
         [Values("update p set n = 1 where id = 1", "alter table p add z int")] string earlier)
     {
         string? state = null;
@@ -223,7 +223,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R45_A_row_that_a_function_has_changed_after_the_statement_did_is_refused()
+    public async Task R45_An_update_of_a_row_that_both_the_statement_and_a_function_modify_is_refused()
     {
         await _node.RunAsync("create function bump() returns bool language sql as 'update t set a = a + 1 where id = 1; select true'");
         Assert.That(await _node.RunAsync("with first as (update t set a = 0 where id = 1 returning bump()) update t set a = 9 from first")
@@ -231,7 +231,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R63_A_change_of_a_table_waits_for_an_open_grant(
+    public async Task R63_DDL_on_a_table_waits_for_an_uncommitted_grant(
         [Values("drop table t", "alter table t drop a", "grant insert on t to clerk")] string change)
     {
         await _node.RunAsync("create role clerk");
@@ -266,7 +266,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R44_A_first_statement_at_repeatable_read_goes_on_after_a_truncate()
+    public async Task R44_A_first_statement_at_repeatable_read_continues_after_a_truncate()
     {
         await using ShardForgeConnection first = await _node.OpenAsync("begin; truncate t");
         Task second = _node.RunAsync("begin isolation level repeatable read; insert into t values (6, 6); commit");
@@ -277,7 +277,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R46_A_key_that_the_snapshot_still_shows_cannot_be_taken(
+    public async Task R46_A_key_that_is_still_visible_in_the_snapshot_cannot_be_inserted_again(
         [Values("insert into t values (1, 9)", "insert into t values (9, 1)", "update t set a = 1 where id = 2")] string taking)
     {
         await _node.RunAsync("create unique index on t (a)");
@@ -287,7 +287,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R47_A_change_gives_up_after_the_lock_timeout_and_leaves_nothing()
+    public async Task R47_DDL_fails_after_lock_timeout_and_leaves_nothing_behind()
     {
         await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
         Assert.That(await _node.RunAsync("set lock_timeout = 1; create index on t (a)").StateAsync(), Is.EqualTo("55P03"));
@@ -296,7 +296,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R48_A_row_that_comes_after_the_last_snapshot_makes_the_change_catch_up_again()
+    public async Task R48_A_row_written_after_the_last_snapshot_makes_the_rebuild_catch_up_again()
     {
         await using ShardForgeConnection slow = await _node.OpenAsync("begin; insert into t values (6, 6)");
         await slow.LoseLocksAsync();
@@ -315,7 +315,7 @@ public sealed class RuleTests
     [TestCase("alter table t add foreign key (a) references p", "insert into t values (6, 10)", "23503")]
     [TestCase("alter table t add foreign key (a) references p", "delete from p where id = 3", "23503")]
     [TestCase("alter table t add foreign key (a) references p", "delete from p where id = 3; delete from t where a = 3", "done")]
-    public async Task R48_What_is_written_during_the_copy_counts(string change, string meanwhile, string state)
+    public async Task R48_Writes_during_a_rebuild_are_checked_by_the_new_constraint(string change, string meanwhile, string state)
     {
         Once(RebuildPhase.Loading, () => _node.RunAsync(meanwhile));
         Assert.That(await _node.RunAsync(change).StateAsync(), Is.EqualTo(state));
@@ -350,7 +350,7 @@ public sealed class RuleTests
 
     [TestCase("delete from p where id = 9", "40001")]
     [TestCase("update p set n = 1 where id = 9", "done")]
-    public async Task R50_A_child_needs_the_key_of_its_parent_until_its_commit(string meanwhile, string state)
+    public async Task R50_A_child_row_requires_its_parent_key_to_exist_until_commit(string meanwhile, string state)
     {
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await _node.RunAsync("insert into p select generate_series(10, 40)");
@@ -361,7 +361,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R51_The_delete_of_a_parent_fails_where_a_child_came_after_it_looked(
+    public async Task R51_Deleting_a_parent_fails_if_a_child_was_inserted_after_the_check(
         [Values("select", "reindex table t")] string change)
     {
         await _node.RunAsync("alter table t add foreign key (a) references p");
@@ -373,7 +373,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R52_A_unique_value_that_is_being_given_up_is_waited_for()
+    public async Task R52_An_insert_waits_for_a_transaction_that_is_releasing_the_unique_value()
     {
         await _node.RunAsync("create unique index on t (a)");
         await using ShardForgeConnection first = await _node.OpenAsync("begin; delete from t where id = 1");
@@ -384,7 +384,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R52_Shared_locks_keep_out_writers_and_not_each_other()
+    public async Task R52_Shared_locks_block_writers_but_not_each_other()
     {
         const string Row = "select a from t where id = 1";
         await using ShardForgeConnection first = await _node.OpenAsync($"begin; {Row} for share");
@@ -401,7 +401,7 @@ public sealed class RuleTests
     [TestCase("insert into t values (6, 9)", "begin; delete from p where id = 9; commit")]
     [TestCase("delete from p where id = 9", "insert into t values (6, 9)")]
     [TestCase("delete from p where id = 9", "begin; insert into t values (6, 9); commit")]
-    public async Task R52_A_child_and_the_delete_of_its_parent_wait_for_each_other(string earlier, string later)
+    public async Task R52_A_child_insert_and_the_delete_of_its_parent_wait_for_each_other(string earlier, string later)
     {
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await using ShardForgeConnection first = await _node.OpenAsync($"begin; {earlier}");
@@ -412,7 +412,7 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R53_A_savepoint_takes_back_an_index_with_its_epoch([Values("read committed", "serializable")] string level)
+    public async Task R53_Rollback_to_savepoint_removes_an_index_and_its_epoch([Values("read committed", "serializable")] string level)
     {
         await _node.RunAsync($"""
             begin isolation level {level}; insert into t values (6, 6);

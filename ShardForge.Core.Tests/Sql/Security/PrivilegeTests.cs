@@ -37,7 +37,7 @@ public sealed class PrivilegeTests
 
     [TestCase("Username=kim")]
     [TestCase("Options=-c role=kim")]
-    public async Task Session_follows_its_role_through_a_rename_and_gets_nothing_from_a_namesake(string login)
+    public async Task Session_follows_its_role_through_a_rename_and_gains_nothing_from_a_new_role_of_the_old_name(string login)
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync("create role kim login; create table hers (a int); create table theirs (a int);"
@@ -75,7 +75,7 @@ public sealed class PrivilegeTests
     }
 
     [Test]
-    public async Task Privileges_that_change_reach_open_transactions_on_other_nodes()
+    public async Task Privilege_changes_reach_open_transactions_on_other_nodes()
     {
         (string Give, string Statement, string Take)[] cases =
         [
@@ -117,7 +117,7 @@ public sealed class PrivilegeTests
     }
 
     [Test]
-    public async Task Open_transaction_reads_the_roles_of_its_snapshot_and_is_checked_by_those_of_now()
+    public async Task Open_transaction_reads_roles_from_its_snapshot_but_is_authorized_by_the_current_roles()
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync("create table t (a int)");
@@ -132,7 +132,7 @@ public sealed class PrivilegeTests
 
     [TestCase(true)]
     [TestCase(false)]
-    public void Membership_of_an_older_version_allows_set_role_and_inherits_as_its_member_does(bool inherits)
+    public void Membership_stored_by_an_older_version_allows_set_role_and_inherits_as_its_member_does(bool inherits)
     {
         // The members table as older versions define it, without the list of grants.
         Table released = SystemTables.Define(
@@ -157,7 +157,7 @@ public sealed class PrivilegeTests
     }
 
     [Test]
-    public async Task Local_setting_ends_with_its_autocommit_statement_before_the_client_is_told()
+    public async Task Set_local_ends_with_its_autocommit_statement_before_it_is_reported_to_the_client()
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync("create table t (a int)");

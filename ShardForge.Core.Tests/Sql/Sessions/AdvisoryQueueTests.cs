@@ -52,7 +52,7 @@ public sealed class AdvisoryQueueTests
     }
 
     [Test]
-    public async Task A_holder_goes_ahead_of_those_who_wait_for_it()
+    public async Task A_lock_holder_bypasses_the_sessions_that_wait_for_it()
     {
         await _a.RunAsync("select pg_advisory_lock_shared(1)");
         Task waiting = _b.RunAsync("select pg_advisory_lock(1)");
@@ -65,7 +65,7 @@ public sealed class AdvisoryQueueTests
     }
 
     [Test]
-    public async Task The_second_of_two_upgrades_is_a_deadlock()
+    public async Task The_second_of_two_lock_upgrades_is_a_deadlock()
     {
         await _a.RunAsync("select pg_advisory_lock_shared(1)");
         await _b.RunAsync("select pg_advisory_lock_shared(1)");
@@ -77,7 +77,7 @@ public sealed class AdvisoryQueueTests
     }
 
     [Test]
-    public async Task A_waiter_that_gives_up_leaves_the_queue_and_lets_the_next_one_in()
+    public async Task A_waiter_that_gives_up_leaves_the_queue_and_unblocks_the_next()
     {
         await _a.RunAsync("select pg_advisory_lock_shared(1)");
         Assert.That(await _b.RunAsync("set lock_timeout = 20; select pg_advisory_lock(1)").StateAsync(), Is.EqualTo("55P03"));

@@ -15,7 +15,7 @@ public sealed class LeaseTests
     private static readonly TimeSpan s_never = TimeSpan.FromHours(1);
 
     [Test]
-    public async Task R71_the_cluster_ends_the_lease_of_a_dead_node_although_nobody_waits()
+    public async Task R71_the_cluster_expires_the_lease_of_a_dead_node_even_without_waiters()
     {
         await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3);
         await using ShardForgeConnection dead = await cluster[0].OpenAsync("select pg_advisory_lock(1); create temp table t (a int)");
@@ -46,7 +46,7 @@ public sealed class LeaseTests
     }
 
     [Test]
-    public async Task R72_a_session_that_was_cut_off_is_terminated_and_spares_the_permanent_table()
+    public async Task R72_a_partitioned_session_is_terminated_and_leaves_the_permanent_table_untouched()
     {
         await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3);
         await cluster[0].RunAsync("create table t (a int); insert into t values (1)");
@@ -66,7 +66,7 @@ public sealed class LeaseTests
     }
 
     [Test]
-    public async Task R72_a_node_without_a_majority_terminates_its_holders_by_itself()
+    public async Task R72_a_node_without_a_majority_terminates_its_own_lock_holding_sessions()
     {
         await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3);
         await cluster[1].RunAsync("select pg_advisory_xact_lock(2)");
@@ -105,7 +105,7 @@ public sealed class LeaseTests
     }
 
     [Test]
-    public async Task A_schema_that_its_own_session_has_rolled_back_or_discarded_terminates_nobody()
+    public async Task Rolling_back_or_discarding_a_temporary_schema_does_not_terminate_the_session()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection session = await node.OpenAsync("begin; create temp table t (a int); select from t; rollback");

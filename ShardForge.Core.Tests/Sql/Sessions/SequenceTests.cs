@@ -14,7 +14,7 @@ public sealed class SequenceTests
     private const string Next = "select nextval('s')";
 
     [Test]
-    public async Task R75_numbers_follow_the_calls_over_all_nodes()
+    public async Task R75_sequence_values_follow_call_order_across_all_nodes()
     {
         await using ShardForgeTestCluster cluster = await StartAsync("create sequence s maxvalue 5 cycle; create sequence few maxvalue 3");
         Assert.That(await InTurnsAsync(cluster, Next, 7), Is.EqualTo("1 2 3 4 5 1 2"));
@@ -44,7 +44,7 @@ public sealed class SequenceTests
     }
 
     [Test]
-    public async Task A_statement_with_many_rows_sends_one_request_and_a_call_writes_nothing()
+    public async Task A_multi_row_statement_sends_one_request_and_nextval_writes_nothing()
     {
         await using ShardForgeTestCluster cluster =
             await StartAsync("create sequence s; create table t (id int default nextval('s'), a int)");
@@ -70,7 +70,7 @@ public sealed class SequenceTests
     }
 
     [Test]
-    public async Task R76_a_leadership_transfer_and_a_restart_skip_no_number()
+    public async Task R76_a_leadership_transfer_and_a_restart_skip_no_value()
     {
         await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
         Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("1 2 3"));
@@ -83,7 +83,7 @@ public sealed class SequenceTests
     }
 
     [Test]
-    public async Task R77_an_open_snapshot_calls_the_sequence_as_it_is_now()
+    public async Task R77_nextval_in_an_open_snapshot_uses_the_current_sequence_definition()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.RunAsync("create sequence s");
@@ -113,7 +113,7 @@ public sealed class SequenceTests
     }
 
     [Test]
-    public async Task A_block_that_an_older_build_takes_ends_the_reservation()
+    public async Task A_block_allocated_by_an_older_build_invalidates_the_reservation()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.RunAsync("create sequence s");
@@ -131,7 +131,7 @@ public sealed class SequenceTests
     }
 
     [Test]
-    public async Task R75_numbers_are_unique_and_ordered_through_partitions_transfers_splits_and_kills()
+    public async Task R75_values_are_unique_and_ordered_through_partitions_leadership_transfers_splits_and_kills()
     {
         await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
         ConcurrentQueue<(long Floor, long Number)> calls = [];

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Sql.SystemCatalog;
 public sealed class AdvisoryLockTests
 {
     [Test]
-    public async Task A_lock_is_waited_for_until_its_session_gives_it_back_or_ends()
+    public async Task An_advisory_lock_blocks_until_its_session_releases_it_or_ends()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
@@ -25,7 +25,7 @@ public sealed class AdvisoryLockTests
     }
 
     [Test]
-    public async Task Shared_locks_tolerate_each_other_and_those_of_a_transaction_end_with_it()
+    public async Task Shared_locks_are_compatible_and_transaction_level_locks_end_with_the_transaction()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
@@ -45,7 +45,7 @@ public sealed class AdvisoryLockTests
     }
 
     [Test]
-    public async Task Sessions_that_wait_for_each_other_are_told_apart()
+    public async Task A_deadlock_between_advisory_locks_fails_with_40P01()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
@@ -62,7 +62,7 @@ public sealed class AdvisoryLockTests
     }
 
     [Test]
-    public async Task A_cancelled_wait_takes_nothing()
+    public async Task A_cancelled_wait_acquires_no_lock()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();

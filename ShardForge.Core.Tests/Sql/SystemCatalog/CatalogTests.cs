@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Sql.SystemCatalog;
 public sealed class CatalogTests
 {
     [Test]
-    public async Task Questions_about_the_server_get_the_answers_of_PostgreSQL(
+    public async Task System_catalog_queries_match_PostgreSQL(
         [Values("Session.txt", "Objects.txt", "Information.txt", "Shapes.txt", "Psql.txt", "Npgsql.txt", "Roles.txt", "ForeignKeys.txt",
             "Blocks.txt")] string file)
     {

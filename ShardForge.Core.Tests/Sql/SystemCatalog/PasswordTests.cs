@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Sql.SystemCatalog;
 public sealed class PasswordTests
 {
     [Test]
-    public void A_verifier_reads_back_and_has_its_own_salt()
+    public void A_SCRAM_verifier_round_trips_and_has_its_own_salt()
     {
         PasswordVerifier verifier = PasswordVerifier.Create("secret");
         PasswordVerifier read = PasswordVerifier.TryParse(verifier.ToString())!;
@@ -24,7 +24,7 @@ public sealed class PasswordTests
     [TestCase("\u05D0\u00B2", "\u05D0\u00B2", Description = "right-to-left text must end so")]
     [TestCase("\u05D0\u00B2\u05D1", "\u05D02\u05D1")]
     [TestCase("\u00AD", "\u00AD", Description = "nothing would be left")]
-    public void A_password_is_prepared_as_libpq_prepares_it(string typed, string sent)
+    public void A_password_is_normalized_with_SASLprep_as_in_libpq(string typed, string sent)
     {
         PasswordVerifier verifier = PasswordVerifier.Create(typed);
         byte[] salted =
@@ -33,7 +33,7 @@ public sealed class PasswordTests
     }
 
     [Test]
-    public void Anything_else_is_a_password(
+    public void Text_that_is_not_a_valid_verifier_is_treated_as_a_password(
         [Values("secret", "", "SCRAM-SHA-256$4096:c2FsdA==$AAAA:AAAA", "SCRAM-SHA-256$0:a$b:c")] string text) =>
         Assert.That(PasswordVerifier.TryParse(text), Is.Null);
 }

@@ -17,7 +17,7 @@ public sealed class PrintedExpressionTests
     ];
 
     [Test]
-    public async Task A_condition_as_it_is_shown_has_the_value_of_the_one_that_was_written([Values] bool isPretty)
+    public async Task A_deparsed_condition_evaluates_like_the_original([Values] bool isPretty)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[0].Sql.OpenConnectionAsync();

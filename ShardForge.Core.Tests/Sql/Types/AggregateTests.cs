@@ -40,7 +40,7 @@ public sealed class AggregateTests
     [TestCase("1, 3", "1 2 3")]
     [TestCase("5, 1, -2", "5 3 1")]
     [TestCase("3, 1", "")]
-    public void A_series_counts_up_or_down(string arguments, string expected)
+    public void Generate_series_counts_up_or_down(string arguments, string expected)
     {
         SqlValue[] values = [.. arguments.Split(", ").Select(long.Parse).Select(SqlValue.From)];
         SqlType[] types = [.. values.Select(_ => SqlTypes.Int4)];

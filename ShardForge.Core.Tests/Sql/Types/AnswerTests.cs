@@ -12,14 +12,14 @@ public sealed class AnswerTests
 
     [TestCase("Operators.txt")]
     [TestCase("Functions.txt")]
-    public void Expressions_give_what_PostgreSQL_gives(string file)
+    public void Expressions_match_PostgreSQL(string file)
     {
         Evaluator evaluator = new(EvaluationContext.Default);
         Check(file, evaluator.Answer);
     }
 
     [Test]
-    public void Values_are_sent_and_read_as_PostgreSQL_sends_them() => Check("Binary.txt", line =>
+    public void Wire_encodings_of_values_match_PostgreSQL() => Check("Binary.txt", line =>
     {
         int space = line.IndexOf(' ', StringComparison.Ordinal);
         Assert.That(SqlTypes.TryGet(line[..space], out SqlType? type));
@@ -50,7 +50,7 @@ public sealed class AnswerTests
 
     /// <summary>Bytes from a client are as wrong as they like: a typed error, or a value.</summary>
     [Test]
-    public void Damaged_binary_values_give_typed_errors_only()
+    public void Corrupt_binary_values_raise_only_typed_errors()
     {
         Random random = new(20261221);
         string[] texts = [.. Lines("Binary.txt")];
@@ -74,7 +74,7 @@ public sealed class AnswerTests
     }
 
     [Test]
-    public void Calls_that_mean_nothing_or_too_much_are_told_apart()
+    public void Undefined_and_ambiguous_operators_have_different_SQLSTATEs()
     {
         SqlException missing = Assert.Throws<SqlException>(() =>
             OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, "+", SqlTypes.Int4, SqlTypes.Boolean, position: 5))!;

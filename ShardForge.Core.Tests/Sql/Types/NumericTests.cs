@@ -18,7 +18,7 @@ public sealed class NumericTests
     private static readonly int[] s_places = [0, 1, 2, 17, 18, 19, 32, 63, 64];
 
     [Test]
-    public void Short_ways_give_what_big_integers_give()
+    public void Numeric_fast_paths_match_big_integer_arithmetic()
     {
         (BigInteger Digits, int Places)[] all =
         [
@@ -65,7 +65,7 @@ public sealed class NumericTests
     }
 
     [Test]
-    public async Task The_product_with_the_most_places_is_read_back_from_its_row()
+    public async Task The_product_with_the_largest_scale_round_trips_through_a_row()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
 
@@ -76,7 +76,7 @@ public sealed class NumericTests
     }
 
     [Test]
-    public void Short_powers_and_logarithms_end_under_the_planner_s_token()
+    public void Cheap_powers_and_logarithms_complete_under_the_planning_token()
     {
         CancellationToken planning = StatementRun.ForPlanning.Context.GetCancellation();
         SqlNumeric two = SqlNumeric.From(2);
@@ -86,12 +86,12 @@ public sealed class NumericTests
     }
 
     [Test]
-    public void A_long_power_ends_at_a_token_that_is_cancelled() => Assert.Throws<OperationCanceledException>(
+    public void A_slow_power_stops_when_its_token_is_cancelled() => Assert.Throws<OperationCanceledException>(
         static () => NumericSeries.Power(SqlNumeric.From(3), SqlNumeric.From(100_000), new CancellationToken(canceled: true)));
 
     [TestCase("log(1 + 1e-16000, 2 * g)")]
     [TestCase("power(1.0001, 2147483647 + 0 * g)")]
-    public async Task A_function_that_takes_long_for_one_value_is_cancelled(string expression)
+    public async Task A_function_that_is_slow_for_a_single_value_can_be_cancelled(string expression)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.OpenAsync("set statement_timeout = 50");

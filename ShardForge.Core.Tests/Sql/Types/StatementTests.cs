@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Sql.Types;
 public sealed class StatementTests
 {
     [Test]
-    public async Task Functions_give_what_PostgreSQL_gives(
+    public async Task Functions_match_PostgreSQL(
         [Values("Strings.txt", "Maths.txt", "Dates.txt", "Windows.txt", "Json.txt", "Arrays.txt", "Ranges.txt", "Patterns.txt",
             "Corners.txt")]
         string file)

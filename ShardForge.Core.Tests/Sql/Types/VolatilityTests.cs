@@ -32,7 +32,7 @@ public sealed class VolatilityTests
     };
 
     [Test]
-    public void Immutable_functions_give_the_same_in_every_session()
+    public void Immutable_functions_return_the_same_result_in_every_session()
     {
         SqlFunction[] functions = [.. FunctionCatalog.BuiltIn.AllFunctions.Concat(FunctionCatalog.BuiltIn.AllOperators).Where(static each =>
             each is { Kind: FunctionKind.Scalar, Volatility: Volatility.Immutable, Result.IsPseudo: false, Arguments.Count: <= 4 }

@@ -13,7 +13,7 @@ public sealed class BrokenClientTests
         + Message("C", "Ss\0") + Query("copy t from stdin") + Message("d", "8\n") + Message("c", "");
 
     [Test]
-    public async Task A_batch_that_is_cut_at_any_byte_writes_nothing()
+    public async Task A_batch_truncated_at_any_byte_writes_nothing()
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync("create table t (id int primary key)");
@@ -25,7 +25,7 @@ public sealed class BrokenClientTests
     }
 
     [Test]
-    public async Task No_damaged_byte_of_a_batch_causes_an_internal_error()
+    public async Task No_corrupt_byte_in_a_batch_causes_an_internal_error()
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync("create table t (id int)");
@@ -71,7 +71,7 @@ public sealed class BrokenClientTests
     }
 
     [Test]
-    public async Task Wrong_passwords_wait_for_their_answer_which_tells_nothing_of_roles_or_databases()
+    public async Task Failed_logins_are_delayed_and_do_not_reveal_roles_or_databases()
     {
         FakeTimeProvider clock = new(DateTimeOffset.UtcNow);
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig

@@ -12,7 +12,7 @@ public sealed class ClientControlTests
     private const string Sleeper = $"from pg_stat_activity where query = '{Sleep}' and state = 'active'";
 
     [Test]
-    public async Task Other_nodes_see_count_cancel_and_end_a_client()
+    public async Task Other_nodes_can_list_count_cancel_and_terminate_a_client_session()
     {
         await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
         await using ShardForgeConnection admin = await cluster[1].Sql.OpenConnectionAsync();
@@ -40,7 +40,7 @@ public sealed class ClientControlTests
     }
 
     [Test]
-    public async Task A_stop_lets_a_running_statement_commit()
+    public async Task A_graceful_stop_lets_a_running_statement_commit()
     {
         await using WireNode node = await WireNode.OpenAsync(static options => options with { StopTimeout = Connections.Patience });
         using RawClient idle = await LogInAsync(node.Cluster), busy = await LogInAsync(node.Cluster);
@@ -55,7 +55,7 @@ public sealed class ClientControlTests
     }
 
     [Test]
-    public async Task A_stop_does_not_wait_for_ever_for_a_statement_or_a_client_that_does_not_read()
+    public async Task A_graceful_stop_does_not_wait_forever_for_a_statement_or_a_stalled_client()
     {
         await using WireNode node = await WireNode.OpenAsync(static options => options with { StopTimeout = TimeSpan.FromSeconds(0.1) });
         await using ShardForgeConnection admin = await node.Cluster.Sql.OpenConnectionAsync();

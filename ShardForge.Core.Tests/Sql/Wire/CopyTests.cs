@@ -34,7 +34,7 @@ public sealed class CopyTests
     [TestCase(@"format csv, header, delimiter ';', quote '''', escape '\', null 'N'")]
     [TestCase("format text, encoding 'gb18030'")]
     [TestCase("format binary")]
-    public async Task What_is_copied_out_comes_back_the_same_wherever_the_stream_is_cut(string options)
+    public async Task Copy_output_round_trips_wherever_the_stream_is_split(string options)
     {
         await _db.AskAsync("""
             with parts (part) as (select unnest(array[E'\uFEFF', '', null, E'\n', E'\r', E'\t', '\', '.', 'N', '"', '''', ',', ';', '€']))
@@ -54,7 +54,7 @@ public sealed class CopyTests
     [TestCase("\u00EF\u00BB\u00BF1,a,1.5\r\n2,b,\r\n")]
     [TestCase("1,a,1.5\r2,b,")]
     [TestCase("\"1\",\"a\", 1.5 \n+2,b,\n\\.\nignored")]
-    public async Task Other_spellings_of_a_file_give_the_same_rows(string file)
+    public async Task Equivalent_spellings_of_a_copy_file_load_the_same_rows(string file)
     {
         await LoadAsync(file);
         Assert.That(await _db.AskAsync(Rows), Is.EqualTo("(1,a,1.5) (2,b,)"));
@@ -67,7 +67,7 @@ public sealed class CopyTests
     [TestCase("\u00FF\u00FE1\0,\0a\0,\01\0\r\0\n\0", "line 1", "UTF-16")]
     [TestCase("1,\"a\nb\",1\n2,a,\"1,5\"\n", "line 3, column price", "decimal point")]
     [TestCase("1,a,N/A\n", "line 1, column price", "NULL 'N/A'")]
-    public async Task A_file_that_cannot_be_read_is_refused_with_place_and_cause(string file, string place, string cause)
+    public async Task A_malformed_file_is_rejected_with_position_and_cause(string file, string place, string cause)
     {
         ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync(file))!;
         Assert.That(error.Where, Does.StartWith($"COPY t, {place}"));
@@ -90,7 +90,7 @@ public sealed class CopyTests
     }
 
     [Test]
-    public async Task A_marker_asks_for_the_default_unless_it_is_quoted()
+    public async Task The_default_marker_inserts_the_column_default_unless_it_is_quoted()
     {
         await LoadAsync("?,?,1\n?,\"?\",2\n", "format csv, default '?'");
         Assert.That(await _db.AskAsync(Rows), Is.EqualTo("(1,none,1) (2,?,2)"));
@@ -109,7 +109,7 @@ public sealed class CopyTests
     }
 
     [Test]
-    public async Task Copy_needs_the_rights_of_select_and_insert_and_reaches_no_file()
+    public async Task Copy_requires_select_and_insert_privileges_and_cannot_access_server_files()
     {
         Assert.That(await _db.AskAsync("copy t to 'rows.txt'").StateAsync(), Is.EqualTo("0A000"));
         await _db.AskAsync("create role guest; set role guest");
@@ -118,7 +118,7 @@ public sealed class CopyTests
     }
 
     [Test]
-    public async Task Npgsql_imports_and_exports_and_an_import_that_is_given_up_leaves_no_row()
+    public async Task Npgsql_imports_and_exports_and_an_abandoned_import_leaves_no_row()
     {
         await using NpgsqlConnection client = await _node.Clients.OpenConnectionAsync();
         foreach (int id in (int[])[1, 2])

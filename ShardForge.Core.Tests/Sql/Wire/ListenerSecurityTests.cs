@@ -45,11 +45,11 @@ public sealed class ListenerSecurityTests
     [TestCase("KeyFile=server.key", "KeyFile")]
     [TestCase("CertificateFile=missing.pem", "missing.pem")]
     [TestCase("SuperuserReservedConnections=-1", "SuperuserReservedConnections")]
-    public void Setting_that_cannot_work_is_refused_when_the_node_opens(string setting, string named) => Assert.That(
+    public void Invalid_setting_is_rejected_when_the_node_opens(string setting, string named) => Assert.That(
         () => ShardForgeCluster.OpenAsync(Read(setting)), Throws.InstanceOf<ConfigurationException>().With.Message.Contain(named));
 
     [Test]
-    public async Task Superuser_gets_in_when_other_roles_have_all_connections()
+    public async Task Superuser_uses_a_reserved_connection_when_other_roles_have_taken_the_rest()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(Read("ConnectionsMax=2", "SuperuserReservedConnections=1"));
         await using (System.Data.Common.DbConnection inside = await node.Sql.OpenConnectionAsync())

@@ -25,7 +25,7 @@ public sealed class LoginTests
         Assert.ThrowsAsync<PostgresException>(() => AskAsync(builder))!.SqlState;
 
     [Test]
-    public async Task A_password_is_needed_and_a_wrong_one_says_nothing_about_the_user()
+    public async Task A_password_is_required_and_a_wrong_one_reveals_nothing_about_the_user()
     {
         await using WireNode node = await WireNode.OpenAsync(static options => options with
         {
@@ -50,7 +50,7 @@ public sealed class LoginTests
     }
 
     [Test]
-    public async Task A_connection_is_encrypted_and_bound_to_the_certificate()
+    public async Task A_connection_uses_TLS_with_channel_binding()
     {
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         CertificateRequest request = new("CN=localhost", key, HashAlgorithmName.SHA256);
@@ -70,7 +70,7 @@ public sealed class LoginTests
     }
 
     [Test]
-    public void Passwords_that_would_travel_openly_are_refused_before_anything_is_opened()
+    public void Password_authentication_without_TLS_is_refused_before_the_node_opens()
     {
         ShardForgeConfig config = new() { Postgres = new PostgresListenerOptions { EndPoint = new IPEndPoint(IPAddress.Any, 0) } };
         Assert.That(Assert.Throws<ConfigurationException>(() => ShardForgeCluster.Open(config))!.Message,
@@ -78,7 +78,7 @@ public sealed class LoginTests
     }
 
     [Test]
-    public async Task One_client_too_many_is_told_so_and_the_place_is_free_again_later()
+    public async Task A_client_over_the_connection_limit_is_refused_until_a_slot_is_free()
     {
         await using WireNode node = await WireNode.OpenAsync(static options => options with { ConnectionsMax = 1 });
         NpgsqlConnectionStringBuilder builder = node.ConnectionString();
@@ -106,7 +106,7 @@ public sealed class LoginTests
     }
 
     [Test]
-    public async Task Clients_that_break_the_protocol_disturb_nobody()
+    public async Task Protocol_violations_do_not_affect_other_clients()
     {
         await using WireNode node = await WireNode.OpenAsync();
         List<Socket> halfOpen = [];
@@ -135,14 +135,14 @@ public sealed class LoginTests
     }
 
     [Test]
-    public async Task A_client_that_does_not_log_in_is_let_go()
+    public async Task A_client_that_does_not_authenticate_is_disconnected()
     {
         await using WireNode node = await WireNode.OpenAsync(static options => options with { LoginTimeout = TimeSpan.FromMilliseconds(200) });
         Assert.That(await ReadToEndAsync(await ConnectAsync(node)), Is.Empty);
     }
 
     [Test]
-    public async Task A_node_that_stops_tells_its_clients()
+    public async Task A_stopping_node_notifies_its_clients()
     {
         WireNode node = await WireNode.OpenAsync();
         byte[] startup = [0, 0, 0, 0, 0, 3, 0, 0, .. Encoding.ASCII.GetBytes("user\0shardforge\0\0")];

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Sql.Wire;
 public sealed class NotificationTests
 {
     [Test]
-    public async Task Only_what_is_committed_arrives_once_and_in_order()
+    public async Task Only_committed_notifications_are_delivered_once_and_in_order()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection listener = await node.Sql.OpenConnectionAsync(), sender = await node.Sql.OpenConnectionAsync();
@@ -33,7 +33,7 @@ public sealed class NotificationTests
     }
 
     [Test]
-    public async Task A_listener_that_does_not_read_is_told_of_the_gap()
+    public async Task A_listener_that_does_not_read_gets_an_error_for_the_lost_notifications()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection slow = await node.Sql.OpenConnectionAsync(), sender = await node.Sql.OpenConnectionAsync();
@@ -51,7 +51,7 @@ public sealed class NotificationTests
     }
 
     [Test]
-    public async Task A_client_hears_other_nodes_between_its_transactions_and_past_the_death_of_the_leader()
+    public async Task A_listener_receives_notifications_from_other_nodes_between_transactions_and_after_failover()
     {
         await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
         int leader = cluster.LeaderOf("any");
@@ -77,7 +77,7 @@ public sealed class NotificationTests
     }
 
     [Test]
-    public async Task Warnings_reach_a_connection_in_the_process()
+    public async Task Warnings_reach_an_in_process_connection()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();

@@ -28,7 +28,7 @@ public sealed class NpgsqlTests
     }
 
     [Test]
-    public async Task Values_of_every_type_go_there_and_back_in_binary_form()
+    public async Task Values_of_every_type_round_trip_in_binary_format()
     {
         DateTime utc = new(2024, 7, 1, 12, 30, 15, DateTimeKind.Utc);
         object[] values =
@@ -53,7 +53,7 @@ public sealed class NpgsqlTests
     }
 
     [Test]
-    public async Task A_prepared_statement_tells_its_types_and_runs_many_times()
+    public async Task A_prepared_statement_describes_its_types_and_executes_repeatedly()
     {
         await using NpgsqlConnection connection = await _node.Clients.OpenConnectionAsync();
         await using NpgsqlCommand command = new("select name from t where id = $1", connection)
@@ -69,7 +69,7 @@ public sealed class NpgsqlTests
     }
 
     [Test]
-    public async Task A_batch_is_written_as_a_whole_or_not_at_all()
+    public async Task A_batch_is_atomic()
     {
         await using NpgsqlConnection connection = await _node.Clients.OpenConnectionAsync();
         await using NpgsqlBatch batch = new(connection)
@@ -88,7 +88,7 @@ public sealed class NpgsqlTests
     }
 
     [Test]
-    public async Task A_transaction_that_has_failed_takes_no_more_statements()
+    public async Task A_failed_transaction_rejects_further_statements()
     {
         await using NpgsqlConnection connection = await _node.Clients.OpenConnectionAsync();
         await using NpgsqlTransaction transaction = await connection.BeginTransactionAsync();
@@ -101,7 +101,7 @@ public sealed class NpgsqlTests
     }
 
     [Test]
-    public async Task Rows_stream_and_a_reader_may_leave_early()
+    public async Task Rows_are_streamed_and_a_reader_can_be_closed_early()
     {
         await using NpgsqlConnection connection = await _node.Clients.OpenConnectionAsync();
         await using (NpgsqlCommand command = new("select id from generate_series(1, 300000) id", connection))

@@ -80,7 +80,7 @@ public sealed class ProviderTests(bool isNpgsql)
     }
 
     [Test]
-    public async Task Factory_of_a_connection_makes_what_generic_code_needs()
+    public async Task Provider_factory_creates_the_objects_that_generic_ADO_NET_code_needs()
     {
         await using WireNode node = await WireNode.OpenAsync();
         await using DbConnection first = await ConnectAsync(node);
