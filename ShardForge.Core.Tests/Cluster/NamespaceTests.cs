@@ -173,7 +173,7 @@ public sealed class NamespaceTests
     }
 
     [Test]
-    public async Task R18_The_transaction_record_of_a_row_commit_is_found_and_removed()
+    public async Task R18_The_commit_record_of_a_row_transaction_is_found_and_removed()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await WriteRowsAsync(node.WithLocks(), RowAt(1, 0), RowAt(2, ushort.MaxValue));

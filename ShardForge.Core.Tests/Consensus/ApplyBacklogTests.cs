@@ -11,7 +11,7 @@ internal sealed class ApplyBacklogTests
     private const int EntryBytes = 32 * 1024, Megabyte = 1024 * 1024;
 
     [Test]
-    public async Task R30_A_follower_that_applies_slowly_takes_only_so_much_ahead_and_then_all()
+    public async Task R30_A_slow_follower_accepts_a_bounded_backlog_and_eventually_all_entries()
     {
         await using DotNextHarness group = await CreateAsync(unappliedBytesMax: Megabyte / 4);
         int leader = await group.WaitForLeaderAsync(), slow = (leader + 1) % 3, other = (leader + 2) % 3;
@@ -35,7 +35,7 @@ internal sealed class ApplyBacklogTests
     }
 
     [Test]
-    public async Task Within_the_limit_a_slow_follower_takes_all_that_comes()
+    public async Task Within_the_limit_a_slow_follower_accepts_every_entry()
     {
         await using DotNextHarness group = await CreateAsync(unappliedBytesMax: 16 * Megabyte);
         int leader = await group.WaitForLeaderAsync(), slow = (leader + 1) % 3;
@@ -47,7 +47,7 @@ internal sealed class ApplyBacklogTests
     }
 
     [Test]
-    public async Task A_group_that_needs_the_slow_follower_goes_on_at_its_pace()
+    public async Task A_group_that_needs_the_slow_follower_proceeds_at_its_pace()
     {
         await using DotNextHarness group = await CreateAsync(unappliedBytesMax: Megabyte / 4);
         int leader = await group.WaitForLeaderAsync(), slow = (leader + 1) % 3, away = (leader + 2) % 3;
@@ -58,7 +58,7 @@ internal sealed class ApplyBacklogTests
     }
 
     [Test]
-    public async Task A_round_is_answered_and_its_entries_are_not_taken()
+    public async Task A_backlogged_follower_answers_an_append_without_accepting_its_entries()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync(nodeOptions: DotNextHarness.CreateOptions() with
         {

@@ -8,7 +8,7 @@ internal sealed class BusySlackTests
     private static readonly TimeSpan s_timeout = TimeSpan.FromMilliseconds(100);
 
     [Test]
-    public void A_node_that_is_late_is_patient_until_it_has_kept_up_for_a_while()
+    public void A_late_node_extends_its_timeouts_until_it_has_kept_up_for_a_while()
     {
         BusySlack slack = new(s_timeout);
         Assert.That((Note(30, 1_000), slack.Value), Is.EqualTo((false, TimeSpan.Zero)));

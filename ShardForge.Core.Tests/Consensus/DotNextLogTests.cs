@@ -15,7 +15,7 @@ internal sealed class DotNextLogTests
         [new RaftMember(new ReplicaId(1), "n0"), new RaftMember(new ReplicaId(2), "n1"), new RaftMember(new ReplicaId(3), "n2")]);
 
     [Test]
-    public void No_member_of_the_base_is_reachable_through_the_interface()
+    public void No_base_class_member_is_reachable_through_the_interface()
     {
         // Its fields are null. The exception is an automatic property that the library never sets and may read as null; its setter cannot
         // be implemented outside.
@@ -83,7 +83,7 @@ internal sealed class DotNextLogTests
     }
 
     [Test]
-    public async Task A_round_ends_when_its_entries_are_durable_here_and_commits_nothing()
+    public async Task A_round_ends_when_its_entries_are_locally_durable_and_commits_nothing()
     {
         (IPersistentState log, MemoryReplicaLog replica, _) = Create();
         replica.HoldFlushes();
@@ -96,7 +96,7 @@ internal sealed class DotNextLogTests
     }
 
     [Test]
-    public async Task A_failed_flush_stops_the_replica()
+    public async Task A_failed_fsync_stops_the_replica()
     {
         (IPersistentState log, MemoryReplicaLog replica, Owner owner) = Create();
         replica.HoldFlushes();

@@ -19,7 +19,7 @@ internal sealed class ElectionRoundTests
     }
 
     [Test]
-    public void Who_was_asked_is_asked_again_in_the_next_round_only()
+    public void A_member_is_asked_for_its_vote_only_once_per_round()
     {
         ElectionRound round = Ask(1, 2);
         Assert.That(round.TryJoin(RaftMessageKind.PreVote, s_term, new(2)), Is.False);

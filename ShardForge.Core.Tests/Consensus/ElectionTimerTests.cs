@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Consensus;
 internal sealed class ElectionTimerTests
 {
     [Test]
-    public async Task A_leader_is_missed_as_soon_as_ever_once_links_and_nodes_are_fast_again()
+    public async Task Leader_failure_is_detected_at_normal_speed_once_links_and_nodes_are_fast_again()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, start: false);
         group.Slack = TimeSpan.FromHours(1);
@@ -25,7 +25,7 @@ internal sealed class ElectionTimerTests
     }
 
     [Test]
-    public async Task A_new_replica_holds_back_for_the_first_leader_only()
+    public async Task A_new_replica_defers_its_candidacy_only_for_the_first_leader()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, start: false);
         group.Slack = TimeSpan.FromHours(1);

@@ -24,7 +24,7 @@ namespace ShardForge.Tests.Consensus;
 internal sealed class FollowerProgressTests
 {
     [Test]
-    public void Entries_follow_each_other_and_a_commit_goes_alone_where_there_are_none() => Check("""
+    public void Entries_are_pipelined_and_the_commit_index_is_sent_separately_if_there_are_none() => Check("""
         log 9 4      | Probing 0
         probed 4     | Replicating 4, next 5
         sent 7 100   | Replicating 4, next 8
@@ -35,7 +35,7 @@ internal sealed class FollowerProgressTests
         """);
 
     [Test]
-    public void So_many_bytes_are_in_flight_and_no_more() => Check("""
+    public void Bytes_in_flight_are_bounded() => Check("""
         log 9 0        | Probing 0
         probed 0       | Replicating 0, next 1
         sent 1 524288  | Replicating 0, next 2
@@ -44,7 +44,7 @@ internal sealed class FollowerProgressTests
         """);
 
     [Test]
-    public void Behind_a_large_entry_nothing_goes_until_it_is_answered() => Check("""
+    public void Nothing_is_sent_after_a_large_entry_until_it_is_acknowledged() => Check("""
         log 9 0              | Probing 0
         probed 0             | Replicating 0, next 1
         sent 1 100000 large  | Replicating 0
@@ -52,7 +52,7 @@ internal sealed class FollowerProgressTests
         """);
 
     [Test]
-    public void What_was_lost_goes_again_after_a_probe_and_not_before_the_time_of_distrust() => Check("""
+    public void Lost_entries_are_resent_after_a_probe_and_not_before_the_silence_timeout() => Check("""
         log 9 0      | Probing 0
         probed 0     | Replicating 0, next 1
         quiet 99     | no
@@ -75,7 +75,7 @@ internal sealed class FollowerProgressTests
         """);
 
     [Test]
-    public void A_follower_that_has_taken_all_or_takes_more_is_not_silent() => Check("""
+    public void A_follower_that_is_caught_up_or_making_progress_is_not_silent() => Check("""
         log 5 0      | Probing 0
         probed 0     | Replicating 0, next 1
         at 10        | Replicating 0, next 1
@@ -99,7 +99,7 @@ internal sealed class FollowerProgressTests
         """);
 
     [Test]
-    public void What_came_otherwise_is_not_sent_and_late_answers_take_nothing_back() => Check("""
+    public void Entries_that_arrived_another_way_are_not_resent_and_late_answers_undo_nothing() => Check("""
         log 9 0      | Probing 0
         probed 4     | Replicating 4, next 5
         acked 8      | Replicating 8, next 9
@@ -108,7 +108,7 @@ internal sealed class FollowerProgressTests
         """);
 
     [Test]
-    public void While_a_copy_of_the_state_is_on_its_way_nothing_else_is() => Check("""
+    public void Nothing_else_is_sent_while_a_snapshot_is_in_transfer() => Check("""
         log 900 0    | Probing 0
         snapshot     | ReceivingSnapshot 0
         probed 0     | ReceivingSnapshot 0

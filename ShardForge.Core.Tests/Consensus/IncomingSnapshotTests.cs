@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Consensus;
 public sealed class IncomingSnapshotTests
 {
     [Test]
-    public void R33_What_was_staged_and_flushed_survives_a_power_cut_with_every_directory_on_the_way_to_it([Range(1, 40)] int seed)
+    public void R33_Staged_and_fsynced_files_survive_a_power_cut_along_with_their_parent_directories([Range(1, 40)] int seed)
     {
         string data = Path.GetFullPath("/data"), staged = Path.Combine(data, "shards", "r2", "2");
         FaultyFileSystem files = new();

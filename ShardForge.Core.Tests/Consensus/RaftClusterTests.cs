@@ -30,7 +30,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task Rule05_A_batch_that_was_cut_short_does_not_commit_on_two_of_five()
+    public async Task A_truncated_batch_does_not_commit_on_two_of_five()
     {
         await using DotNextHarness group = await CreateFiveAsync(TimeSpan.FromSeconds(1));
         Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
@@ -66,7 +66,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task Rule05_A_follower_that_the_library_takes_for_one_far_behind_does_not_commit_what_it_lacks()
+    public async Task A_follower_that_DotNext_considers_far_behind_does_not_commit_entries_it_lacks()
     {
         await using DotNextHarness group = await CreateFiveAsync(TimeSpan.FromSeconds(10));
         Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
@@ -129,7 +129,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task Rule07_Whatever_a_link_throws_the_replicas_go_on()
+    public async Task Replicas_survive_any_exception_from_a_link()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, start: false);
         Exception[] errors =
@@ -197,7 +197,7 @@ internal sealed class RaftClusterTests
     /// </summary>
     [TestCase(true)]
     [TestCase(false)]
-    public async Task A_leader_whose_entries_wait_for_the_disk_stays_while_the_nodes_log_grows(bool grows)
+    public async Task A_leader_whose_entries_wait_for_the_disk_stays_leader_while_the_node_log_grows(bool grows)
     {
         long end = 0;
         await using DotNextHarness group = await DotNextHarness.CreateAsync(
@@ -234,7 +234,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_read_barrier_is_not_given_by_a_round_that_began_before()
+    public async Task A_read_barrier_is_not_confirmed_by_a_round_that_began_earlier()
     {
         RaftNodeOptions options = DotNextHarness
             .CreateOptions() with
@@ -262,7 +262,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task Leaders_of_many_groups_are_where_they_should_be_first()
+    public async Task Groups_first_elect_their_preferred_leaders()
     {
         const int GroupCount = 5;
         RaftLinkHub hub = new();
@@ -317,7 +317,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_replica_that_the_library_gave_up_is_found_and_says_why()
+    public async Task A_replica_that_DotNext_abandoned_is_detected_and_reports_why()
     {
         // An error while a candidate raises its term leaves it in a state that votes, never stands, and has no event.
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
@@ -341,7 +341,7 @@ internal sealed class RaftClusterTests
     [TestCase("known before")]
     [TestCase("term and vote")]
     [TestCase("first entry")]
-    public async Task R34_Replicas_whose_disks_have_no_room_for_an_election_hold_one_when_there_is_some(string refused)
+    public async Task R34_Replicas_with_full_disks_hold_an_election_once_space_is_freed(string refused)
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
         await group.WriteAsync("one");
@@ -374,7 +374,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task R34_A_leader_at_rest_learns_that_its_followers_have_room_again()
+    public async Task R34_An_idle_leader_learns_that_its_followers_have_disk_space_again()
     {
         bool hasRoom = true;
         await using DotNextHarness group = await DotNextHarness.CreateAsync(
@@ -403,7 +403,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task R32_Only_what_is_durable_and_committed_is_applied_and_in_bounded_batches()
+    public async Task R32_Only_durable_committed_entries_are_applied_and_in_bounded_batches()
     {
         RaftNodeOptions options = DotNextHarness.CreateOptions() with { ApplyBytesMax = 64 };
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0, options);
@@ -429,7 +429,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_restarted_replica_goes_on_behind_its_durable_state()
+    public async Task A_restarted_replica_resumes_after_its_durable_state()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
         for (int i = 0; i < 10; i++)
@@ -449,7 +449,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_state_that_does_not_fit_its_log_is_refused()
+    public async Task A_state_that_does_not_match_its_log_is_refused()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, start: false);
         group.Log(0).TryAppend(new Term(1), RaftEntryKind.NoOp, default, out _);
@@ -458,7 +458,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task R39_A_replica_alone_leads_only_after_its_new_term_is_on_disk()
+    public async Task R39_A_sole_replica_leads_only_after_its_new_term_is_durable()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(1, start: false);
         group.Log(0).HoldFlushes();
@@ -479,7 +479,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_replica_alone_commits_a_no_op_that_was_durable_before_it_led()
+    public async Task A_sole_replica_commits_a_no_op_that_was_durable_before_it_led()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(1, start: false);
         group.Log(0).TellsTooEarly = true;
@@ -488,7 +488,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_transfer_of_leadership_without_the_target_fails_and_leaves_a_leader()
+    public async Task A_leadership_transfer_to_an_absent_target_fails_and_leaves_a_leader()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
         int leader = await group.WaitForLeaderAsync();

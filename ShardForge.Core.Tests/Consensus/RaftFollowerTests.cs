@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Consensus;
 internal sealed class RaftFollowerTests
 {
     [Test]
-    public async Task Entries_are_taken_committed_and_applied()
+    public async Task Entries_are_appended_committed_and_applied()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         (Term term, RaftAppendResult result, LogIndex last) = await leader.AppendAsync(
@@ -49,7 +49,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task Rule04_An_append_is_answered_after_its_flush()
+    public async Task An_append_is_acknowledged_after_its_fsync()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [2]);
@@ -62,7 +62,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task A_vote_is_answered_after_its_flush()
+    public async Task A_vote_is_answered_after_its_fsync()
     {
         await using HandMadeLeader candidate = await HandMadeLeader.CreateAsync();
         candidate.Log.HoldFlushes();
@@ -87,7 +87,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task Rule10_A_replica_that_was_started_again_keeps_still_for_one_lease()
+    public async Task A_restarted_replica_withholds_its_vote_for_one_lease_period()
     {
         await using HandMadeLeader candidate = await HandMadeLeader.CreateAsync(new RaftGroupOptions { IsNew = false });
         Assert.That((await candidate.AskVoteAsync(term: 5, lastIndex: 9, lastTerm: 4)).IsGranted, Is.False);
@@ -96,7 +96,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task Rule10_It_votes_when_the_lease_is_over()
+    public async Task A_restarted_replica_votes_when_the_lease_period_is_over()
     {
         await using HandMadeLeader candidate = await HandMadeLeader.CreateAsync(
             new RaftGroupOptions { IsNew = false },
@@ -109,7 +109,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task A_new_replica_votes_at_once_and_one_that_hears_a_leader_does_not()
+    public async Task A_new_replica_votes_immediately_and_one_that_hears_a_leader_does_not()
     {
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync();
         Assert.That((await peer.AskVoteAsync(term: 2, lastIndex: 0, lastTerm: 0)).IsGranted, Is.True);
@@ -120,7 +120,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task It_votes_at_once_on_a_machine_that_was_started_less_than_an_election_timeout_ago()
+    public async Task A_replica_votes_immediately_on_a_machine_booted_less_than_an_election_timeout_ago()
     {
         // Not for ever: the library counts milliseconds in 32 bits. On a machine that runs for longer, the test sees nothing.
         TimeSpan slack = TimeSpan.FromMilliseconds(Math.Min(Environment.TickCount64, TimeSpan.MillisecondsPerDay)) + TimeSpan.FromHours(1);
@@ -133,7 +133,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task R04_A_vote_that_waited_behind_an_append_is_not_given_after_it()
+    public async Task R04_A_vote_request_queued_behind_an_append_is_not_granted_after_it()
     {
         // The library looks whether a leader was heard before it queues for its lock: with an append ahead in the queue it would grant a
         // vote right after it promised the leader its lease.
@@ -162,7 +162,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task R04_A_hand_over_of_another_term_or_of_somebody_else_is_ignored()
+    public async Task R04_A_leadership_transfer_from_another_term_or_sender_is_ignored()
     {
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync();
         await peer.AppendAsync(term: 3, previous: 0, previousTerm: 0, commit: 0, [3]);
@@ -175,7 +175,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task R04_A_hand_over_beside_the_first_append_of_a_newer_leader_takes_nothing_from_its_lease()
+    public async Task R04_A_leadership_transfer_racing_the_first_append_of_a_newer_leader_does_not_shorten_its_lease()
     {
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync();
         await peer.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [2]);
@@ -203,7 +203,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task R39_Members_that_the_log_has_taken_in_count_also_when_who_sent_them_is_gone()
+    public async Task R39_A_configuration_in_the_log_takes_effect_even_if_its_sender_has_disconnected()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [2]);
@@ -223,7 +223,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task A_snapshot_that_is_not_needed_is_answered_so()
+    public async Task An_unneeded_snapshot_is_declined()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 3, [2, 2, 2]);
@@ -251,7 +251,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task A_commit_that_passes_a_snapshot_while_that_is_installed_makes_it_needless()
+    public async Task A_commit_that_overtakes_a_snapshot_during_installation_makes_it_obsolete()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -276,7 +276,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task R34_A_snapshot_that_does_not_fit_is_refused_before_it_comes_and_removed_where_the_disk_fills_up()
+    public async Task R34_A_snapshot_that_does_not_fit_is_refused_up_front_and_removed_if_the_disk_fills()
     {
         InMemoryFileSystem files = new();
         long room = 1_000;
@@ -320,7 +320,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task A_damaged_or_disordered_chunk_is_refused_and_nothing_is_installed()
+    public async Task A_corrupt_or_out_of_order_chunk_is_rejected_and_nothing_is_installed()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.BeginSnapshotAsync(term: 2, transfer: 1, index: 10, indexTerm: 2);
@@ -339,7 +339,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task R42_What_is_not_for_this_replica_or_not_known_is_answered_so()
+    public async Task R42_Misaddressed_and_unknown_messages_get_an_error_code()
     {
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync();
         RaftHeader header = peer.Header(RaftMessageKind.HandOver, 2, sender: 0);
@@ -366,7 +366,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task An_append_that_is_cut_anywhere_is_refused()
+    public async Task An_append_truncated_at_any_byte_is_rejected()
     {
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync();
         RaftHeader header = peer.Header(RaftMessageKind.Append, 2, sender: 0);
@@ -382,7 +382,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task R35_A_follower_whose_log_fails_stops_and_says_why()
+    public async Task R35_A_follower_whose_log_fails_stops_and_reports_why()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [2]);

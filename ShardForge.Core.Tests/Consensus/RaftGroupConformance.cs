@@ -25,7 +25,7 @@ internal abstract class RaftGroupConformance
     }
 
     [Test]
-    public async Task Proposals_are_applied_by_all_in_one_order()
+    public async Task All_replicas_apply_proposals_in_the_same_order()
     {
         await using RaftGroupHarness group = await CreateAsync(3);
         LogIndex last = default;
@@ -81,7 +81,7 @@ internal abstract class RaftGroupConformance
     }
 
     [Test]
-    public async Task A_cluster_that_is_killed_at_once_comes_back_with_all_that_was_committed()
+    public async Task A_group_killed_all_at_once_recovers_everything_that_was_committed()
     {
         await using RaftGroupHarness group = await CreateAsync(3);
         LogIndex last = default;
@@ -209,7 +209,7 @@ internal abstract class RaftGroupConformance
     }
 
     [Test]
-    public async Task Leadership_is_handed_to_the_chosen_replica()
+    public async Task Leadership_is_transferred_to_the_chosen_replica()
     {
         await using RaftGroupHarness group = await CreateAsync(3);
         await group.WriteAsync("before");
@@ -237,7 +237,7 @@ internal abstract class RaftGroupConformance
     }
 
     [Test]
-    public async Task A_single_replica_leads_commits_and_comes_back()
+    public async Task A_single_replica_leads_commits_and_recovers()
     {
         await using RaftGroupHarness group = await CreateAsync(1);
         LogIndex first = await group.WriteAsync("one");
@@ -254,7 +254,7 @@ internal abstract class RaftGroupConformance
     }
 
     [Test]
-    public async Task Five_replicas_stand_the_loss_of_two()
+    public async Task Five_replicas_tolerate_the_loss_of_two()
     {
         await using RaftGroupHarness group = await CreateAsync(5);
         await group.WriteAsync("before");
@@ -268,7 +268,7 @@ internal abstract class RaftGroupConformance
     }
 
     [Test]
-    public async Task A_closed_group_takes_nothing()
+    public async Task A_closed_group_accepts_nothing()
     {
         await using RaftGroupHarness group = await CreateAsync(3);
         int leader = await group.WaitForLeaderAsync();

@@ -85,7 +85,7 @@ internal sealed class RaftLeaseTests
     }
 
     [Test]
-    public async Task R04_The_lease_is_over_when_the_first_frame_of_a_hand_over_leaves()
+    public async Task R04_The_lease_ends_before_the_first_frame_of_a_leadership_transfer_is_sent()
     {
         // By time alone it would last for a quarter of a minute.
         RaftNodeOptions options = DotNextHarness

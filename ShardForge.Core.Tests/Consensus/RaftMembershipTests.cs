@@ -11,7 +11,7 @@ internal sealed class RaftMembershipTests
     private static readonly CancellationToken s_limit = CancellationToken.None;
 
     [Test]
-    public async Task One_replica_becomes_three_while_it_writes()
+    public async Task One_replica_grows_to_three_during_writes()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, members: 1);
         await group.WriteAsync("alone");
@@ -35,7 +35,7 @@ internal sealed class RaftMembershipTests
     }
 
     [Test]
-    public async Task A_learner_starts_with_the_state_and_not_with_the_log()
+    public async Task A_learner_starts_from_a_snapshot_and_not_from_the_log()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(4, members: 3);
         int leader = await group.WaitForLeaderAsync();
@@ -51,7 +51,7 @@ internal sealed class RaftMembershipTests
     }
 
     [Test]
-    public async Task A_group_finds_a_leader_where_the_vote_of_one_that_was_added_is_needed([Values] bool isBehind)
+    public async Task A_group_elects_a_leader_when_the_vote_of_a_new_member_is_needed([Values] bool isBehind)
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(4, preferredLeader: 0, members: 3);
         int leader = await group.WaitForLeaderAsync();
@@ -120,7 +120,7 @@ internal sealed class RaftMembershipTests
     }
 
     [Test]
-    public async Task A_leader_that_is_alone_is_not_disturbed_by_one_that_was_removed_without_knowing()
+    public async Task A_sole_leader_is_not_disturbed_by_a_member_unaware_of_its_removal()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(2);
         int leader = await group.WaitForLeaderAsync();
@@ -147,7 +147,7 @@ internal sealed class RaftMembershipTests
     }
 
     [Test]
-    public async Task A_leader_is_not_removed_and_changes_come_one_at_a_time()
+    public async Task A_leader_is_not_removed_and_membership_changes_run_one_at_a_time()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(4, members: 3);
         int leader = await group.WaitForLeaderAsync();
@@ -165,7 +165,7 @@ internal sealed class RaftMembershipTests
     }
 
     [Test]
-    public async Task A_newcomer_is_elected_by_one_that_does_not_know_it_yet()
+    public async Task A_new_member_gets_the_vote_of_a_replica_that_does_not_know_it_yet()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(4, members: 3);
         int leader = await group.WaitForLeaderAsync();

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Consensus;
 internal sealed class RaftRestTests
 {
     [Test]
-    public async Task A_group_at_rest_answers_beats_and_begins_no_rounds()
+    public async Task An_idle_group_answers_heartbeats_and_starts_no_replication_rounds()
     {
         // Beats every 10 ms, and patience without end: so nothing that this machine delays is a reason for a round.
         TimeSpan patience = TimeSpan.FromMinutes(5);

@@ -15,7 +15,7 @@ internal sealed class RaftShipmentTests
     private static readonly TimeSpan s_moment = TimeSpan.FromMilliseconds(200);
 
     [Test]
-    public async Task Entries_are_answered_when_they_are_durable_and_not_before()
+    public async Task Entries_are_acknowledged_only_when_they_are_durable()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -31,7 +31,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task Rule04_An_append_that_only_names_what_was_shipped_is_told_how_much_is_durable()
+    public async Task An_append_that_only_references_shipped_entries_is_told_the_durable_index()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -48,7 +48,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task What_the_only_other_replica_has_not_on_its_disk_is_not_committed()
+    public async Task An_entry_that_is_not_durable_on_the_only_other_replica_is_not_committed()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
         Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
@@ -67,7 +67,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task Only_the_known_leader_of_the_present_term_is_taken_from()
+    public async Task Entries_are_accepted_only_from_the_known_leader_of_the_current_term()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -85,7 +85,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task What_continues_the_log_is_taken_and_what_is_there_is_answered_again()
+    public async Task Entries_that_continue_the_log_are_accepted_and_duplicates_are_acknowledged_again()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -103,7 +103,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task R39_Members_change_by_rounds_only()
+    public async Task R39_Membership_changes_only_through_DotNext_replication_rounds()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -114,7 +114,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task A_conflict_is_left_to_the_rounds()
+    public async Task A_log_conflict_is_left_to_the_DotNext_replication_rounds()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -127,7 +127,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task What_lies_behind_an_append_is_not_committed_by_it()
+    public async Task An_append_does_not_commit_entries_after_its_last_one()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 1, [2, 2, 2], sender: 2);
@@ -144,7 +144,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task Nothing_of_an_old_leader_is_taken_after_a_vote_for_the_next()
+    public async Task Nothing_from_an_old_leader_is_accepted_after_a_vote_for_the_next()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync(
             nodeOptions: DotNextHarness.CreateOptions() with
@@ -162,7 +162,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task R04_A_beat_that_was_answered_keeps_votes_from_others_until_the_leader_lets_go()
+    public async Task R04_An_acknowledged_heartbeat_withholds_votes_until_the_leader_releases_its_lease()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -181,7 +181,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task A_beat_that_waited_until_the_leader_let_go_does_not_keep_votes_from_others()
+    public async Task A_heartbeat_delayed_until_after_the_lease_release_does_not_withhold_votes()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -208,7 +208,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task A_beat_commits_nothing_that_is_not_durable()
+    public async Task A_heartbeat_commits_nothing_that_is_not_durable()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -221,7 +221,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task What_was_cut_off_before_it_was_durable_is_answered_to_nobody()
+    public async Task Entries_truncated_before_they_were_durable_are_never_acknowledged()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -246,7 +246,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task What_was_durable_before_it_was_cut_off_is_not_taken_for_what_came_instead()
+    public async Task The_durability_of_truncated_entries_is_not_credited_to_their_replacements()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -278,7 +278,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task Entries_of_an_old_term_are_not_committed_by_counting_who_has_them()
+    public async Task Entries_of_an_old_term_are_not_committed_by_counting_replicas()
     {
         // Raft, section 5.4.2: a majority may have them, and still another leader may cut them off.
         RaftNodeOptions options = DotNextHarness
@@ -322,7 +322,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task A_shipment_that_ends_anywhere_does_no_harm()
+    public async Task A_shipment_truncated_at_any_byte_is_harmless()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
@@ -341,7 +341,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task Where_shipments_get_lost_the_rounds_bring_everything()
+    public async Task Replication_rounds_deliver_everything_when_shipments_are_lost()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3);
         await group.WaitForLeaderAsync();
@@ -355,7 +355,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task A_log_that_is_cut_behind_the_last_round_costs_no_leader([Values] bool isOneDown)
+    public async Task Compacting_the_log_past_the_last_round_does_not_depose_the_leader([Values] bool isOneDown)
     {
         // Rounds are rare here, and the library knows the followers by the last one only: what it asks for in the next is compacted.
         RaftNodeOptions options = DotNextHarness
@@ -417,7 +417,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task A_lost_answer_is_noticed_where_nothing_more_is_written()
+    public async Task A_lost_acknowledgement_is_detected_even_when_writes_have_stopped()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
         ConcurrentDictionary<string, bool> seen = new(), lost = new();
@@ -436,7 +436,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task Lost_late_and_doubled_shipments_and_kills_lose_nothing([Values(1, 2, 3, 4)] int seed)
+    public async Task Lost_delayed_and_duplicated_shipments_and_kills_lose_nothing([Values(1, 2, 3, 4)] int seed)
     {
         TestContext.Out.WriteLine($"seed {seed}");
         Random random = new(seed);

@@ -15,7 +15,7 @@ namespace ShardForge.Tests.Consensus;
 internal sealed class RaftSnapshotTests
 {
     [Test]
-    public async Task A_follower_behind_the_log_gets_a_snapshot_and_goes_on()
+    public async Task A_follower_behind_the_start_of_the_log_gets_a_snapshot_and_continues()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 100);
         int leader = await group.WaitForLeaderAsync();
@@ -48,7 +48,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_copy_that_is_given_up_while_it_is_written_is_removed()
+    public async Task A_snapshot_copy_abandoned_while_it_is_written_is_removed()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 100);
         int leader = await group.WaitForLeaderAsync();
@@ -77,7 +77,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task Writes_go_on_while_a_snapshot_travels()
+    public async Task Writes_continue_during_a_snapshot_transfer()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 64);
         int leader = await group.WaitForLeaderAsync();
@@ -112,7 +112,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_snapshot_that_has_to_be_slow_leaves_its_receiver_no_doubt_about_the_leader()
+    public async Task A_throttled_snapshot_keeps_its_receiver_aware_of_the_leader()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 256, snapshotBytesPerSecond: 1024);
         int leader = await group.WaitForLeaderAsync();
@@ -140,7 +140,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_snapshot_goes_on_where_a_broken_link_left_it()
+    public async Task A_snapshot_transfer_resumes_after_a_broken_link()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 64);
         int leader = await group.WaitForLeaderAsync();
@@ -172,7 +172,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_snapshot_whose_answer_was_lost_is_not_sent_for_ever()
+    public async Task A_snapshot_whose_response_was_lost_is_not_resent_forever()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 4096);
         int leader = await group.WaitForLeaderAsync();
@@ -210,7 +210,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_follower_that_is_close_is_served_from_the_log()
+    public async Task A_slightly_lagging_follower_is_served_from_the_log()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 1024 * 1024, snapshotChunkBytes: 4096);
         int leader = await group.WaitForLeaderAsync();
@@ -228,7 +228,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task R30_entries_for_a_follower_that_is_away_go_where_the_log_of_the_node_gives_them_up()
+    public async Task R30_entries_for_an_absent_follower_are_dropped_when_the_node_log_releases_them()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 1024 * 1024, snapshotChunkBytes: 4096);
         int leader = await group.WaitForLeaderAsync();
@@ -247,7 +247,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task R30_a_snapshot_on_its_way_holds_only_so_much_of_the_log()
+    public async Task R30_a_snapshot_in_transfer_retains_a_bounded_part_of_the_log()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 64, pinnedLogBytesMax: 4_000);
         int leader = await group.WaitForLeaderAsync();
@@ -276,7 +276,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_snapshot_that_was_read_for_another_member_does_not_say_that_this_one_is_there()
+    public async Task A_snapshot_read_for_another_member_does_not_mark_this_member_as_reachable()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 4096);
         int leader = await group.WaitForLeaderAsync();
@@ -296,7 +296,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_copy_that_cannot_be_written_is_tried_again()
+    public async Task A_snapshot_copy_that_cannot_be_written_is_retried()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 4096);
         int leader = await group.WaitForLeaderAsync();
@@ -315,7 +315,7 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task R34_For_a_follower_without_room_one_copy_is_written_and_not_one_a_round()
+    public async Task R34_A_follower_with_a_full_disk_causes_one_snapshot_copy_and_not_one_per_round()
     {
         long room = 10;
         await using DotNextHarness group = await CreateAsync(

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Consensus;
 public sealed class SnapshotCopiesTests
 {
     [Test]
-    public async Task A_copy_that_cannot_be_deleted_keeps_its_place_and_is_tried_again()
+    public async Task A_copy_that_cannot_be_deleted_keeps_its_slot_and_is_retried()
     {
         FaultyFileSystem disk = new();
         disk.CreateDirectory("/tmp/a");
@@ -22,7 +22,7 @@ public sealed class SnapshotCopiesTests
     }
 
     [Test]
-    public async Task There_are_so_many_places_and_no_more()
+    public async Task The_number_of_snapshot_copies_is_bounded()
     {
         using SnapshotFiles files = new(new FaultyFileSystem());
         SnapshotCopies copies = new(files);

@@ -5,7 +5,7 @@ namespace ShardForge.Tests.Consensus;
 public sealed class StateMachineGateTests
 {
     [Test]
-    public async Task Nothing_is_fed_before_the_group_is_known_and_nothing_is_lost()
+    public async Task Nothing_is_applied_before_the_group_is_known_and_nothing_is_lost()
     {
         Recorder recorder = new();
         StateMachineGate gate = new(recorder);

@@ -11,7 +11,7 @@ internal sealed class TransferPaceTests
     private static readonly long s_start = 1000 * Stopwatch.Frequency;
 
     [Test]
-    public void What_is_over_the_rate_waits_and_what_comes_behind_it_waits_longer()
+    public void Bytes_over_the_rate_wait_and_later_bytes_wait_longer()
     {
         TransferPace pace = new(bytesPerSecond: 1000);
         Assert.That(pace.Take(100, s_start), Is.EqualTo(TimeSpan.Zero), "a tenth of a second's worth goes at once");

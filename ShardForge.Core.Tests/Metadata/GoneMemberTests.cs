@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Metadata;
 internal sealed class GoneMemberTests
 {
     [Test]
-    public async Task R41_A_member_whose_addition_was_cancelled_and_over_before_it_came_in_is_taken_out()
+    public async Task R41_A_member_that_joins_after_its_addition_was_cancelled_is_removed()
     {
         await using MetadataNodes nodes = new();
         MetadataService service = await nodes.StartAsync(1, static options => options with { Link = null });

@@ -24,7 +24,7 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
-    public void Strangers_may_ask_but_not_stay()
+    public void An_unknown_node_may_make_a_call_but_not_keep_a_link()
     {
         Assert.That(Check(Member() with { NodeId = "n9", Purpose = HandshakePurpose.Call }), Is.EqualTo(RefusalCode.None));
         Assert.That(Check(Member() with { NodeId = "n9" }), Is.EqualTo(RefusalCode.UnknownNode));
@@ -35,7 +35,7 @@ internal sealed class MembershipPolicyTests
         Assert.That(Check(Member() with { InstanceId = new Guid(99, 0, 0, new byte[8]) }), Is.EqualTo(RefusalCode.InstanceConflict));
 
     [Test]
-    public void R38_a_lower_open_counter_or_log_end_than_seen_is_a_restored_copy()
+    public void R38_an_open_count_or_log_end_lower_than_seen_before_means_a_restored_copy()
     {
         Assert.That(Check(Run(5, from: 800, to: 900)), Is.EqualTo(RefusalCode.None));
         Assert.That(Check(Run(4, from: 950, to: 950)), Is.EqualTo(RefusalCode.StaleCopy));
@@ -45,7 +45,7 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
-    public void R38_the_end_of_a_log_is_known_from_what_its_node_sends()
+    public void R38_the_log_end_of_a_node_is_learned_from_its_messages()
     {
         Assert.That(Check(Run(5, from: 800, to: 800)), Is.EqualTo(RefusalCode.None));
         _policy.NoteLogEnd(new LogReach(5, 900));
@@ -59,18 +59,18 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
-    public void R38_two_openings_of_the_same_number_are_of_two_copies()
+    public void R38_two_opens_with_the_same_count_come_from_two_copies()
     {
         Assert.That(Check(Run(5, from: 800, to: 900)), Is.EqualTo(RefusalCode.None));
         Assert.That(Check(Run(5, from: 800, to: 900) with { Run = 99 }), Is.EqualTo(RefusalCode.StaleCopy));
     }
 
     [Test]
-    public void R38_a_lower_open_counter_than_registered_is_a_restored_copy() =>
+    public void R38_an_open_count_lower_than_the_registered_one_means_a_restored_copy() =>
         Assert.That(Check(Member() with { OpenCounter = 0 }), Is.EqualTo(RefusalCode.StaleCopy));
 
     [Test]
-    public void R38_an_earlier_end_of_the_log_than_group_0_knows_is_a_restored_copy()
+    public void R38_a_log_end_earlier_than_the_metadata_group_knows_means_a_restored_copy()
     {
         ClusterState state = States.Formation();
         state = state with { Nodes = [.. state.Nodes.Select(static node => node with { LogEnd = 900 })] };
@@ -80,7 +80,7 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
-    public void Hellos_of_one_run_may_come_in_another_order()
+    public void Hellos_of_one_run_may_arrive_out_of_order()
     {
         Assert.That(Check(Member() with { LogEnd = 900 }), Is.EqualTo(RefusalCode.None));
         Assert.That(Check(Member() with { LogEnd = 800 }), Is.EqualTo(RefusalCode.None));
@@ -95,11 +95,11 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
-    public void R42_a_node_that_does_not_know_the_feature_level_is_refused() =>
+    public void R42_a_node_that_does_not_support_the_feature_level_is_refused() =>
         Assert.That(Check(Member() with { FeatureLevel = 0 }), Is.EqualTo(RefusalCode.FeatureLevel));
 
     [Test]
-    public void A_node_that_is_no_member_yet_lets_in_who_it_was_told_of()
+    public void A_node_that_is_not_yet_a_member_accepts_the_peers_it_was_told_about()
     {
         MembershipPolicy unformed = new("n1", "test", ["n1", "n2"], static () => null);
         Assert.That(unformed.Check(Member(), LinkDirection.Incoming).Code, Is.EqualTo(RefusalCode.None));

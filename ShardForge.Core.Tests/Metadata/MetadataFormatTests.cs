@@ -53,12 +53,12 @@ internal sealed class MetadataFormatTests
     private static IEnumerable<TestCaseData> Cases() => TextScenarios.Load(FileName);
 
     [TestCaseSource(nameof(Cases))]
-    public void Bytes_stay_as_they_are(string input, string expected) =>
+    public void Encodings_match_the_golden_bytes(string input, string expected) =>
         TextScenarios.Check(FileName, TestContext.CurrentContext.Test.Name, input, expected, static lines =>
             string.Join('\n', s_samples[lines[0]]().Chunk(32).Select(static chunk => Convert.ToHexStringLower(chunk))));
 
     [Test]
-    public void A_state_comes_back_as_it_was()
+    public void A_cluster_state_round_trips()
     {
         byte[] bytes = ClusterStateCodec.Encode(Sample());
         ClusterState read = ClusterStateCodec.Decode(bytes);
@@ -74,7 +74,7 @@ internal sealed class MetadataFormatTests
     }
 
     [Test]
-    public void Bytes_that_are_cut_or_go_on_are_refused()
+    public void Truncated_or_extended_input_is_rejected()
     {
         byte[] bytes = ClusterStateCodec.Encode(Sample());
         for (int length = 0; length < bytes.Length; length++)
@@ -84,7 +84,7 @@ internal sealed class MetadataFormatTests
     }
 
     [Test]
-    public void Changed_bytes_never_give_anything_but_a_state_or_a_refusal([Range(1, 20)] int seed)
+    public void Corrupt_bytes_either_decode_or_are_rejected([Range(1, 20)] int seed)
     {
         Random random = new(seed);
         byte[] state = ClusterStateCodec.Encode(seed % 2 == 0 ? Sample() : Changed()), view = View().Encode();
@@ -108,7 +108,7 @@ internal sealed class MetadataFormatTests
     }
 
     [Test]
-    public void R42_messages_of_a_newer_kind_or_version_are_answered_so()
+    public void R42_messages_of_a_newer_kind_or_version_are_answered_as_unsupported()
     {
         Assert.That(MetadataMessage.DecodeRequest([99, 1]), Is.Null);
         Assert.That(MetadataMessage.DecodeRequest([1, 2]), Is.Null);
@@ -116,7 +116,7 @@ internal sealed class MetadataFormatTests
     }
 
     [Test]
-    public void A_newer_file_is_a_setting_that_cannot_be_used_and_stays_as_it_is()
+    public void A_newer_file_is_a_configuration_error_and_is_left_unchanged()
     {
         InMemoryFileSystem files = new();
         files.CreateDirectory("/d");

@@ -24,7 +24,7 @@ internal sealed class MetadataReplicaTests
     }
 
     [Test]
-    public async Task Applied_twice_a_command_changes_nothing_more()
+    public async Task Applying_a_command_twice_changes_nothing_more()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -46,7 +46,7 @@ internal sealed class MetadataReplicaTests
     }
 
     [Test]
-    public async Task R38_the_end_of_a_log_only_rises_and_a_later_run_with_an_earlier_one_is_refused()
+    public async Task R38_the_log_end_only_rises_and_a_later_run_with_an_earlier_end_is_refused()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -68,7 +68,7 @@ internal sealed class MetadataReplicaTests
     }
 
     [Test]
-    public async Task R42_the_level_rises_only_when_every_node_knows_it()
+    public async Task R42_the_feature_level_rises_only_when_every_node_supports_it()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -131,7 +131,7 @@ internal sealed class MetadataReplicaTests
     }
 
     [Test]
-    public async Task A_proposal_whose_place_another_entry_takes_is_lost()
+    public async Task A_proposal_whose_index_is_taken_by_another_entry_is_lost()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -145,7 +145,7 @@ internal sealed class MetadataReplicaTests
     }
 
     [Test]
-    public async Task R32_a_restarted_replica_goes_on_from_its_image()
+    public async Task R32_a_restarted_replica_resumes_from_its_image()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -202,7 +202,7 @@ internal sealed class MetadataReplicaTests
     }
 
     [Test]
-    public async Task R33_a_snapshot_that_came_in_while_the_one_before_it_was_opened_stays()
+    public async Task R33_a_snapshot_received_while_the_previous_one_is_being_opened_is_kept()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -215,7 +215,7 @@ internal sealed class MetadataReplicaTests
     }
 
     [Test]
-    public async Task A_damaged_image_is_reported_wherever_a_byte_is_changed()
+    public async Task A_corrupt_image_is_reported_whichever_byte_is_changed()
     {
         using GroupZero group = new();
         group.Elect(1);

@@ -10,7 +10,7 @@ internal sealed class MetadataServiceTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
 
     [Test]
-    public async Task A_node_that_is_alone_is_formed_when_it_is_started()
+    public async Task A_single_node_forms_its_cluster_at_start()
     {
         await using MetadataNodes nodes = new();
         MetadataService service = await nodes.StartAsync(1, static options => options with { Link = null });
@@ -22,7 +22,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task Three_nodes_form_one_cluster_and_all_get_rising_timestamps()
+    public async Task Three_nodes_form_one_cluster_and_all_get_increasing_timestamps()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -41,7 +41,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task R01_timestamps_rise_over_a_change_of_leader()
+    public async Task R01_timestamps_increase_across_a_leader_change()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -60,7 +60,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task R01_a_leader_that_is_cut_off_hands_out_nothing_once_another_one_does()
+    public async Task R01_a_partitioned_leader_issues_no_timestamp_once_another_leader_does()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -88,7 +88,7 @@ internal sealed class MetadataServiceTests
 
     // The leader hears of the node through another one only, and for longer than it counts a node that is silent.
     [Test]
-    public async Task R28_a_snapshot_counts_although_its_nodes_link_to_the_oracle_is_broken_one_way()
+    public async Task R28_a_snapshot_retains_history_although_the_link_to_the_oracle_is_broken_one_way()
     {
         await using MetadataNodes nodes = new();
         ScriptedTime time = new();
@@ -131,7 +131,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task A_node_without_a_replica_of_group_0_follows_the_state_and_gets_timestamps()
+    public async Task A_node_without_a_metadata_replica_follows_the_state_and_gets_timestamps()
     {
         await using MetadataNodes nodes = new();
         for (int number = 1; number <= 4; number++)
@@ -163,7 +163,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task A_cluster_that_was_killed_as_a_whole_comes_back_with_its_state_and_rising_timestamps()
+    public async Task A_cluster_killed_all_at_once_recovers_its_state_and_keeps_timestamps_increasing()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -178,7 +178,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task R38_a_restored_copy_is_told_that_it_does_not_take_part()
+    public async Task R38_a_restored_copy_is_told_that_it_cannot_participate()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -195,7 +195,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task R37_a_wiped_node_forms_nothing_and_takes_its_own_place()
+    public async Task R37_a_wiped_node_forms_no_cluster_and_rejoins_under_its_own_id()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -233,7 +233,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task A_node_id_that_is_taken_does_not_join()
+    public async Task A_node_with_an_id_that_is_in_use_cannot_join()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -266,7 +266,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task R42_the_feature_level_can_rise_once_the_last_node_is_new()
+    public async Task R42_the_feature_level_can_rise_once_the_last_node_is_upgraded()
     {
         await using MetadataNodes nodes = new();
         for (int number = 1; number <= 3; number++)
@@ -290,7 +290,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task R42_a_node_alone_that_lost_its_saved_state_is_not_too_old_for_its_own_cluster()
+    public async Task R42_a_single_node_that_lost_its_saved_state_is_not_too_old_for_its_own_cluster()
     {
         await using MetadataNodes nodes = new();
         await nodes.StartAsync(1, static options => options with { Link = null });
@@ -307,7 +307,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public void Settings_that_cannot_be_used_are_refused_before_anything_is_written()
+    public void Invalid_settings_are_rejected_before_anything_is_written()
     {
         (string Setting, Func<MetadataOptions, MetadataOptions> Change)[] cases =
         [
@@ -345,7 +345,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task A_member_whose_record_is_gone_gets_it_again_and_is_never_taken_for_empty()
+    public async Task A_member_that_lost_its_record_gets_it_again_and_is_never_mistaken_for_empty()
     {
         await using MetadataNodes nodes = new();
         await StartThreeAsync(nodes);
@@ -359,7 +359,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public async Task R38_an_end_of_the_log_is_reported_only_after_the_run_is_registered()
+    public async Task R38_a_log_end_is_reported_only_after_the_run_is_registered()
     {
         await using MetadataNodes nodes = new();
         long end = 100;

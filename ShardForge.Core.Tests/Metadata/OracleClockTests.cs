@@ -9,7 +9,7 @@ internal sealed class OracleClockTests
     private static readonly TimeSpan s_second = TimeSpan.FromSeconds(1);
 
     [Test]
-    public void R01_a_new_cluster_starts_with_the_wall_clock_and_goes_with_it()
+    public void R01_a_new_cluster_starts_at_the_wall_clock_and_follows_it()
     {
         ScriptedTime time = new();
         OracleClock clock = Start(time, known: null);
@@ -45,7 +45,7 @@ internal sealed class OracleClockTests
     }
 
     [Test]
-    public void R01_a_new_leader_with_another_wall_clock_goes_on_from_the_clusters_time()
+    public void R01_a_new_leader_with_a_different_wall_clock_continues_from_the_cluster_time()
     {
         ScriptedTime time = new();
         long known = time.WallMilliseconds - 3_600_000;
@@ -81,7 +81,7 @@ internal sealed class OracleClockTests
     }
 
     [Test]
-    public void R01_the_first_leader_after_a_night_off_goes_to_the_morning_at_once()
+    public void R01_the_first_leader_after_a_long_downtime_jumps_to_the_current_time()
     {
         ScriptedTime time = new();
         long evening = time.WallMilliseconds;
@@ -92,7 +92,7 @@ internal sealed class OracleClockTests
     }
 
     [Test]
-    public void R01_a_clock_that_is_set_forward_in_the_first_minutes_is_followed_at_once_and_later_at_double_speed()
+    public void R01_a_forward_clock_step_is_followed_immediately_in_the_first_minutes_and_later_at_double_speed()
     {
         ScriptedTime time = new();
         OracleClock clock = new(time);
@@ -124,7 +124,7 @@ internal sealed class OracleClockTests
 
     // Two of three nodes are off for the night, the third waits for a majority.
     [Test]
-    public void R01_a_leader_that_waited_makes_up_for_the_time_that_it_saw_passing_and_not_for_more()
+    public void R01_a_leader_that_waited_catches_up_only_the_elapsed_time_that_it_observed()
     {
         ScriptedTime time = new();
         OracleClock clock = new(time);

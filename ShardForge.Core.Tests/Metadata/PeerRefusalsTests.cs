@@ -10,7 +10,7 @@ internal sealed class PeerRefusalsTests
     private readonly PeerRefusals _refusals = new();
 
     [Test]
-    public void R38_A_refusal_at_each_start_of_a_peer_says_nothing_about_this_node()
+    public void R38_A_refusal_at_each_start_of_a_peer_does_not_count_against_this_node()
     {
         Assert.That(Add("n3", 0), Is.False);
         Assert.That(Add("n3", 60), Is.False, "it was started again");
@@ -19,7 +19,7 @@ internal sealed class PeerRefusalsTests
     }
 
     [Test]
-    public void R38_A_peer_that_has_let_this_node_in_takes_back_what_it_said()
+    public void R38_A_peer_that_accepts_this_node_withdraws_its_earlier_refusal()
     {
         for (int second = 0; second < 10; second++)
         {
@@ -29,7 +29,7 @@ internal sealed class PeerRefusalsTests
     }
 
     [Test]
-    public void R38_What_half_of_the_others_repeat_without_a_break_is_for_good()
+    public void R38_A_refusal_that_half_of_the_peers_repeat_continuously_is_permanent()
     {
         foreach (int second in (int[])[0, 2, 3])
             Assert.That(Add("n3", second), Is.False, $"second {second}");

@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Metadata;
 internal sealed class PlacementPlannerTests
 {
     [Test]
-    public void A_cluster_as_it_was_formed_needs_no_step([Values(1, 2, 3, 5)] int nodes)
+    public void A_newly_formed_cluster_needs_no_placement_step([Values(1, 2, 3, 5)] int nodes)
     {
         World world = new(nodes, shards: 8, Math.Min(3, nodes));
         Assert.That(world.Plan(), Is.Empty);
@@ -38,7 +38,7 @@ internal sealed class PlacementPlannerTests
     }
 
     [Test]
-    public void A_replication_factor_that_was_chosen_stays()
+    public void An_explicit_replication_factor_is_kept()
     {
         World world = new(2, shards: 4, factor: 1);
         world.Join("n3");
@@ -62,7 +62,7 @@ internal sealed class PlacementPlannerTests
     }
 
     [Test]
-    public void A_node_that_leaves_and_is_down_costs_no_majority_while_it_goes()
+    public void Removing_a_node_that_is_down_never_costs_a_majority()
     {
         World world = new(3, shards: 4, factor: 3);
         world.Unreachable.Add("n3");
@@ -74,7 +74,7 @@ internal sealed class PlacementPlannerTests
     }
 
     [Test]
-    public void R38_Replicas_of_a_replaced_directory_go_before_others_come()
+    public void R38_Replicas_of_a_replaced_directory_are_removed_before_others_are_added()
     {
         World world = new(3, shards: 4, factor: 3);
         ReplicaId[] lost = [.. world.State.ReplicasOn("n3").Select(static hosted => hosted.Replica)];
@@ -86,7 +86,7 @@ internal sealed class PlacementPlannerTests
     }
 
     [Test]
-    public void R38_A_replica_that_was_on_its_way_to_a_replaced_directory_is_given_up()
+    public void R38_A_replica_being_added_to_a_replaced_directory_is_abandoned()
     {
         World world = new(3, shards: 1, factor: 2);
         world.Join("n4");
@@ -188,7 +188,7 @@ internal sealed class PlacementPlannerTests
     }
 
     [Test]
-    public void R41_A_replica_that_was_added_while_the_step_was_cancelled_is_still_to_be_taken_out()
+    public void R41_A_replica_added_while_its_step_was_cancelled_is_still_removed()
     {
         World world = new(3, shards: 1, factor: 2);
         ShardInfo shard = world.State.Shards[0];

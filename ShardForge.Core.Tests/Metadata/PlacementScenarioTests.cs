@@ -24,7 +24,7 @@ internal sealed class PlacementScenarioTests
     private static IEnumerable<TestCaseData> Scenarios() => TextScenarios.Load(FileName);
 
     [TestCaseSource(nameof(Scenarios))]
-    public void A_scenario_goes_as_it_is_written(string input, string expected) =>
+    public void A_scenario_produces_its_recorded_output(string input, string expected) =>
         TextScenarios.Check(FileName, TestContext.CurrentContext.Test.Name, input, expected, static lines =>
         {
             World world = new();
@@ -32,7 +32,7 @@ internal sealed class PlacementScenarioTests
         });
 
     [Test]
-    public void Losses_at_any_moment_cost_no_majority_and_leave_no_step_behind([Range(1, 60)] int seed)
+    public void Node_losses_at_any_time_cost_no_majority_and_leave_no_step_pending([Range(1, 60)] int seed)
     {
         Random random = new(seed);
         World world = new();

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Metadata;
 internal sealed class PlacementTests
 {
     [Test]
-    public void Replicas_and_leaders_are_spread_within_one()
+    public void Replica_and_leader_counts_differ_by_at_most_one_between_nodes()
     {
         foreach ((int nodes, int factor, int shards) in Shapes())
         {
@@ -59,7 +59,7 @@ internal sealed class PlacementTests
     [TestCase(4, 3)]
     [TestCase(5, 5)]
     [TestCase(9, 5)]
-    public void R41_group_0_has_an_odd_number_of_replicas_up_to_five(int nodes, int replicas) =>
+    public void R41_the_metadata_group_has_an_odd_number_of_replicas_up_to_five(int nodes, int replicas) =>
         Assert.That(Placement.Place(NodeIds(nodes), 1, 1).MetadataGroup.Replicas, Has.Count.EqualTo(replicas));
 
     private static IEnumerable<(int Nodes, int Factor, int Shards)> Shapes()

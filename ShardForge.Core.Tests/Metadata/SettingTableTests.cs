@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Metadata;
 internal sealed class SettingTableTests
 {
     [Test]
-    public void A_change_names_who_when_old_and_new()
+    public void A_change_records_its_author_time_old_value_and_new_value()
     {
         SettingTable table = Set(Set(SettingTable.Empty, "1", at: 5), "2", at: 6);
         Assert.That(table.Changes, Is.EqualTo(new[]
@@ -50,7 +50,7 @@ internal sealed class SettingTableTests
     }
 
     [Test]
-    public void A_value_of_a_newer_build_is_kept_and_passed_over()
+    public void A_value_from_a_newer_build_is_kept_and_ignored()
     {
         SetSettingCommand newer = new(ClusterSetting.ReplicationFactor.Name, "by zone", null, new Timestamp(5), "n1");
         ClusterState state = States.Formation() with { ChangedSettings = SettingTable.Empty.With(newer, out _)! };
@@ -65,7 +65,7 @@ internal sealed class SettingTableTests
     [TestCase("shard.max-bytes", "64MiB", "67108864")]
     [TestCase("shard.max-bytes", "none", "none")]
     [TestCase("replication.factor", "5", "5")]
-    public void Values_are_read_as_people_write_them(string name, string text, string kept) =>
+    public void Values_are_parsed_from_human_readable_text(string name, string text, string kept) =>
         Assert.That(ClusterSetting.Find(name).Normalize(text), Is.EqualTo(kept));
 
     [TestCase("history.window", "25:00:00")]
@@ -77,7 +77,7 @@ internal sealed class SettingTableTests
     [TestCase("shard.max-bytes", "9999999999999TiB")]
     [TestCase("replication.factor", "0")]
     [TestCase("replication.factor", "three")]
-    public void A_value_that_cannot_be_is_refused_by_the_name_of_its_setting(string name, string text) =>
+    public void An_invalid_value_is_rejected_with_the_name_of_its_setting(string name, string text) =>
         Assert.That(Assert.Throws<ConfigurationException>(() => ClusterSetting.Find(name).Normalize(text))!.Setting, Is.EqualTo(name));
 
     private static SettingTable Set(SettingTable table, string value, ulong at) => table.With(Command(value, at), out _)!;

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Metadata;
 internal sealed class TimestampClientTests
 {
     [Test]
-    public async Task R02_who_comes_while_a_request_is_on_its_way_waits_for_the_next()
+    public async Task R02_a_caller_that_arrives_during_a_request_waits_for_the_next_request()
     {
         Sender sender = new();
         await using TimestampClient client = new(sender, static () => null);
@@ -29,7 +29,7 @@ internal sealed class TimestampClientTests
     }
 
     [Test]
-    public async Task What_others_were_given_raises_what_is_known_and_answers_nobody()
+    public async Task Timestamps_learned_from_others_raise_the_last_known_one_but_complete_no_waiter()
     {
         Sender sender = new();
         await using TimestampClient client = new(sender, static () => null);
@@ -67,7 +67,7 @@ internal sealed class TimestampClientTests
     }
 
     [Test]
-    public async Task Who_waits_when_a_request_fails_goes_into_a_new_one()
+    public async Task Callers_waiting_on_a_failed_request_move_to_a_new_request()
     {
         Sender sender = new();
         await using TimestampClient client = new(sender, static () => null);
@@ -82,7 +82,7 @@ internal sealed class TimestampClientTests
     }
 
     [Test]
-    public async Task A_cancelled_caller_is_gone_and_asks_for_nothing()
+    public async Task A_cancelled_caller_is_removed_and_causes_no_request()
     {
         Sender sender = new();
         await using TimestampClient client = new(sender, static () => null);
@@ -101,7 +101,7 @@ internal sealed class TimestampClientTests
     }
 
     [Test]
-    public async Task An_oracle_on_this_node_answers_at_once()
+    public async Task A_local_oracle_answers_synchronously()
     {
         Sender sender = new() { Local = new Timestamp(42) };
         await using TimestampClient client = new(sender, static () => null);
@@ -112,7 +112,7 @@ internal sealed class TimestampClientTests
     }
 
     [Test]
-    public async Task R28_a_request_reports_the_oldest_open_snapshot_or_what_the_node_knows()
+    public async Task R28_a_request_reports_the_oldest_open_snapshot_or_the_last_known_timestamp()
     {
         Sender sender = new();
         Timestamp? oldest = null;
@@ -135,7 +135,7 @@ internal sealed class TimestampClientTests
     }
 
     [Test]
-    public async Task R28_a_snapshot_that_is_opened_while_a_request_is_made_is_not_below_its_report()
+    public async Task R28_a_snapshot_opened_during_a_request_is_not_below_the_reported_timestamp()
     {
         Sender sender = new();
         TimestampClient? asking = null;
@@ -153,7 +153,7 @@ internal sealed class TimestampClientTests
     }
 
     [Test]
-    public async Task Disposing_fails_who_waits()
+    public async Task Disposing_fails_the_waiting_callers()
     {
         Sender sender = new();
         TimestampClient client = new(sender, static () => null);

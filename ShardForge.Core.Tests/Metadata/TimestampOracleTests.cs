@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Metadata;
 internal sealed class TimestampOracleTests
 {
     [Test]
-    public async Task R01_nothing_is_handed_out_before_its_window_is_applied()
+    public async Task R01_no_timestamp_is_issued_before_its_window_is_applied()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -31,7 +31,7 @@ internal sealed class TimestampOracleTests
     }
 
     [Test]
-    public async Task R01_a_new_leader_starts_above_everything_any_leader_handed_out()
+    public async Task R01_a_new_leader_starts_above_every_timestamp_that_any_leader_issued()
     {
         using GroupZero group = new();
         Timestamp last = Timestamp.Zero;
@@ -64,7 +64,7 @@ internal sealed class TimestampOracleTests
     }
 
     [Test]
-    public async Task R01_a_clock_that_jumps_back_does_not_take_the_oracle_along()
+    public async Task R01_a_backward_clock_jump_does_not_move_the_oracle_back()
     {
         ScriptedTime time = new();
         using GroupZero group = new(time);
@@ -82,7 +82,7 @@ internal sealed class TimestampOracleTests
 
     // Each node has clocks of its own: wall clocks jump by up to a day, leaders change, and replicas are opened anew, in any order.
     [Test]
-    public async Task R01_timestamps_rise_and_history_ages_at_a_bounded_rate_over_leaders_with_clocks_that_jump([Range(1, 20)] int seed)
+    public async Task R01_timestamps_increase_and_history_ages_at_a_bounded_rate_across_leaders_with_jumping_clocks([Range(1, 20)] int seed)
     {
         Random random = new(seed);
         ScriptedTime[] clocks = [new(), new(), new()];
@@ -129,7 +129,7 @@ internal sealed class TimestampOracleTests
     }
 
     [Test]
-    public async Task R02_a_leader_that_was_replaced_without_knowing_it_hands_out_nothing()
+    public async Task R02_a_deposed_leader_that_is_unaware_of_it_issues_no_timestamp()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -164,7 +164,7 @@ internal sealed class TimestampOracleTests
     }
 
     [Test]
-    public async Task A_request_for_the_window_ends_with_the_leadership()
+    public async Task A_pending_window_request_ends_with_the_leadership()
     {
         using GroupZero group = new();
         group.Elect(1);
@@ -236,7 +236,7 @@ internal sealed class TimestampOracleTests
 
     // A consumer of the change feed stopped in the evening, as everything did, and goes on in the morning.
     [Test]
-    public async Task R28_a_night_off_does_not_make_the_history_of_the_evening_older()
+    public async Task R28_a_long_downtime_does_not_age_the_history_written_before_it()
     {
         TimeSpan window = TimeSpan.FromMinutes(10);
         ScriptedTime time = new();
@@ -278,7 +278,7 @@ internal sealed class TimestampOracleTests
     }
 
     [Test]
-    public void R28_a_request_that_is_passed_on_does_not_hide_the_snapshot_of_who_passes_it_on()
+    public void R28_a_forwarded_request_does_not_hide_the_snapshot_of_the_forwarding_node()
     {
         SnapshotReports reports = new(new ScriptedTime(), SnapshotReports.SilenceMax);
         reports.Report("n1", new(100));

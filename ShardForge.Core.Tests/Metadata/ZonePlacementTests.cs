@@ -31,7 +31,7 @@ internal sealed class ZonePlacementTests
     }
 
     [Test]
-    public void A_zone_loses_no_more_than_its_part_when_a_node_joins_elsewhere()
+    public void A_zone_loses_no_more_than_its_share_when_a_node_joins_elsewhere()
     {
         ClusterState state = Settle(
             Labelled(States.Formation(4, 6, replicationFactor: 2), static node => node is "n1" or "n2" or "n3" ? "zone=a" : "zone=b"));
@@ -40,7 +40,7 @@ internal sealed class ZonePlacementTests
     }
 
     [Test]
-    public void Leaders_are_where_the_settings_want_them()
+    public void Leaders_are_placed_according_to_the_settings()
     {
         ClusterState state = Labelled(States.Formation(3, 6, replicationFactor: 3), static node => node == "n3" ? "zone=b" : "zone=a");
         Assert.That(Leaders(Settle(Set(state, "leader.preference", "zone=c,zone=b"))), Is.EqualTo(new[] { "n3" }));

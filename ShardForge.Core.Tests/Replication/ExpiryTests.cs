@@ -23,7 +23,7 @@ internal sealed class ExpiryTests
         Put(key, value) with { Writes = [new KeyWrite(Requests.Bytes(key), Requests.Bytes(value)) { LifeMilliseconds = milliseconds }] };
 
     [Test]
-    public async Task R27_A_value_is_there_until_it_expires_and_an_earlier_moment_still_shows_it()
+    public async Task R27_A_value_is_visible_until_it_expires_and_stays_visible_to_historical_reads()
     {
         Timestamp commit = (await Execute(PutFor("a", "1", 5), ShardStatus.Ok)).Timestamp, expiry = After(commit, 5);
         Assert.That(await GetAsync("a"), Is.EqualTo("1"));
@@ -38,7 +38,7 @@ internal sealed class ExpiryTests
     }
 
     [Test]
-    public async Task R27_A_compare_and_set_takes_an_expired_value_for_absent()
+    public async Task R27_A_compare_and_set_treats_an_expired_value_as_absent()
     {
         Timestamp commit = (await Execute(PutFor("lease", "me", 5), ShardStatus.Ok)).Timestamp;
         await Execute(CompareAndSet("lease", null, "you"), ShardStatus.ConditionFailed);
@@ -49,7 +49,7 @@ internal sealed class ExpiryTests
     }
 
     [Test]
-    public async Task R27_A_value_that_expires_between_the_look_and_the_commit_does_not_count()
+    public async Task R27_A_value_that_expires_between_evaluation_and_commit_counts_as_absent()
     {
         Timestamp expiry = After((await Execute(PutFor("lease", "me", 5), ShardStatus.Ok)).Timestamp, 5);
         _shard.Oracle.Holds = _shard.Oracle.ChoosesWhenAsked = true;
@@ -64,7 +64,7 @@ internal sealed class ExpiryTests
     }
 
     [Test]
-    public async Task A_number_lives_as_long_as_it_would_have_and_begins_anew_afterwards()
+    public async Task An_increment_keeps_the_expiry_time_and_restarts_from_zero_after_it()
     {
         static WriteRequest Add(long amount) =>
             Put("n", null) with { Change = ValueChange.Add, Writes = [new KeyWrite(Requests.Bytes("n"), BitConverter.GetBytes(amount))] };
@@ -104,7 +104,7 @@ internal sealed class ExpiryTests
     }
 
     [Test]
-    public async Task A_value_in_a_lock_expires_as_long_after_the_commit()
+    public async Task The_TTL_of_a_prewritten_value_starts_at_the_commit()
     {
         WriteRequest prewrite = PutFor("a", "1", 5) with
         {
@@ -127,7 +127,7 @@ internal sealed class ExpiryTests
     }
 
     [Test]
-    public async Task R27_What_has_expired_gets_a_delete_mark_unless_it_was_written_again()
+    public async Task R27_An_expired_value_gets_a_tombstone_unless_it_was_written_again()
     {
         Timestamp commit = default;
         for (int key = 0; key < 20; key++)
@@ -157,7 +157,7 @@ internal sealed class ExpiryTests
     private readonly record struct Version(Timestamp Commit, string? Value, Timestamp Expiry);
 
     [Test]
-    public async Task Random_puts_deletes_and_clock_steps_are_seen_as_a_dictionary_of_histories_has_them([Range(1, 12)] int seed)
+    public async Task Random_puts_deletes_and_clock_steps_match_a_model_of_key_histories([Range(1, 12)] int seed)
     {
         TestContext.Out.WriteLine($"seed {seed}");
         System.Random random = new(seed);
@@ -235,7 +235,7 @@ internal sealed class ExpiryTests
     }
 
     [Test]
-    public async Task Every_replica_learns_where_all_was_deleted_and_a_value_that_comes_there_is_seen()
+    public async Task Every_replica_learns_fully_deleted_ranges_and_still_sees_a_new_value_in_them()
     {
         for (int part = 0; part < 10; part++)
         {

@@ -5,7 +5,7 @@ namespace ShardForge.Tests.Replication;
 public sealed class LatchTableTests
 {
     [Test]
-    public void It_holds_what_a_dictionary_holds_where_hashes_crowd_around_its_end([Range(1, 3)] int seed)
+    public void The_latch_table_matches_a_dictionary_when_collisions_wrap_around_its_end([Range(1, 3)] int seed)
     {
         System.Random random = new(seed);
         ulong[] hashes = [.. Enumerable.Range(0, 200).Select(i => ((ulong)random.NextInt64(-6, 6) << 33) + (ulong)i)];

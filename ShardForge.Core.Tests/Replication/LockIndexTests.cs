@@ -8,7 +8,7 @@ internal sealed class LockIndexTests
     private static readonly LockRecord s_record = new() { MinimumCommit = new(1), Transaction = default, Start = default, Primary = [] };
 
     [Test]
-    public async Task It_holds_what_a_dictionary_holds_and_a_reader_never_misses_a_lock_that_stays()
+    public async Task The_lock_index_matches_a_dictionary_and_a_reader_never_misses_a_held_lock()
     {
         int seed = TestContext.CurrentContext.Random.Next();
         TestContext.Out.WriteLine($"seed {seed}");

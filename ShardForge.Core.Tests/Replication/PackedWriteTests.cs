@@ -24,7 +24,7 @@ internal sealed class PackedWriteTests
     }
 
     [Test]
-    public async Task R58_Its_versions_lie_above_earlier_ones_and_below_later_ones()
+    public async Task R58_Packed_versions_are_ordered_between_earlier_and_later_writes()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         ShardResponse before = await RunAsync(shard, Put("b", "earlier"));
@@ -36,7 +36,7 @@ internal sealed class PackedWriteTests
     }
 
     [Test]
-    public async Task R58_One_that_was_cut_for_an_earlier_epoch_is_refused_though_its_first_key_has_stayed()
+    public async Task R58_A_packed_write_for_an_earlier_epoch_is_refused_even_if_its_first_key_did_not_move()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         foreach (ShardReplica replica in shard.Replicas)
@@ -47,7 +47,7 @@ internal sealed class PackedWriteTests
     }
 
     [Test]
-    public async Task R58_After_a_split_its_values_follow_as_a_batch_over_both_shards()
+    public async Task R58_After_a_split_a_packed_write_is_resent_as_a_batch_over_both_shards()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         ShardMap before = node.Node.Transactions.Router.Maps.Current!;

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Replication;
 internal sealed class PessimisticLockReadTests
 {
     [Test]
-    public async Task R20_A_lock_shows_the_newest_version_at_its_moment_whenever_another_write_comes([Range(1, 6)] int writesAtLook)
+    public async Task R20_A_lock_returns_the_latest_version_at_its_timestamp_whenever_another_write_arrives([Range(1, 6)] int writesAtLook)
     {
         HookedSource? source = null;
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
@@ -29,7 +29,7 @@ internal sealed class PessimisticLockReadTests
     }
 
     [Test]
-    public async Task R20_A_lock_is_not_had_at_once_while_a_write_of_its_key_is_under_way()
+    public async Task R20_A_lock_is_not_granted_immediately_while_a_write_of_its_key_is_in_flight()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await shard.Leader.ExecuteAsync(Put("k", "old"), CancellationToken.None);
@@ -46,7 +46,7 @@ internal sealed class PessimisticLockReadTests
     }
 
     [Test]
-    public async Task A_put_whose_turn_comes_between_two_attempts_leaves_no_lock_behind()
+    public async Task A_put_granted_the_lock_between_two_attempts_leaves_no_lock_behind()
     {
         await using ScriptedShard shard = await ScriptedShard
             .OpenAsync(configure: static options =>

@@ -18,7 +18,7 @@ internal sealed class PessimisticLockTableTests
         table.Enter(key, Id(number), age: default, order: new Timestamp((ulong)number))!;
 
     [Test]
-    public void R20_The_lowest_in_order_is_next_and_the_holder_is_not_put_out()
+    public void R20_The_oldest_waiter_is_next_and_the_holder_is_not_preempted()
     {
         PessimisticLockTable table = NewTable();
         QueuePosition holder = Enter(table, s_key, 5), young = Enter(table, s_key, 7), old = Enter(table, s_key, 3), second = Enter(
@@ -33,7 +33,7 @@ internal sealed class PessimisticLockTableTests
     }
 
     [Test]
-    public void R20_Whoever_waits_waits_for_the_holder_whoever_else_is_before_it()
+    public void R20_A_waiter_waits_for_the_holder_regardless_of_who_is_queued_ahead()
     {
         PessimisticLockTable table = NewTable();
         Enter(table, s_key, 1);
@@ -42,7 +42,7 @@ internal sealed class PessimisticLockTableTests
     }
 
     [Test]
-    public void A_request_that_comes_after_its_release_holds_nothing([Values] bool isKnown)
+    public void A_request_that_arrives_after_its_release_holds_no_lock([Values] bool isKnown)
     {
         PessimisticLockTable table = NewTable();
         if (isKnown)

@@ -14,7 +14,7 @@ internal sealed class RetryOrderTests
     private static OperationId Id(int number) => new(0, (ulong)number);
 
     [Test]
-    public void All_keys_of_a_turn_are_had_at_once_and_nobody_else_has_one_of_them()
+    public void All_keys_of_an_admission_are_granted_together_and_exclusively()
     {
         RetryOrder table = NewTable();
         Admission first = table.Enter(Id(1), [1, 2])!, second = table.Enter(Id(2), [2, 3])!, third = table.Enter(Id(3), [3, 4])!;
@@ -30,7 +30,7 @@ internal sealed class RetryOrderTests
     }
 
     [Test]
-    public void Who_waits_is_passed_only_so_often()
+    public void A_waiter_is_overtaken_only_a_bounded_number_of_times()
     {
         RetryOrder table = NewTable();
         table.Enter(Id(1), [1]);
@@ -53,7 +53,7 @@ internal sealed class RetryOrderTests
     }
 
     [Test]
-    public void Who_is_silent_loses_its_turn_and_its_place()
+    public void A_silent_client_loses_its_admission_and_its_queue_position()
     {
         RetryOrder table = NewTable();
         table.Enter(Id(1), [1]);
@@ -75,7 +75,7 @@ internal sealed class RetryOrderTests
 
     // Thousands ask again four times a second: what each costs must not grow with all that wait for other keys.
     [Test]
-    public void Thousands_wait_for_few_keys_and_each_has_its_turn_in_the_order_of_arrival()
+    public void Thousands_of_waiters_for_a_few_keys_are_admitted_in_FIFO_order()
     {
         const int CallCount = 20_000, KeyCount = 100;
         RetryOrder table = NewTable(CallCount);
@@ -97,7 +97,7 @@ internal sealed class RetryOrderTests
     }
 
     [Test]
-    public void A_wider_set_of_keys_asks_anew_and_turns_are_bounded()
+    public void A_wider_key_set_queues_again_and_admissions_are_bounded()
     {
         RetryOrder table = NewTable(admissionsMax: 2);
         table.Enter(Id(1), [1]);
@@ -110,7 +110,7 @@ internal sealed class RetryOrderTests
     }
 
     [Test]
-    public async Task A_request_for_a_turn_is_answered_after_a_while_and_its_place_is_kept()
+    public async Task A_waiting_admission_request_is_answered_after_a_while_and_keeps_its_position()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         TimeSpan wait = shard.Leader.Options.AdmissionWait;
@@ -137,7 +137,7 @@ internal sealed class RetryOrderTests
     }
 
     [Test]
-    public void R20_The_youngest_of_a_circle_gives_up_and_nobody_without_one()
+    public void R20_The_youngest_transaction_of_a_wait_cycle_is_the_only_deadlock_victim()
     {
         WaitGraph graph = new(_time, edgesMax: 100);
         for (int round = 0; round < 5; round++)
@@ -161,7 +161,7 @@ internal sealed class RetryOrderTests
     }
 
     [Test]
-    public void An_edge_that_is_not_told_again_is_no_part_of_a_circle()
+    public void A_wait_edge_that_is_not_refreshed_is_not_part_of_a_cycle()
     {
         WaitGraph graph = new(_time, edgesMax: 2);
         graph.Wait(Id(1), new(10), Id(2), [1]);

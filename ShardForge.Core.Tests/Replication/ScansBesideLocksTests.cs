@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Replication;
 internal sealed class ScansBesideLocksTests
 {
     [Test]
-    public async Task Reads_of_a_range_do_not_walk_through_ended_locks()
+    public async Task Range_reads_do_not_iterate_over_released_locks()
     {
         ConcurrentBag<KeyRange> walks = [];
         HookedEngineFactory engines = new(StorageEngines.InMemory()) { OnScan = walks.Add };
@@ -46,7 +46,7 @@ internal sealed class ScansBesideLocksTests
 
     // Locked rows lie among the locked keys, in their order.
     [Test]
-    public async Task Scans_meet_the_locks_of_their_own_name_space_only([Values] bool reverse)
+    public async Task Scans_meet_only_the_locks_of_their_own_namespace([Values] bool reverse)
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         byte[] row = NamespaceKey.Create(KeyNamespace.Tables, "r"u8, default);
@@ -68,7 +68,7 @@ internal sealed class ScansBesideLocksTests
 
     // It may still commit above the start, although the bound of the row's versions is below it.
     [Test]
-    public async Task R16_A_row_that_was_read_is_not_valid_under_a_lock_from_before_the_start()
+    public async Task R16_Validation_of_a_read_row_fails_on_a_lock_from_before_the_start()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         byte[] row = NamespaceKey.Create(KeyNamespace.Tables, "r"u8, default);
@@ -81,7 +81,7 @@ internal sealed class ScansBesideLocksTests
     }
 
     [Test]
-    public async Task R07_Of_keys_that_are_read_together_those_under_a_lock_or_a_write_stay_unknown()
+    public async Task R07_A_synchronous_multi_get_leaves_locked_and_latched_keys_unanswered()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await Execute(shard, Batch([("a", "1"), ("b", "1"), ("c", "1")]));
@@ -122,7 +122,7 @@ internal sealed class ScansBesideLocksTests
     }
 
     [Test]
-    public async Task R16_The_rows_of_a_table_are_walked_through_only_where_one_may_have_changed([Values] Meanwhile meanwhile)
+    public async Task R16_Validation_scans_the_rows_of_a_table_only_if_one_may_have_changed([Values] Meanwhile meanwhile)
     {
         ConcurrentBag<KeyRange> walks = [];
         HookedEngineFactory engines = new(StorageEngines.InMemory()) { OnScan = walks.Add };

@@ -19,7 +19,7 @@ internal sealed class ScenarioTests
                 file => new TestCaseData(Path.GetFileName(file)).SetName(Path.GetFileNameWithoutExtension(file)));
 
     [TestCaseSource(nameof(Files))]
-    public void Scenario_goes_as_written(string file)
+    public void Scenario_produces_its_recorded_output(string file)
     {
         string text = File.ReadAllText(Path.Combine(Folder, file)).ReplaceLineEndings("\n");
         string head = text.Split(OnMark)[0].TrimEnd() + "\n";

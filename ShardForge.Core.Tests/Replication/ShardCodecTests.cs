@@ -94,7 +94,7 @@ internal sealed class ShardCodecTests
 
     // The bytes are the wire format: a change here needs another version.
     [Test]
-    public void The_bytes_of_each_kind_are_those_of_version_1()
+    public void Each_message_kind_matches_its_version_1_bytes()
     {
         Assert.That(
             Hex(Get("k", at: 9), epoch: 0),
@@ -158,7 +158,7 @@ internal sealed class ShardCodecTests
     }
 
     [Test]
-    public void What_is_absent_stays_absent_and_what_is_empty_stays_empty()
+    public void Absent_and_empty_values_stay_distinct()
     {
         WriteRequest request = (WriteRequest)RoundTrip(
             s_write with { ExpectedValue = null, Start = null, Writes = [new KeyWrite(Bytes(""), null)], ReadRanges = [KeyRange.All] });
@@ -176,7 +176,7 @@ internal sealed class ShardCodecTests
     }
 
     [Test]
-    public void A_page_of_changes_says_when_a_value_expires_and_is_as_before_where_none_does()
+    public void A_change_page_carries_expiry_times_and_keeps_its_old_format_without_them()
     {
         ChangePage page = new(bytesMax: 100);
         Assert.That(page.TryAdd(new ChangeEvent(new(5), Bytes("a"), Bytes("1"))), Is.True);
@@ -189,7 +189,7 @@ internal sealed class ShardCodecTests
     }
 
     [Test]
-    public void A_page_of_values_ends_where_it_is_full_and_a_damaged_one_is_refused()
+    public void A_value_page_ends_when_it_is_full_and_a_corrupt_page_is_rejected()
     {
         ValuePage page = new(bytesMax: 4);
         Assert.That(
@@ -206,7 +206,7 @@ internal sealed class ShardCodecTests
     }
 
     [Test]
-    public void Every_shorter_and_every_longer_message_is_refused()
+    public void Every_truncated_or_extended_message_is_rejected()
     {
         byte[][] messages = [Encode(s_write), Encode(Get("k", at: 9)), Encode(Scan(9)), Encode(s_prewrite), Encode(s_validate),
             Encode(s_hint), Encode(s_many), Encode(s_pessimisticLock), Encode(s_wait), Encode(s_turn), Encode(s_lockedAt),

@@ -14,7 +14,7 @@ namespace ShardForge.Tests.Replication;
 internal sealed class ShardReplicaBoundsTests
 {
     [Test]
-    public async Task Commands_that_wait_share_an_entry()
+    public async Task Waiting_commands_share_a_log_entry()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(configure: options => options with { EntriesInFlightMax = 1 });
         shard.Group.HoldsCommits = true;
@@ -32,7 +32,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task Few_writes_go_at_once_and_many_share_the_next_entry()
+    public async Task A_few_writes_are_proposed_immediately_and_many_share_the_next_entry()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
             configure: options => options with { EntriesInFlightMax = 100, ShareWait = TimeSpan.FromHours(1) });
@@ -46,7 +46,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task Writes_beyond_the_bytes_in_flight_are_refused_until_others_are_applied()
+    public async Task Writes_beyond_the_in_flight_byte_limit_are_refused_until_others_are_applied()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
             configure: options => options with { Limits = new Limits { ProposalBytesMax = 300 } });
@@ -60,7 +60,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task A_write_that_is_larger_than_the_queue_is_taken_when_it_is_alone()
+    public async Task A_write_larger_than_the_queue_is_accepted_when_the_queue_is_empty()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
             configure: options => options with { Limits = new Limits { ProposalBytesMax = 300 } });
@@ -92,7 +92,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task What_is_over_a_limit_is_refused_with_its_name()
+    public async Task Input_over_a_limit_is_rejected_with_the_name_of_the_limit()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
             configure: options => options with { Limits = new Limits { KeyBytesMax = 4, ValueBytesMax = 5, TransactionBytesMax = 12 } });
@@ -111,7 +111,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R18_What_began_before_the_horizon_is_refused()
+    public async Task R18_A_request_that_began_before_the_horizon_is_refused()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         shard.Oracle.AdvanceTo(new((ulong)TimeSpan.FromMinutes(11).TotalMilliseconds << Timestamp.CounterBits));
@@ -120,7 +120,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R11_A_change_of_epoch_refuses_what_is_in_no_entry_yet()
+    public async Task R11_An_epoch_change_refuses_writes_that_are_not_yet_proposed()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(configure: options => options with { EntriesInFlightMax = 1 });
         shard.Group.HoldsCommits = true;
@@ -160,7 +160,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task A_malformed_entry_is_damage_with_its_index()
+    public async Task A_malformed_entry_is_reported_as_corruption_with_its_index()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         byte[] damaged = new byte[ShardEntry.HeaderBytes + 2];
@@ -172,7 +172,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R34_With_a_full_disk_apply_waits_and_reads_go_on()
+    public async Task R34_With_a_full_disk_apply_waits_and_reads_continue()
     {
         bool isFull = false;
         HookedEngineFactory engines = new(StorageEngines.InMemory())
@@ -199,7 +199,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R13_A_replica_that_is_always_a_little_behind_closes_timestamps_all_the_same()
+    public async Task R13_A_replica_that_always_lags_slightly_still_closes_timestamps()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         shard.Group[shard[2].Replica].HoldsApplies = true;
@@ -216,7 +216,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R28_No_read_passes_a_limit_by_which_the_engine_collects_already()
+    public async Task R28_No_read_is_served_below_a_limit_that_the_engine_already_collects_by()
     {
         HookedEngineFactory engines = new(StorageEngines.Lsm());
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
@@ -237,7 +237,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R28_What_the_limit_reaches_while_a_round_of_the_collection_is_under_way_goes_with_the_next_one()
+    public async Task R28_Versions_that_the_limit_passes_during_a_collection_round_go_in_the_next_round()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         Timestamp old = (await Write(shard, Put("a", "old"))).Timestamp;
@@ -252,7 +252,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R33_A_replica_takes_a_snapshot_as_its_next_generation_and_goes_on_from_it()
+    public async Task R33_A_replica_installs_a_snapshot_as_its_next_generation_and_continues_from_it()
     {
         InMemoryFileSystem files = new();
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
@@ -278,7 +278,7 @@ internal sealed class ShardReplicaBoundsTests
 
     // It has the snapshot's closed timestamp before it has its locks: a read would miss what becomes a version below that timestamp.
     [Test]
-    public async Task R13_Nobody_reads_at_a_follower_while_it_takes_over_a_snapshot()
+    public async Task R13_A_follower_serves_no_reads_while_it_installs_a_snapshot()
     {
         InMemoryFileSystem files = new();
         HookedEngineFactory engines = new(StorageEngines.InMemory());
@@ -310,7 +310,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R33_A_snapshot_that_came_in_while_the_one_before_it_was_opened_stays()
+    public async Task R33_A_snapshot_received_while_the_previous_one_is_being_opened_is_kept()
     {
         InMemoryFileSystem files = new();
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
@@ -326,7 +326,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R32_What_the_engine_has_on_disk_leaves_the_log_without_another_table_and_nothing_else_does()
+    public async Task R32_The_log_releases_exactly_the_entries_that_the_engine_has_flushed_without_a_new_SSTable()
     {
         InMemoryFileSystem files = new();
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(configure: options =>
@@ -345,7 +345,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R32_A_table_that_is_being_written_is_waited_for_and_counts_only_then()
+    public async Task R32_Log_release_waits_for_an_SSTable_that_is_still_being_written()
     {
         FaultyFileSystem files = new();
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(configure: options =>
@@ -368,7 +368,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R32_A_reopened_replica_goes_on_behind_what_its_engine_covers()
+    public async Task R32_A_reopened_replica_resumes_after_the_index_that_its_engine_covers()
     {
         InMemoryFileSystem files = new();
         ScriptedOracle oracle = new();
@@ -399,7 +399,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task A_read_waits_no_longer_than_its_token_and_says_that_nothing_was_done()
+    public async Task A_read_stops_waiting_when_its_token_is_cancelled_and_reports_that_nothing_was_done()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         shard.Group.HoldsCommits = true;
@@ -414,7 +414,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task Without_a_lease_a_read_is_served_after_a_barrier()
+    public async Task Without_a_lease_a_read_is_served_after_a_read_barrier()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await Write(shard, Put("a", "1"));
@@ -464,7 +464,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task A_plain_get_under_a_lease_completes_at_once_and_allocates_only_its_response()
+    public async Task A_plain_get_under_a_lease_completes_synchronously_and_allocates_only_its_response()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await Write(shard, Put("key", new string('v', 100)));
@@ -478,7 +478,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R08_A_get_at_once_is_given_only_where_nothing_has_to_be_waited_for()
+    public async Task R08_A_get_completes_synchronously_only_if_it_has_nothing_to_wait_for()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await Write(shard, Put("a", "1"));
@@ -504,7 +504,7 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
-    public async Task R34_Without_room_puts_are_refused_deletes_are_not_and_the_leadership_stays()
+    public async Task R34_With_a_full_disk_puts_are_refused_deletes_are_accepted_and_the_leader_stays()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await Write(shard, Put("a", "1"));

@@ -12,7 +12,7 @@ internal sealed class ShardReplicaConcurrencyTests
     private const int WorkerCount = 8, OperationCount = 300;
 
     [Test]
-    public async Task Increments_by_compare_and_set_are_neither_lost_nor_doubled()
+    public async Task Compare_and_set_increments_are_neither_lost_nor_applied_twice()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
             configure: options => options with { RunContinuationsInline = false, EntriesInFlightMax = 2 });
@@ -33,7 +33,7 @@ internal sealed class ShardReplicaConcurrencyTests
     }
 
     [Test]
-    public async Task A_snapshot_sees_batches_whole_and_each_reader_sees_them_in_order()
+    public async Task A_snapshot_sees_batches_atomically_and_each_reader_sees_them_in_order()
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync(
             configure: options => options with { RunContinuationsInline = false });

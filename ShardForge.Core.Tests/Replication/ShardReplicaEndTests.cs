@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Replication;
 public sealed class ShardReplicaEndTests
 {
     [Test]
-    public async Task A_replica_that_ends_while_it_takes_over_gives_its_directory_back()
+    public async Task A_replica_disposed_while_it_installs_a_snapshot_releases_its_directory()
     {
         InMemoryFileSystem files = new();
         ShardReplicaOptions? leads = null;

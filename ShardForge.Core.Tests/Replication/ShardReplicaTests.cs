@@ -15,7 +15,7 @@ internal sealed class ShardReplicaTests
     public async Task CloseShard() => await _shard.DisposeAsync();
 
     [Test]
-    public async Task A_value_that_was_put_is_read_back_and_one_that_was_deleted_is_absent()
+    public async Task A_stored_value_is_read_back_and_a_deleted_one_is_absent()
     {
         await Execute(Put("a", "1"), ShardStatus.Ok);
         Assert.That(Text((await Execute(Get("a"), ShardStatus.Ok)).Value), Is.EqualTo("1"));
@@ -24,7 +24,7 @@ internal sealed class ShardReplicaTests
     }
 
     [Test]
-    public async Task A_compare_and_set_writes_only_what_it_expected()
+    public async Task A_compare_and_set_writes_only_if_the_expected_value_matches()
     {
         await Execute(CompareAndSet("a", "1", "2"), ShardStatus.ConditionFailed);
         await Execute(CompareAndSet("a", null, "1"), ShardStatus.Ok);
@@ -47,7 +47,7 @@ internal sealed class ShardReplicaTests
     }
 
     [Test]
-    public async Task A_transaction_fails_where_another_wrote_since_its_start()
+    public async Task A_transaction_fails_if_another_wrote_its_key_since_its_start()
     {
         ulong start = (await Execute(Put("a", "1"), ShardStatus.Ok)).Timestamp.Value;
         await Execute(Put("a", "2") with { Start = new Timestamp(start) }, ShardStatus.Ok);
@@ -59,7 +59,7 @@ internal sealed class ShardReplicaTests
     }
 
     [Test]
-    public async Task R22_A_retry_finds_what_its_first_attempt_wrote_also_at_the_next_leader()
+    public async Task R22_A_retry_finds_the_write_of_its_first_attempt_even_on_a_new_leader()
     {
         WriteRequest request = CompareAndSet("a", null, "1");
         ShardResponse first = await Execute(request, ShardStatus.Ok);
@@ -71,7 +71,7 @@ internal sealed class ShardReplicaTests
     }
 
     [Test]
-    public async Task Every_replica_applies_the_same()
+    public async Task Every_replica_applies_the_same_writes()
     {
         await Execute(Batch([("a", "1"), ("b", "2")]), ShardStatus.Ok);
         foreach (ShardReplica replica in _shard.Replicas)

@@ -23,7 +23,7 @@ public sealed class ShardSplitTests
         [.. Enumerable.Range(1, 3).Select(node => new RaftMember(new ReplicaId((ulong)(70 + node)), $"n{node}"))]);
 
     [Test]
-    public async Task R40_The_leader_stops_serving_the_half_before_the_split_is_committed()
+    public async Task R40_The_leader_stops_serving_the_moving_half_before_the_split_is_committed()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -48,7 +48,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_A_split_that_is_not_in_the_next_leaders_log_never_was()
+    public async Task R40_A_split_that_is_missing_from_the_log_of_the_next_leader_has_no_effect()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -70,7 +70,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_Whoever_asks_again_while_a_split_is_under_way_learns_its_end_too()
+    public async Task R40_A_repeated_split_request_waits_for_the_split_in_progress()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -90,7 +90,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_A_new_leader_that_has_the_split_in_its_log_never_serves_the_half()
+    public async Task R40_A_new_leader_with_the_split_in_its_log_never_serves_the_moving_half()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -110,7 +110,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_A_split_that_the_log_refuses_leaves_the_whole_range()
+    public async Task R40_A_split_that_the_log_refuses_leaves_the_range_unchanged()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -124,7 +124,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_The_copy_is_of_exactly_the_entry_before_the_split()
+    public async Task R40_The_child_is_a_copy_as_of_exactly_the_entry_before_the_split()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -150,7 +150,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_What_was_evaluated_before_and_is_in_no_entry_is_refused()
+    public async Task R40_A_write_evaluated_before_the_split_but_not_yet_proposed_is_refused()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children, options => options with { EntriesInFlightMax = 1 });
@@ -169,7 +169,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R07_A_read_that_waited_for_a_write_before_the_split_is_sent_on()
+    public async Task R07_A_read_that_waited_for_a_write_before_the_split_is_redirected()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -186,7 +186,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_The_child_serves_what_it_got_and_lands_above_every_read_before()
+    public async Task R40_The_child_serves_its_data_and_commits_above_every_earlier_read()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -209,7 +209,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R40_Each_part_hides_the_keys_of_the_other()
+    public async Task R40_Each_half_hides_the_keys_of_the_other()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -251,7 +251,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R13_R28_Locks_that_moved_hold_nothing_back_in_the_parent()
+    public async Task R13_R28_Locks_that_moved_to_the_child_hold_nothing_back_in_the_parent()
     {
         await using ScriptedChildren children = new();
         await using ScriptedShard shard = await OpenAsync(children);
@@ -278,7 +278,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task R34_A_full_disk_holds_the_split_back_until_there_is_room()
+    public async Task R34_A_full_disk_delays_the_split_until_space_is_freed()
     {
         await using ScriptedChildren children = new();
         children.Failures.Enqueue(new OverloadedException("full"));
@@ -310,7 +310,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public void A_split_is_read_as_it_was_written_and_half_of_one_is_damage()
+    public void A_split_command_round_trips_and_a_truncated_one_is_corruption()
     {
         SplitSpec read = SplitSpec.Decode(Spec.Encode());
         Assert.That((read.Child, read.Epoch, read.At, read.FirstLeader), Is.EqualTo((Spec.Child, Spec.Epoch, Spec.At, Spec.FirstLeader)));
@@ -320,7 +320,7 @@ public sealed class ShardSplitTests
 
     [TestCase(true)]
     [TestCase(false)]
-    public async Task What_moved_is_dropped_in_the_background_and_nothing_else(bool isLsm)
+    public async Task Only_the_moved_keys_are_dropped_in_the_background(bool isLsm)
     {
         await using ScriptedChildren children = new();
         InMemoryFileSystem files = new();
@@ -344,7 +344,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public async Task The_range_after_a_split_is_there_after_a_restart()
+    public async Task The_range_after_a_split_survives_a_restart()
     {
         await using ScriptedChildren children = new();
         InMemoryFileSystem files = new();
@@ -367,7 +367,7 @@ public sealed class ShardSplitTests
     }
 
     [Test]
-    public void Bytes_by_slot_are_cut_into_halves_where_that_is_possible()
+    public void The_split_point_halves_the_bytes_by_slot_where_possible()
     {
         SlotBytes bytes = new(new SlotRange(100, 199));
         Assert.That(bytes.FindMiddle(), Is.Null, "nothing is there");

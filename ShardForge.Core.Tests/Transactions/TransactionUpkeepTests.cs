@@ -166,7 +166,7 @@ internal sealed class TransactionUpkeepTests
 #if RULE_SWITCHES
     // Without the refusal, a prewrite that was under way for longer than the horizon would find its mark gone, and make half a commit.
     [Test]
-    public async Task R18_A_prewrite_from_before_the_horizon_is_refused_once_its_rollback_marker_is_gone([Values] bool keepsTheRule)
+    public async Task R18_A_prewrite_from_before_the_horizon_is_refused_once_its_abort_marker_is_gone([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync(
             configure: options => options with { Rules = ReplicationRules.All with { R18RefusesTooOld = keepsTheRule } });
@@ -207,7 +207,7 @@ internal sealed class TransactionUpkeepTests
     // It was asked for before it came: a mark keeps it out, and "it has not happened" was said. It is under way for longer than the mark is
     // kept.
     [Test]
-    public async Task R18_A_write_reported_as_unwritten_is_not_applied_once_its_rollback_marker_is_gone([Values] bool keepsTheRule)
+    public async Task R18_A_write_reported_as_unwritten_is_not_applied_once_its_abort_marker_is_gone([Values] bool keepsTheRule)
     {
         await using TwoShards world = await TwoShards.OpenAsync(
             configure: options => options with { Rules = ReplicationRules.All with { R18RefusesTooOld = keepsTheRule } });

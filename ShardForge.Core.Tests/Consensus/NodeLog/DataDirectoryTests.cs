@@ -53,7 +53,7 @@ public sealed class DataDirectoryTests
     }
 
     [Test]
-    public async Task R38_no_two_openings_are_the_same_run()
+    public async Task R38_no_two_opens_have_the_same_run_id()
     {
         ulong first;
         await using (DataDirectory directory = await OpenAsync())
@@ -63,7 +63,7 @@ public sealed class DataDirectoryTests
     }
 
     [Test]
-    public async Task R34_a_copy_has_room_beside_the_margin_and_a_small_one_on_a_full_disk()
+    public async Task R34_a_copy_must_fit_beside_the_free_space_margin_but_a_small_one_fits_on_a_full_disk()
     {
         const long Reserve = 1024 * 1024;
         await using DataDirectory directory = await DataDirectory.OpenAsync(
@@ -118,7 +118,7 @@ public sealed class DataDirectoryTests
     [TestCase("n2", "c", "Lsm", "DataDirectory")]
     [TestCase("n1", "d", "Lsm", "DataDirectory")]
     [TestCase("n1", "c", "Sqlite", "StorageEngine")]
-    public async Task A_directory_of_another_node_cluster_or_engine_is_refused_and_left_as_it_is(
+    public async Task A_directory_of_another_node_cluster_or_engine_is_refused_and_left_unchanged(
         string node, string cluster, string engine, string setting)
     {
         await (await OpenAsync()).DisposeAsync();
@@ -131,7 +131,7 @@ public sealed class DataDirectoryTests
     }
 
     [Test]
-    public async Task A_newer_format_is_refused_and_every_flipped_byte_noticed()
+    public async Task A_newer_format_is_refused_and_every_flipped_byte_is_detected()
     {
         await (await OpenAsync()).DisposeAsync();
         byte[] bytes = ReadAll("/data/node");

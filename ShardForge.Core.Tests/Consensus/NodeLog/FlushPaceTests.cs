@@ -10,7 +10,7 @@ public sealed class FlushPaceTests
     private long _now;
 
     [Test]
-    public void A_lone_writer_is_never_made_to_wait()
+    public void A_single_writer_is_never_delayed()
     {
         FlushPace pace = NewPace();
         Note(pace, batches: 100, records: 1, flush: 90, apart: 100);
@@ -40,7 +40,7 @@ public sealed class FlushPaceTests
     }
 
     [Test]
-    public void One_flush_that_hangs_does_not_make_the_next_ones_wait()
+    public void One_hanging_fsync_does_not_delay_the_next_ones()
     {
         FlushPace pace = NewPace();
         Note(pace, batches: 100, records: 4, flush: 200, apart: 250);
@@ -77,7 +77,7 @@ public sealed class FlushPaceTests
     }
 
     [Test]
-    public void A_flush_that_costs_nothing_is_not_waited_for()
+    public void No_pause_is_added_when_fsync_costs_nothing()
     {
         FlushPace pace = NewPace();
         Note(pace, batches: 30, records: 3, flush: 5, apart: 100);
@@ -85,7 +85,7 @@ public sealed class FlushPaceTests
     }
 
     [Test]
-    public void The_first_batches_after_a_lull_do_not_wait()
+    public void The_first_batches_after_an_idle_period_do_not_wait()
     {
         FlushPace pace = NewPace();
         Note(pace, batches: 30, records: 3, flush: 150, apart: 300);
@@ -98,7 +98,7 @@ public sealed class FlushPaceTests
     [TestCase(90, 100)]
     [TestCase(500, 500)]
     [TestCase(5_000, 800)]
-    public void The_slower_the_flush_the_longer_the_pause_within_bounds(int flush, int pause)
+    public void The_pause_grows_with_the_fsync_time_within_bounds(int flush, int pause)
     {
         FlushPace flushPace = NewPace();
         Note(flushPace, batches: 200, records: 1, flush, apart: flush + 50);
@@ -108,7 +108,7 @@ public sealed class FlushPaceTests
     [TestCase(2, 200)]
     [TestCase(3, 300)]
     [TestCase(8, 400)]
-    public void The_more_it_brings_the_longer_the_pause_up_to_two_flushes(int records, int pause)
+    public void The_pause_grows_with_its_benefit_up_to_two_fsync_times(int records, int pause)
     {
         FlushPace flushPace = NewPace();
         Note(flushPace, batches: 200, records, flush: 200, apart: 400);

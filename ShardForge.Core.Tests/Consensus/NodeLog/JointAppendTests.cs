@@ -40,7 +40,7 @@ public sealed class JointAppendTests
     }
 
     [Test]
-    public async Task R57_Where_one_log_refuses_no_log_gets_its_entry([Values] Obstacle obstacle)
+    public async Task R57_If_one_log_refuses_no_log_gets_its_entry([Values] Obstacle obstacle)
     {
         await using LogFixture fixture = new(s_small);
         ReplicaLog[] logs = await CreateAsync(fixture);
@@ -75,7 +75,7 @@ public sealed class JointAppendTests
     }
 
     [Test]
-    public async Task R57_A_replica_counts_as_alone_once_that_is_durable()
+    public async Task R57_A_replica_counts_as_the_only_member_once_that_configuration_is_durable()
     {
         await using LogFixture fixture = new(s_small);
         ReplicaLog[] logs = await CreateAsync(fixture);

@@ -16,7 +16,7 @@ public sealed class LogBudgetTests
     /// A shard at rest whose follower is away, a replica that has stopped, one that was never opened: for the log they are one.
     /// </summary>
     [Test]
-    public async Task R30_a_replica_at_rest_that_fills_whole_segments_does_not_pin_those_behind_it([Values(1, 3)] int resting)
+    public async Task R30_an_idle_replica_that_fills_whole_segments_does_not_pin_later_segments([Values(1, 3)] int resting)
     {
         await using LogFixture fixture = Create();
         for (int i = 1; i <= resting; i++)
@@ -39,7 +39,7 @@ public sealed class LogBudgetTests
     }
 
     [Test]
-    public async Task A_clean_close_writes_the_little_that_is_needed_again_and_the_next_open_reads_only_that()
+    public async Task A_clean_close_rewrites_the_few_live_entries_and_the_next_open_reads_only_those()
     {
         const int LargeSegmentBytes = 1024 * 1024;
         await using LogFixture fixture = new(new() { SegmentBytes = LargeSegmentBytes });
@@ -56,7 +56,7 @@ public sealed class LogBudgetTests
     }
 
     [Test]
-    public async Task R30_entries_kept_for_members_that_are_behind_are_given_up_oldest_first_where_they_are_too_many()
+    public async Task R30_entries_retained_for_lagging_members_are_dropped_oldest_first_when_over_budget()
     {
         await using LogFixture fixture = Create();
         IReplicaLog[] groups = await Task.WhenAll(Enumerable.Range(1, 6).Select(id => fixture.CreateAsync((ulong)id)));
@@ -84,7 +84,7 @@ public sealed class LogBudgetTests
     }
 
     [Test]
-    public async Task R30_a_slow_flush_of_an_engine_holds_no_more_than_what_it_has_not_flushed()
+    public async Task R30_a_slow_engine_flush_retains_only_its_unflushed_entries()
     {
         await using LogFixture fixture = Create();
         IReplicaLog slow = await fixture.CreateAsync(1), busy = await fixture.CreateAsync(2);

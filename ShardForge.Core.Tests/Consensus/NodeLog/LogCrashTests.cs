@@ -28,7 +28,7 @@ public sealed class LogCrashTests
     }
 
     [Test]
-    public async Task A_failing_operation_anywhere_stops_the_log_or_does_no_harm([Values] bool cutsPower)
+    public async Task A_failure_of_any_operation_stops_the_log_or_is_harmless([Values] bool cutsPower)
     {
         const int steps = 60;
         long operations = await RunAsync(4, steps, failAt: long.MaxValue, FileFault.Error);

@@ -13,7 +13,7 @@ namespace ShardForge.Tests.Consensus.NodeLog;
 public sealed class LogFormatTests
 {
     [Test]
-    public async Task A_segment_has_these_bytes()
+    public async Task A_segment_matches_the_golden_bytes()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, FragmentBytes = 1024 });
         IReplicaLog log = await fixture.CreateAsync(1);

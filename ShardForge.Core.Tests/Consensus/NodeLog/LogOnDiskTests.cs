@@ -63,7 +63,7 @@ public sealed class LogOnDiskTests
     }
 
     [Test]
-    public async Task Power_cuts_of_a_log_with_its_threads_lose_nothing_acknowledged()
+    public async Task Power_cuts_of_a_multithreaded_log_lose_nothing_acknowledged()
     {
         FaultyFileSystem files = new(PhysicalFileSystem.Instance, _root + "-lost", flushInner: false);
         for (int seed = 1; seed <= 12; seed++)

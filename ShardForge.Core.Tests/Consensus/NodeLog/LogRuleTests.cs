@@ -12,7 +12,7 @@ public sealed class LogRuleTests
     private const string First = LogFixture.Directory + "/0000000000000001.seg";
 
     [Test]
-    public async Task R29_a_torn_batch_is_cut_off_whole_and_its_records_never_come_back()
+    public async Task R29_a_torn_batch_is_truncated_whole_and_its_records_never_reappear()
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -54,7 +54,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R29_bytes_of_a_log_inside_a_value_are_not_taken_for_a_promise()
+    public async Task R29_log_bytes_inside_a_value_are_not_mistaken_for_a_durability_promise()
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -83,7 +83,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R29_damage_before_a_later_promise_is_reported_and_nothing_changed()
+    public async Task R29_corruption_before_a_later_durability_promise_is_reported_and_nothing_is_changed()
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -106,7 +106,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R29_damage_is_found_from_the_next_segment_too()
+    public async Task R29_corruption_is_also_detected_from_the_next_segment()
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -127,7 +127,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R29_the_last_batch_is_covered_once_the_log_fell_idle([Values] bool fallsIdle)
+    public async Task R29_the_last_batch_is_covered_by_a_promise_once_the_log_is_idle([Values] bool fallsIdle)
     {
         await using LogFixture fixture = new(
             new() { SegmentBytes = 64 * 1024, IdleDelay = fallsIdle ? TimeSpan.FromMilliseconds(1) : Timeout.InfiniteTimeSpan });
@@ -158,7 +158,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R29_what_a_failed_flush_left_in_the_cache_is_not_relied_on_before_it_is_written_again()
+    public async Task R29_data_left_in_the_page_cache_by_a_failed_fsync_is_rewritten_before_it_is_trusted()
     {
         LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -177,7 +177,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R40_a_log_that_begins_with_a_state_is_there_as_a_whole_or_not_at_all()
+    public async Task R40_a_log_that_starts_from_a_snapshot_is_created_atomically()
     {
         LogFixture fixture = new();
         await fixture.CreateAsync(1);
@@ -224,7 +224,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task Segments_that_go_together_are_used_again_one_after_the_other()
+    public async Task Segments_freed_together_are_recycled_one_after_another()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, RetainedBytesMax = 1024 * 1024, CacheBytesMax = 10_000 });
         IReplicaLog replica = await fixture.CreateAsync(1);
@@ -254,7 +254,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R30_a_slow_replica_does_not_pin_the_disk_and_keeps_all_that_it_has()
+    public async Task R30_a_slow_replica_does_not_pin_the_disk_and_keeps_all_its_entries()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, RetainedBytesMax = 256 * 1024, CacheBytesMax = 10_000 });
         List<WantedCompaction> wanted = [];
@@ -294,7 +294,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R30_the_ids_of_removed_replicas_are_carried_however_many_they_are()
+    public async Task R30_the_ids_of_removed_replicas_are_carried_forward_however_many_there_are()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, FragmentBytes = 1024 });
         IReplicaLog busy = await fixture.CreateAsync(1);
@@ -317,7 +317,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R31_the_end_file_notices_a_missing_last_batch_and_goes_before_the_first_append()
+    public async Task R31_the_end_file_detects_a_missing_last_batch_and_is_removed_before_the_first_append()
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -344,7 +344,7 @@ public sealed class LogRuleTests
     [TestCase(false, false)]
     [TestCase(true, false)]
     [TestCase(false, true)]
-    public async Task R31_an_end_file_whose_removal_was_lost_does_not_hide_what_came_after_it(bool inNextSegment, bool isDamaged)
+    public async Task R31_an_end_file_whose_removal_was_lost_does_not_hide_later_records(bool inNextSegment, bool isDamaged)
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -377,7 +377,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R34_where_zeros_keep_no_room_a_full_disk_stops_the_log_only_until_there_is_some()
+    public async Task R34_where_zeros_reserve_no_space_a_full_disk_stops_the_log_only_until_space_is_freed()
     {
         FaultyFileSystem files = new() { IsCopyOnWrite = true };
         files.CreateDirectory("/data");
@@ -442,7 +442,7 @@ public sealed class LogRuleTests
 
     /// <summary>Peers take a log that ends before what they were told for a restored copy.</summary>
     [Test]
-    public async Task R38_after_a_power_cut_the_log_reaches_at_least_to_where_it_was_said_to()
+    public async Task R38_after_a_power_cut_the_log_reaches_at_least_its_reported_end()
     {
         for (int seed = 1; seed <= 40; seed++)
         {
@@ -467,7 +467,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R34_elections_on_a_full_disk_leave_room_for_what_frees_segments()
+    public async Task R34_elections_on_a_full_disk_leave_space_for_the_records_that_free_segments()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024 });
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -499,7 +499,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R35_a_failed_flush_is_final()
+    public async Task R35_a_failed_fsync_is_fatal()
     {
         LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1), other = await fixture.CreateAsync(2);
@@ -524,7 +524,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R36_an_entry_larger_than_a_segment_comes_back_and_others_do_not_wait_for_it()
+    public async Task R36_an_entry_larger_than_a_segment_round_trips_and_does_not_delay_others()
     {
         await using LogFixture fixture = new(
             new() { SegmentBytes = 64 * 1024, FragmentBytes = 8 * 1024, LargeBytesPerBatch = 16 * 1024, CacheBytesMax = 0 });
@@ -560,7 +560,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task R36_an_unfinished_chain_of_fragments_is_void()
+    public async Task R36_an_incomplete_chain_of_fragments_is_discarded()
     {
         LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, FragmentBytes = 4 * 1024, LargeBytesPerBatch = 4 * 1024 });
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -580,7 +580,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task Every_flipped_byte_is_noticed_or_harmless()
+    public async Task Every_flipped_byte_is_detected_or_harmless()
     {
         LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, FragmentBytes = 4 * 1024 });
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -621,7 +621,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task A_record_damaged_after_the_open_is_noticed_by_the_read()
+    public async Task A_record_corrupted_after_the_open_is_detected_by_the_read()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, CacheBytesMax = 0 });
         IReplicaLog log = await fixture.CreateAsync(1);

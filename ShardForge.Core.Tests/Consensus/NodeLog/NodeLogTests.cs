@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Consensus.NodeLog;
 public sealed class NodeLogTests
 {
     [Test]
-    public async Task What_continues_the_log_in_its_term_is_taken_and_told_when_it_is_durable()
+    public async Task An_append_that_continues_the_log_in_its_term_is_accepted_and_notified_when_durable()
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -46,7 +46,7 @@ public sealed class NodeLogTests
     }
 
     [Test]
-    public async Task Entries_whose_writer_defers_the_wake_are_durable_after_its_scope_also_when_it_ends_by_an_error()
+    public async Task Entries_with_a_deferred_wake_up_become_durable_after_the_scope_even_if_it_ends_with_an_error()
     {
         await using LogFixture fixture = new();
         IReplicaLog[] logs = [await fixture.CreateAsync(1), await fixture.CreateAsync(2), await fixture.CreateAsync(3)];
@@ -81,7 +81,7 @@ public sealed class NodeLogTests
     }
 
     [Test]
-    public async Task What_was_appended_is_there_after_a_clean_reopen()
+    public async Task Appended_entries_survive_a_clean_reopen()
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -176,7 +176,7 @@ public sealed class NodeLogTests
     }
 
     [Test]
-    public async Task A_snapshot_that_committed_entries_have_passed_changes_nothing([Values(2, 3)] int committed)
+    public async Task A_snapshot_behind_the_commit_index_changes_nothing([Values(2, 3)] int committed)
     {
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -208,7 +208,7 @@ public sealed class NodeLogTests
     }
 
     [Test]
-    public async Task Old_entries_come_from_segments_and_segments_go_when_nobody_needs_them()
+    public async Task Old_entries_are_read_from_segments_and_unneeded_segments_are_removed()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 128 * 1024, CacheBytesMax = 20_000 });
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -237,7 +237,7 @@ public sealed class NodeLogTests
     }
 
     [Test]
-    public async Task Entries_that_were_let_go_of_take_no_memory_and_are_read_from_disk()
+    public async Task Evicted_entries_use_no_memory_and_are_read_from_disk()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 1024 * 1024 });
         IReplicaLog log = await fixture.CreateAsync(1);
@@ -261,7 +261,7 @@ public sealed class NodeLogTests
     }
 
     [Test]
-    public async Task Concurrent_appenders_of_many_replicas_share_flushes_and_lose_nothing()
+    public async Task Concurrent_appenders_of_many_replicas_share_fsyncs_and_lose_nothing()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 1024 * 1024 });
         const int replicas = 20, entries = 200;

@@ -12,7 +12,7 @@ public sealed class ReturningWritersTests
         Assert.That(new ReturningWriters().Expect(told, waiting), Is.EqualTo(expected));
 
     [Test]
-    public void Writers_that_do_not_come_back_are_seldom_waited_for_and_always_again_once_they_do()
+    public void Writers_that_do_not_return_are_rarely_awaited_until_they_return_again()
     {
         ReturningWriters writers = new();
         Assert.That(CountWaits(writers, static _ => false), Is.InRange(10, 50));
@@ -20,7 +20,7 @@ public sealed class ReturningWritersTests
     }
 
     [Test]
-    public void Waits_end_where_every_second_one_is_in_vain() =>
+    public void Waiting_stops_if_every_second_wait_is_wasted() =>
         Assert.That(CountWaits(new ReturningWriters(), static wait => wait % 2 == 0), Is.LessThan(100));
 
     [Test]

@@ -14,7 +14,7 @@ internal sealed class ChangeBufferTests
     private readonly FakeTimeProvider _time = new();
 
     [Test]
-    public async Task Changes_come_in_the_order_of_their_commits_whatever_the_order_in_which_they_were_applied()
+    public async Task Changes_are_returned_in_commit_order_whatever_their_apply_order()
     {
         ChangeBuffer buffer = await StartAsync(bytesMax: 10_000, at: 10);
         Add(buffer, (20, "b", "1"), (15, "z", null), (20, "a", "2"), (11, "c", ""), (9, "old", "x"), (10, "old", "y"));
@@ -24,7 +24,7 @@ internal sealed class ChangeBufferTests
     }
 
     [Test]
-    public async Task Over_its_bound_the_oldest_go_and_who_needs_them_is_told()
+    public async Task A_full_buffer_evicts_the_oldest_changes_and_tells_the_readers_that_need_them()
     {
         ChangeBuffer buffer = await StartAsync(bytesMax: 500, at: 10);
         for (ulong i = 11; i < 30; i++)
@@ -36,7 +36,7 @@ internal sealed class ChangeBufferTests
     }
 
     [Test]
-    public async Task Nothing_is_covered_before_the_timestamp_with_which_it_begins_is_known_even_if_it_overflows_meanwhile()
+    public async Task Nothing_is_covered_until_the_start_timestamp_is_known_even_after_an_overflow()
     {
         ChangeBuffer buffer = new(500, _time, TaskCreationOptions.None);
         TaskCompletionSource<Timestamp> oracle = new();
@@ -51,7 +51,7 @@ internal sealed class ChangeBufferTests
     }
 
     [Test]
-    public async Task Who_waits_is_woken_by_a_change_of_its_keys_above_its_place()
+    public async Task A_waiter_is_woken_by_a_change_of_its_keys_after_its_position()
     {
         ChangeBuffer buffer = await StartAsync(bytesMax: 10_000, at: 10);
         ChangeWaiter waiter = buffer.WaitFor(new(15), new ChangeFilter(KeyRange.Prefix(Bytes("a")), SlotRange.All, PartitionRule.WholeKey));
@@ -67,7 +67,7 @@ internal sealed class ChangeBufferTests
     }
 
     [Test]
-    public async Task It_ends_with_its_last_watcher_or_when_they_are_silent()
+    public async Task The_buffer_stops_when_its_last_watcher_leaves_or_goes_silent()
     {
         ChangeBuffer buffer = await StartAsync(bytesMax: 10_000, at: 10);
         await buffer.WatchAsync(new(2, 2), new Oracle(Task.FromResult(new Timestamp(11))), CancellationToken.None);
@@ -84,7 +84,7 @@ internal sealed class ChangeBufferTests
     }
 
     [Test]
-    public async Task The_engine_gives_the_same_in_parts_and_under_a_bound()
+    public async Task A_catch_up_from_the_engine_returns_the_same_changes_in_bounded_parts()
     {
         await using IStorageEngine engine = await StorageEngines.InMemory().OpenAsync(
             new StorageEngineContext { VersionSuffixBytes = MvccKey.SuffixBytes });
@@ -127,7 +127,7 @@ internal sealed class ChangeBufferTests
     }
 
     [Test]
-    public void A_page_never_ends_within_a_timestamp_and_a_damaged_one_is_refused()
+    public void A_page_never_ends_within_a_timestamp_and_a_corrupt_page_is_rejected()
     {
         ChangePage page = new(bytesMax: 1);
         Assert.That((page.TryAdd(new(new(5), Bytes("a"), Bytes("large"))), page.TryAdd(new(new(5), Bytes("b"), null)),

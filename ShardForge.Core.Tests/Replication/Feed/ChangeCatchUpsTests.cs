@@ -14,7 +14,7 @@ internal sealed class ChangeCatchUpsTests
     private readonly ChangeCatchUps _catchUps = new(new FakeTimeProvider());
 
     [Test]
-    public async Task More_walks_than_there_are_places_wait_for_one_to_end_and_one_that_failed_begins_anew()
+    public async Task Scans_beyond_the_concurrency_limit_wait_and_a_failed_scan_restarts()
     {
         await using IStorageEngine engine = await StorageEngines.InMemory().OpenAsync(
             new StorageEngineContext { VersionSuffixBytes = MvccKey.SuffixBytes });
@@ -37,7 +37,7 @@ internal sealed class ChangeCatchUpsTests
     }
 
     [Test]
-    public async Task A_finished_walk_serves_all_who_want_a_part_of_its_window()
+    public async Task A_finished_scan_serves_every_watcher_that_needs_part_of_its_window()
     {
         await using IStorageEngine engine = await StorageEngines.InMemory().OpenAsync(
             new StorageEngineContext { VersionSuffixBytes = MvccKey.SuffixBytes });

@@ -35,7 +35,7 @@ internal sealed class RandomRunTests
     [TestCase(nameof(ReplicationRules.R16Validates))]
     [TestCase(nameof(ReplicationRules.R22FindsOwnTraces))]
     [TestCase(nameof(ReplicationRules.R22BeginsAboveLimit), 1000)]      // a rare one: none of the seeds before shows it
-    public void Random_histories_find_what_a_rule_prevents(string rule, int firstSeed = 1)
+    public void Random_histories_detect_the_anomaly_when_a_rule_is_disabled(string rule, int firstSeed = 1)
     {
         ReplicationRules rules = new();
         typeof(ReplicationRules).GetProperty(rule)!.SetValue(rules, value: false);
