@@ -148,7 +148,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         await holder.GetForUpdateAsync(Bytes("k"));
         TransactionConflictException? conflict = Assert.ThrowsAsync<TransactionConflictException>(
             () => PassTimeAsync(waiter.GetForUpdateAsync(Bytes("k")).AsTask()));
-        Assert.That(conflict!.Message, Does.Contain("6B").And.Contain("not to be had"));
+        Assert.That(conflict!.Message, Does.Contain("6B").And.Contain("could not be taken"));
         Assert.ThrowsAsync<TransactionTimeoutException>(() => PassTimeAsync(hurried.GetForUpdateAsync(Bytes("k")).AsTask()));
         Assert.CatchAsync<ShardForgeException>(() => PassTimeAsync(node.PutAsync(Bytes("k"), Bytes("x")).AsTask()));
         await holder.RollbackAsync();
