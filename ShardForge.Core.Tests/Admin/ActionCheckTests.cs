@@ -11,7 +11,7 @@ public sealed class ActionCheckTests
     private static readonly ShardId s_first = new(1);
 
     [Test]
-    public void Whoever_is_to_lead_more_than_others_gives_a_shard_in_exchange_and_the_plan_keeps_both()
+    public void A_node_that_would_lead_too_many_shards_gives_one_in_exchange_and_the_planner_keeps_both_moves()
     {
         ClusterState state = States.Formation(nodeCount: 3, shardCount: 3, replicationFactor: 3);
         GroupInfo group = state.FindShard(s_first)!.Group;
@@ -29,7 +29,7 @@ public sealed class ActionCheckTests
     [TestCase(9, "n1", "There is no shard 9 in cluster 'test'; it has 1, 2, 3.")]
     [TestCase(1, "n9", "Node n9 has no replica of shard 1, so it cannot lead it; n1, n2, n3 can.")]
     [TestCase(1, "n3", "Node n3 cannot be reached, so it cannot lead shard 1.")]
-    public void A_leader_that_cannot_be_is_refused_with_the_reason(int shard, string node, string text)
+    public void An_impossible_leader_move_is_refused_with_the_reason(int shard, string node, string text)
     {
         ClusterState state = States.Formation(nodeCount: 3, shardCount: 3, replicationFactor: 3);
         AdminAction action = ActionCheck.MoveLeader(state, new ShardId(shard), node, leader: "n2", static node => node != "n3");
@@ -37,7 +37,7 @@ public sealed class ActionCheckTests
     }
 
     [Test]
-    public void A_removal_tells_what_becomes_of_the_replicas()
+    public void A_removal_reports_what_happens_to_the_replicas()
     {
         ClusterState three = States.Formation(nodeCount: 3, shardCount: 3, replicationFactor: 3), four = States.Formation(nodeCount: 4);
         Assert.That(ActionCheck.RemoveNode(three, "n3", static _ => true).Text,

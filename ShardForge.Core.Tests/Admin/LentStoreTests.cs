@@ -11,7 +11,7 @@ namespace ShardForge.Tests.Admin;
 internal sealed class LentStoreTests
 {
     [Test]
-    public async Task A_backup_goes_through_the_program_and_comes_back()
+    public async Task A_backup_to_a_store_of_the_admin_client_can_be_restored()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 2 });
@@ -33,7 +33,7 @@ internal sealed class LentStoreTests
     }
 
     [Test]
-    public async Task What_the_store_says_is_told_and_the_node_goes_on()
+    public async Task Store_errors_are_reported_to_the_client_and_the_node_continues()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data });

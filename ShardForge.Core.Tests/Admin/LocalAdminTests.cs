@@ -17,7 +17,7 @@ public sealed class LocalAdminTests
         await AdminConnection.TryOpenAsync(directory) ?? throw new AssertionException($"No node answers for {directory}.");
 
     [Test]
-    public async Task A_program_reads_writes_and_sees_what_the_node_does()
+    public async Task An_admin_client_reads_writes_and_observes_the_node()
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db = await OpenAsync(folder);
@@ -44,7 +44,7 @@ public sealed class LocalAdminTests
     }
 
     [Test]
-    public async Task A_scan_comes_in_parts_and_may_be_left_in_the_middle()
+    public async Task A_scan_arrives_in_pages_and_can_be_abandoned_midway()
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db = await OpenAsync(folder);
@@ -63,7 +63,7 @@ public sealed class LocalAdminTests
     }
 
     [Test]
-    public async Task A_dry_run_changes_nothing_and_a_deed_says_what_it_did()
+    public async Task A_dry_run_changes_nothing_and_a_real_action_reports_what_it_did()
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db = await OpenAsync(folder);
@@ -83,7 +83,7 @@ public sealed class LocalAdminTests
     }
 
     [Test]
-    public async Task Errors_are_those_of_the_node()
+    public async Task The_client_gets_the_exceptions_of_the_node()
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db = await OpenAsync(folder);
@@ -96,7 +96,7 @@ public sealed class LocalAdminTests
 
     [Test]
     [Platform(Exclude = "Win")]
-    public async Task The_directory_is_found_by_another_path_and_its_socket_is_closed_to_others()
+    public async Task The_directory_is_found_through_another_path_and_its_socket_is_private()
     {
         using TempFolder folder = new(), links = new();
         string data = Path.Combine(folder, "data"), link = Path.Combine(links, "link");
@@ -116,7 +116,7 @@ public sealed class LocalAdminTests
 
     [Test]
     [Platform(Exclude = "Win")]
-    public void A_path_too_long_for_a_socket_is_left_out()
+    public void The_socket_is_omitted_if_its_path_is_too_long()
     {
         string deep = "/" + string.Join('/', Enumerable.Repeat("directory", 20));
         Assert.That(PipeAddress.Candidates(deep), Is.Not.Empty.And.All.Length.LessThan(104).And.None.StartsWith(deep));
@@ -126,7 +126,7 @@ public sealed class LocalAdminTests
     }
 
     [Test]
-    public async Task It_can_be_switched_off()
+    public async Task The_admin_socket_can_be_switched_off()
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db =
@@ -141,7 +141,7 @@ public sealed class LocalAdminTests
     [TestCase(1, 1, "{\"command\":\"Dance\"}", "not understood")]
     [TestCase(1, 1, "{\"command\":\"Status\",\"onlyIf\":\"noon\"}", "onlyIf")]
     [TestCase('l', '!', "hello, is there anybody at all", "at most")]
-    public async Task What_is_not_understood_is_refused_and_others_are_served_on(int version, int kind, string json, string why)
+    public async Task A_malformed_request_is_rejected_and_others_are_still_served(int version, int kind, string json, string why)
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db = await OpenAsync(folder);
@@ -158,7 +158,7 @@ public sealed class LocalAdminTests
     }
 
     [Test]
-    public async Task Programs_that_stall_or_leave_keep_nobody_from_the_node_and_not_the_node_from_its_end()
+    public async Task Stalled_or_disconnected_clients_block_neither_other_clients_nor_shutdown()
     {
         using TempFolder folder = new();
         ShardForgeCluster db = await OpenAsync(folder);

@@ -19,7 +19,7 @@ public sealed class RemoteAdminTests
     private static string Thumbprint(X509Certificate2 certificate) => certificate.GetCertHashString(HashAlgorithmName.SHA256);
 
     [Test]
-    public async Task An_administrators_certificate_opens_the_node_and_no_other_does()
+    public async Task Only_an_administrator_certificate_grants_access_to_the_node()
     {
         using X509Certificate2 authority = TestCertificates.Authority("a"), node = TestCertificates.SignedBy(authority, "n1"),
             other = TestCertificates.SignedBy(authority, "n2");
@@ -62,7 +62,7 @@ public sealed class RemoteAdminTests
     }
 
     [Test]
-    public async Task Without_TLS_nobody_administers_by_the_peer_port()
+    public async Task Without_TLS_the_peer_port_allows_no_administration()
     {
         using X509Certificate2 authority = TestCertificates.Authority("a"), administrator = TestCertificates.SignedBy(authority, "admin");
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ListenEndPoint = s_anyPort });
@@ -80,7 +80,7 @@ public sealed class RemoteAdminTests
     }
 
     [Test]
-    public async Task One_node_tells_of_all_moves_a_leader_and_takes_a_node_out()
+    public async Task Any_node_reports_cluster_status_moves_a_leader_and_removes_a_node()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 3, ShardCount = 3 });
         IClusterAdmin admin = cluster[0].Admin;

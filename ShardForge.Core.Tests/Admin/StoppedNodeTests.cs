@@ -12,7 +12,7 @@ public sealed class StoppedNodeTests
     private static ShardForgeConfig ConfigOf(string directory) => new() { DataDirectory = directory, ShardCount = 2, NodeId = "n1" };
 
     [Test]
-    public async Task What_was_acknowledged_is_read_though_it_is_in_the_log_alone_and_no_file_changes()
+    public async Task Acknowledged_writes_that_are_only_in_the_log_are_read_and_no_file_changes()
     {
         using TempFolder folder = new();
         await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(ConfigOf(folder)))
@@ -52,7 +52,7 @@ public sealed class StoppedNodeTests
     }
 
     [Test]
-    public async Task Damage_is_named_and_what_is_whole_is_saved_into_a_directory_that_opens()
+    public async Task Corruption_is_reported_and_intact_data_is_salvaged_into_a_directory_that_opens()
     {
         using TempFolder folder = new(), target = new();
         byte[] value = new byte[2_000];
@@ -88,7 +88,7 @@ public sealed class StoppedNodeTests
     }
 
     [Test]
-    public async Task A_directory_that_is_none_or_in_use_is_refused()
+    public async Task A_directory_that_is_invalid_or_in_use_is_refused()
     {
         using TempFolder folder = new();
         Assert.That(() => StoppedNode.Open(folder), Throws.InstanceOf<ConfigurationException>().With.Message.Contain("not a node's data directory"));

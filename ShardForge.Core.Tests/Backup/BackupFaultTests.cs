@@ -22,7 +22,7 @@ public sealed class BackupFaultTests
     private static int Rounds => ReadNumber("SHARDFORGE_BACKUP_ROUNDS") ?? 2;
 
     [Test]
-    public async Task Sums_are_right_in_every_backup_while_nodes_die_and_shards_are_split()
+    public async Task Every_backup_has_consistent_sums_while_nodes_die_and_shards_split()
     {
         Random random = NewRandom();
         MemoryStore store = new();
@@ -58,7 +58,7 @@ public sealed class BackupFaultTests
     }
 
     [Test]
-    public async Task A_store_that_fails_and_tears_gives_whole_backups_or_none()
+    public async Task A_store_with_failures_and_torn_writes_yields_complete_backups_or_none()
     {
         Random random = NewRandom();
         MemoryStore store = new();
@@ -89,7 +89,7 @@ public sealed class BackupFaultTests
     }
 
     [Test]
-    public async Task A_chain_of_increments_has_the_same_content_as_a_full_backup()
+    public async Task A_chain_of_incremental_backups_has_the_same_content_as_a_full_backup()
     {
         Random random = NewRandom();
         MemoryStore store = new();
@@ -123,7 +123,7 @@ public sealed class BackupFaultTests
 
     [Category("Slow")]
     [Test]
-    public async Task An_archive_goes_on_through_failures_and_changes_of_its_node()
+    public async Task An_archive_continues_through_failures_and_moves_between_nodes()
     {
         Random random = NewRandom();
         MemoryStore store = new();
@@ -158,7 +158,7 @@ public sealed class BackupFaultTests
     }
 
     [Test]
-    public async Task An_archive_that_ends_while_a_dead_node_has_the_lease_sends_what_is_pending()
+    public async Task An_archive_stopped_while_a_dead_node_holds_the_lease_uploads_its_pending_changes()
     {
         MemoryStore store = new();
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 2, Durable = false });

@@ -8,10 +8,10 @@ namespace ShardForge.Tests.Backup;
 public sealed class BackupPaceTests
 {
     // Each piece of 64 KiB takes a millisecond of work on 2.4 threads.
-    [TestCase(0.0, 55, 68, TestName = "Alone it is as fast as its rate")]
-    [TestCase(1.5, 4, 6, TestName = "Beside others it takes a twenty-fifth of the processors")]
-    [TestCase(0.5, 4, 12, 1.5, TestName = "It makes way for others who come later and get little beside it")]
-    public void Pace(double othersUse, int megabytesMin, int megabytesMax, double othersFrom = 0)
+    [TestCase(0.0, 55, 68, TestName = "On an idle machine a backup runs at its rate limit")]
+    [TestCase(1.5, 4, 6, TestName = "On a busy machine a backup uses a twenty-fifth of the CPUs")]
+    [TestCase(0.5, 4, 12, 1.5, TestName = "A backup yields to work that starts later and gets little CPU")]
+    public void Throughput_depends_on_other_CPU_use(double othersUse, int megabytesMin, int megabytesMax, double othersFrom = 0)
     {
         const int Bytes = 64 * 1024;
         BackupPace pace = new(64 * 1024 * 1024, processors: 2);

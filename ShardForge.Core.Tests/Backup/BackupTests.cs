@@ -14,7 +14,7 @@ namespace ShardForge.Tests.Backup;
 public sealed class BackupTests
 {
     [Test]
-    public async Task A_backup_comes_back_in_a_cluster_with_other_shards_nodes_and_engine()
+    public async Task A_backup_restores_into_a_cluster_with_different_shards_nodes_and_engine()
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
@@ -41,7 +41,7 @@ public sealed class BackupTests
     }
 
     [Test]
-    public async Task Increments_bring_deletes_and_expiry_along_and_equal_a_full_backup()
+    public async Task Incremental_backups_carry_deletes_and_expiry_and_equal_a_full_backup()
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
@@ -85,7 +85,7 @@ public sealed class BackupTests
     }
 
     [Test]
-    public async Task An_encrypted_backup_says_when_it_is_and_nothing_of_what_is_in_it()
+    public async Task An_encrypted_backup_reveals_its_time_but_not_its_content()
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
@@ -110,7 +110,7 @@ public sealed class BackupTests
     }
 
     [Test]
-    public async Task Every_byte_of_a_backup_that_is_changed_is_found()
+    public async Task Every_corrupt_byte_of_a_backup_is_detected()
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
@@ -143,7 +143,7 @@ public sealed class BackupTests
     }
 
     [Test]
-    public async Task The_archive_brings_back_every_moment_since_the_last_backup()
+    public async Task The_archive_allows_point_in_time_recovery_to_any_time_since_the_last_backup()
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
@@ -182,7 +182,7 @@ public sealed class BackupTests
     }
 
     [Test]
-    public async Task A_range_that_is_not_empty_is_left_as_it_is()
+    public async Task A_restore_leaves_a_non_empty_range_unchanged()
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
@@ -199,7 +199,7 @@ public sealed class BackupTests
     }
 
     [Test]
-    public async Task Old_backups_go_with_what_belongs_to_them_and_the_last_that_restores_stays()
+    public async Task Pruning_removes_old_backups_with_their_files_and_keeps_the_last_restorable_one()
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);

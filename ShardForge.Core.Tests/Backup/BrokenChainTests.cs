@@ -40,7 +40,7 @@ public sealed class BrokenChainTests
     }
 
     [Test]
-    public async Task Pruning_keeps_the_last_backup_that_restores([Values] Harm harm, [Values] bool byAge)
+    public async Task Pruning_keeps_the_last_restorable_backup([Values] Harm harm, [Values] bool byAge)
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync();
@@ -52,7 +52,7 @@ public sealed class BrokenChainTests
     }
 
     [Test]
-    public async Task A_pruned_backup_is_listed_again_when_no_other_one_restores()
+    public async Task A_pruned_backup_is_listed_again_when_no_other_is_restorable()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync();
@@ -79,7 +79,7 @@ public sealed class BrokenChainTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_lost_segment_is_named_and_no_restore_stops_before_it_silently([Values(0, 1, 2)] int lost)
+    public async Task A_lost_segment_is_reported_and_no_restore_silently_stops_before_it([Values(0, 1, 2)] int lost)
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync();
@@ -98,7 +98,7 @@ public sealed class BrokenChainTests
     }
 
     [Test]
-    public async Task The_archive_leads_around_a_broken_backup()
+    public async Task A_restore_uses_the_archive_to_bypass_a_broken_backup()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync();
@@ -110,7 +110,7 @@ public sealed class BrokenChainTests
     }
 
     [Test]
-    public async Task An_archive_without_a_backup_says_that_nothing_restores()
+    public async Task An_archive_without_a_backup_reports_that_nothing_is_restorable()
     {
         await using ShardForgeCluster db = await OpenAsync();
         BackupArchive archive = await ArchiveAsync(db, new MemoryStore(), "1");
@@ -119,7 +119,7 @@ public sealed class BrokenChainTests
     }
 
     [Test]
-    public async Task An_encrypted_chain_takes_nothing_without_its_key()
+    public async Task An_encrypted_chain_accepts_nothing_without_its_key()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync();
@@ -176,7 +176,7 @@ public sealed class BrokenChainTests
     }
 
     [Test]
-    public async Task Backups_of_two_clusters_that_were_copied_together_are_told_apart()
+    public async Task Backups_of_two_clusters_copied_into_one_store_are_distinguished()
     {
         MemoryStore store = new(), other = new();
         await using ShardForgeCluster db = await OpenAsync(), stranger = await OpenAsync();
@@ -204,7 +204,7 @@ public sealed class BrokenChainTests
     }
 
     [Test]
-    public async Task Counts_are_the_keys_that_are_there()
+    public async Task Key_counts_equal_the_number_of_live_keys()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync(), target = await OpenAsync();
@@ -226,7 +226,7 @@ public sealed class BrokenChainTests
 
     // Written by the build 608e5084: the directory of a node, and the chains that the assertions describe.
     [Test]
-    public async Task Chains_of_the_last_release_verify_restore_and_go_on()
+    public async Task Chains_of_the_last_release_can_be_verified_restored_and_continued()
     {
         using TempFolder folder = new();
         await using (GZipStream packed = new(

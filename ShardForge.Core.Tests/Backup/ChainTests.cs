@@ -13,7 +13,7 @@ public sealed class ChainTests
     private static readonly string s_cluster = new('a', 32), s_other = new('b', 32);
 
     [Test]
-    public async Task An_increment_goes_on_only_from_a_backup_of_the_same_range_and_the_same_key()
+    public async Task An_incremental_backup_needs_a_base_with_the_same_range_and_key()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
@@ -37,7 +37,7 @@ public sealed class ChainTests
     }
 
     [Test]
-    public async Task Chains_of_one_name_in_two_stores_do_not_disturb_each_other()
+    public async Task Chains_with_the_same_name_in_two_stores_are_independent()
     {
         MemoryStore[] stores = [new(), new()];
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
@@ -49,7 +49,7 @@ public sealed class ChainTests
     }
 
     [Test]
-    public async Task A_damaged_backup_takes_no_other_one_along()
+    public async Task A_corrupt_backup_does_not_affect_the_others()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
@@ -77,7 +77,7 @@ public sealed class ChainTests
     }
 
     [Test]
-    public async Task A_write_that_was_done_and_reported_as_failed_is_done()
+    public async Task A_store_write_that_succeeded_but_reported_failure_counts_as_done()
     {
         MemoryStore store = new();
         store.Written = name =>
@@ -93,7 +93,7 @@ public sealed class ChainTests
     }
 
     [Test]
-    public void The_changes_of_another_cluster_are_no_way_to_a_moment()
+    public void Point_in_time_recovery_ignores_the_changes_of_another_cluster()
     {
         BackupManifest full = Backup("f", 100);
         ArchiveSpan[] spans = [Span(90, 120, s_cluster), Span(110, 130, s_other), Span(120, 125, s_cluster)];
@@ -103,7 +103,7 @@ public sealed class ChainTests
     }
 
     [Test]
-    public void An_increment_belongs_to_the_full_backup_that_it_needs_and_not_to_the_one_before_it()
+    public void An_incremental_backup_belongs_to_its_base_and_not_to_the_preceding_full_backup()
     {
         // While f2 was made, i1 was begun and ended: it needs f1.
         BackupManifest f1 = Backup("1", 100), f2 = Backup("2", 200), i1 = Backup("3", 300, f1), i2 = Backup("4", 400, f2);
@@ -117,7 +117,7 @@ public sealed class ChainTests
     }
 
     [Test]
-    public async Task A_volume_without_links_has_whole_objects_and_gives_each_name_once()
+    public async Task A_volume_without_hard_links_stores_objects_atomically_and_creates_each_name_once()
     {
         bool failsRename = false;
         FaultyFileSystem files = new()

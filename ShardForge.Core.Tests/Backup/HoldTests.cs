@@ -15,7 +15,7 @@ namespace ShardForge.Tests.Backup;
 public sealed class HoldTests
 {
     [Test]
-    public void R54_A_limit_from_an_older_list_is_ignored_where_it_is_applied()
+    public void R54_A_limit_computed_from_an_older_hold_list_is_ignored_at_apply()
     {
         Timestamp limit = new(10);
         HeldHistory held = default(HeldHistory).After(new HeldHistory(3, default), wanted: default, ref limit);
@@ -28,7 +28,7 @@ public sealed class HoldTests
     }
 
     [Test]
-    public async Task R54_R56_What_is_held_can_be_read_and_what_has_expired_is_not_renewed()
+    public async Task R54_R56_Held_history_is_readable_and_an_expired_hold_is_not_renewed()
     {
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 2, HistoryWindow = TimeSpan.FromSeconds(1) });
@@ -50,7 +50,7 @@ public sealed class HoldTests
     }
 
     [Test]
-    public void R55_A_value_that_has_expired_stays_as_long_as_delete_marks_do()
+    public void R55_An_expired_value_is_retained_as_long_as_tombstones_are()
     {
         // k was in the last backup, at 50. What replaced it at 100 has expired at 200: dropped without a trace, k would come back.
         Timestamp commit = new(100), expiry = new(200), limit = new(300);
@@ -77,7 +77,7 @@ public sealed class HoldTests
 
     [TestCase("lsm")]
     [TestCase("memory")]
-    public async Task R55_An_increment_long_after_the_last_backup_knows_what_was_deleted(string engine)
+    public async Task R55_An_incremental_backup_long_after_the_last_one_still_includes_deletes(string engine)
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);

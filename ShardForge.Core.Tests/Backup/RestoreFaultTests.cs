@@ -14,7 +14,7 @@ public sealed class RestoreFaultTests
     private static readonly RestoreOptions s_all = new() { Chain = "c" };
 
     [Test]
-    public async Task A_restore_goes_through_a_dead_node_a_split_and_a_new_node()
+    public async Task A_restore_survives_a_dead_node_a_split_and_a_new_node()
     {
         (MemoryStore store, List<string> saved) = await BackUpAsync(valueBytes: 100);
         await using ShardForgeTestCluster cluster = await StartAsync();
@@ -33,7 +33,7 @@ public sealed class RestoreFaultTests
 
     [Category("Slow")]
     [Test]
-    public async Task The_others_tell_of_a_restore_whose_node_has_died_and_go_on_with_it()
+    public async Task Other_nodes_report_and_resume_a_restore_whose_node_has_died()
     {
         (MemoryStore store, List<string> saved) = await BackUpAsync(valueBytes: 100);
         await using ShardForgeTestCluster cluster = await StartAsync();
@@ -49,7 +49,7 @@ public sealed class RestoreFaultTests
     }
 
     [Test]
-    public async Task A_restore_that_fills_the_disk_says_so_and_goes_on_when_there_is_room()
+    public async Task A_restore_that_fills_the_disk_reports_it_and_resumes_when_space_is_freed()
     {
         (MemoryStore store, List<string> saved) = await BackUpAsync(valueBytes: 20_000);
         FaultyFileSystem files = new();
@@ -90,7 +90,7 @@ public sealed class RestoreFaultTests
     }
 
     [Test]
-    public async Task A_backup_is_whole_though_a_shard_that_it_reads_moves_and_its_store_fills_up()
+    public async Task A_backup_is_complete_although_a_shard_moves_and_the_store_fills_up()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
         {

@@ -16,7 +16,7 @@ public sealed class ResumeTests
 
     [TestCase(false)]
     [TestCase(true)]
-    public async Task A_backup_that_was_interrupted_goes_on_where_it_was(bool isEncrypted)
+    public async Task An_interrupted_backup_resumes_where_it_stopped(bool isEncrypted)
     {
         MemoryStore store = new();
         BackupOptions options = s_small with { Encryption = isEncrypted ? BackupEncryption.FromPassphrase("p") : null };
@@ -74,7 +74,7 @@ public sealed class ResumeTests
     }
 
     [Test]
-    public async Task A_restore_that_was_interrupted_goes_on_also_when_there_is_more_by_now()
+    public async Task An_interrupted_restore_resumes_even_if_the_chain_has_grown()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
@@ -98,7 +98,7 @@ public sealed class ResumeTests
     }
 
     [Test]
-    public async Task Of_two_restores_at_once_one_is_done_and_the_other_changes_nothing()
+    public async Task Of_two_concurrent_restores_one_completes_and_the_other_changes_nothing()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
@@ -115,7 +115,7 @@ public sealed class ResumeTests
     }
 
     [Test]
-    public async Task All_versions_of_a_key_are_in_one_table()
+    public async Task All_versions_of_a_key_are_in_one_SSTable()
     {
         MemoryStore store = new();
         ConcurrentBag<StoredTable> tables = [];

@@ -32,7 +32,7 @@ public sealed class TableRestoreTests
     private static readonly RestoreOptions s_all = new() { Chain = "c" }, s_orders = s_all with { Tables = [Orders] };
 
     [Test]
-    public async Task Everything_comes_back_where_the_same_tables_were_used_and_dropped()
+    public async Task Everything_is_restored_into_a_cluster_where_the_same_tables_were_used_and_dropped()
     {
         MemoryStore store = new();
         await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
@@ -52,7 +52,7 @@ public sealed class TableRestoreTests
     }
 
     [Test]
-    public async Task A_table_brings_what_it_needs_into_a_cluster_that_has_others()
+    public async Task A_table_is_restored_with_its_dependencies_into_a_cluster_with_other_tables()
     {
         MemoryStore store = new();
         await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
@@ -68,7 +68,7 @@ public sealed class TableRestoreTests
     }
 
     [Test]
-    public async Task A_table_comes_back_as_of_a_moment_beside_its_renamed_self()
+    public async Task A_table_is_restored_to_a_point_in_time_beside_its_renamed_original()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenShopAsync(store);
@@ -94,7 +94,7 @@ public sealed class TableRestoreTests
     [TestCase("create domain amount as text")]
     [TestCase("create domain amount as int check (value > 10)")]
     [TestCase("create schema shop; create function shop.twice(n int) returns int language sql immutable return 3 * n")]
-    public async Task What_would_give_the_rows_another_meaning_is_refused(string other)
+    public async Task A_restore_that_would_change_the_meaning_of_the_rows_is_refused(string other)
     {
         MemoryStore store = new();
         await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
@@ -103,7 +103,7 @@ public sealed class TableRestoreTests
     }
 
     [Test]
-    public async Task An_interrupted_restore_shows_no_table_and_goes_on_or_is_given_up([Values] bool isGivenUp)
+    public async Task An_interrupted_restore_shows_no_table_and_can_be_resumed_or_abandoned([Values] bool isGivenUp)
     {
         MemoryStore store = new();
         await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Cli;
 public sealed class BackupToolTests
 {
     [Test]
-    public async Task What_was_deleted_comes_back_from_a_folder()
+    public async Task Deleted_data_is_restored_from_a_folder()
     {
         using TempFolder data = new(), store = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 2 });
@@ -59,7 +59,7 @@ public sealed class BackupToolTests
     }
 
     [Test]
-    public async Task An_archive_that_stays_goes_on_after_a_restart_of_its_node()
+    public async Task A_foreground_archive_continues_after_a_restart_of_its_node()
     {
         using TempFolder data = new(), store = new();
         ShardForgeConfig config = new() { DataDirectory = data, ShardCount = 2 };
@@ -85,7 +85,7 @@ public sealed class BackupToolTests
     }
 
     [Test]
-    public async Task What_cannot_be_done_fails_and_says_why_on_standard_error()
+    public async Task An_impossible_operation_fails_with_a_reason_on_standard_error()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 1 });
@@ -106,7 +106,7 @@ public sealed class BackupToolTests
     [TestCase("ftp://a", "is no store")]
     [TestCase("s3://", "names no bucket")]
     [TestCase("azure:///a", "names no container")]
-    public async Task A_store_that_is_none_is_wrong_usage(string store, string why)
+    public async Task An_invalid_store_is_a_usage_error(string store, string why)
     {
         ToolRun refused = await ToolRun.CallAsync("backup", "list", store);
         Assert.That((refused.Code, refused.Error.Contains(why, StringComparison.Ordinal)), Is.EqualTo((ExitCode.Usage, true)),

@@ -26,7 +26,7 @@ public sealed class ImportTests
     ];
 
     [TestCaseSource(nameof(Encodings))]
-    public async Task Its_encoding_is_found_out(Encoding encoding)
+    public async Task The_encoding_of_a_file_is_detected(Encoding encoding)
     {
         ToolRun run = await PreviewAsync([.. encoding.GetPreamble(), .. encoding.GetBytes(Accents)]);
         Assert.That((run.Code, Entries(run)), Is.EqualTo((0, "user/1=Ada Müller;user/2=„Spaß“")), run.Error);
@@ -37,7 +37,7 @@ public sealed class ImportTests
     [TestCase("windows-1251", "Гуве Навабу", "--encoding")]
     [TestCase("gbk", "房合敬垦", "--encoding")]
     [TestCase("shift_jis", "課奮表", "--encoding")]
-    public async Task Another_alphabet_is_asked_for_and_then_read(string encoding, string name, string message)
+    public async Task An_ambiguous_encoding_must_be_specified_and_is_then_read(string encoding, string name, string message)
     {
         byte[] bytes = CodePage(encoding).GetBytes($"key,value\na,1\nb,{name}\n");
         ToolRun unclear = await PreviewAsync(bytes);
@@ -57,7 +57,7 @@ public sealed class ImportTests
     [TestCase("key,value\na,'=1+1\nb,'tis\nc,-5\n", "a==1+1;b='tis;c=-5")]
     [TestCase("{\"key\":\"a\",\"value\":\"1\"}\n\n{\"value\":{ \"x\" : 1.50 },\"key\":2}\n", "a=1;2={\"x\":1.50}")]
     [TestCase("[\n  {\"key\":\"a\",\"value\":\"1\"},\n  {\"key\":\"b\",\"value\":true}\n]", "a=1;b=true")]
-    public async Task It_is_read_as_it_was_meant(string text, string entries)
+    public async Task A_file_is_parsed_as_intended(string text, string entries)
     {
         ToolRun run = await PreviewAsync(Bytes(text));
         Assert.That((run.Code, Entries(run)), Is.EqualTo((0, entries)), run.Error);
@@ -78,7 +78,7 @@ public sealed class ImportTests
     [TestCase("key,value,value\na,1,2\n", "two columns")]
     [TestCase("PK\u0003\u0004", "Excel workbook")]
     [TestCase("", "The file is empty")]
-    public async Task What_is_unclear_is_said_with_its_line_and_nothing_is_imported(string text, string message)
+    public async Task Ambiguous_input_is_reported_with_its_line_and_nothing_is_imported(string text, string message)
     {
         ToolRun run = await PreviewAsync(Bytes(text));
         Assert.That((run.Code, run.Output), Is.EqualTo((ExitCode.Failed, "")));
@@ -90,7 +90,7 @@ public sealed class ImportTests
     [TestCase("{\"key\":\"a\",\"value\":1,\"expiresAt\":\"2001-01-01T00:00:00Z\"}", 0, "", "Line 1: the entry has expired")]
     [TestCase("{\"id\":1,\"Name\":\"Ada\",\"age\":3}", 0, "1=Ada", "the fields 'age'", "--key", "id", "--value", "name")]
     [TestCase("sep=;\na;1\n", 0, "a=1", "1 entries", "--no-header")]
-    public async Task What_is_changed_or_left_out_is_said(string text, int code, string entries, string message, params string[] options)
+    public async Task Changed_or_skipped_input_is_reported(string text, int code, string entries, string message, params string[] options)
     {
         ToolRun run = await PreviewAsync(Bytes(text), options);
         Assert.That((run.Code, Entries(run)), Is.EqualTo((code, entries)), run.Error);
@@ -98,7 +98,7 @@ public sealed class ImportTests
     }
 
     [Test]
-    public async Task Bytes_that_are_not_valid_are_never_replaced()
+    public async Task Invalid_bytes_are_never_replaced()
     {
         byte[] start = Bytes("key,value\na,Müller\n");
         foreach (byte[] content in new byte[][] { [.. Encoding.UTF8.Preamble, .. start, 0xFC], [.. start, .. "b,"u8, 0xFC, 0x20, 0xE4] })
@@ -121,7 +121,7 @@ public sealed class ImportTests
     }
 
     [Test]
-    public async Task An_import_leaves_out_lines_or_goes_on_at_one_as_it_is_told()
+    public async Task An_import_skips_bad_lines_or_resumes_at_a_line_on_request()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 2 });
@@ -137,7 +137,7 @@ public sealed class ImportTests
     }
 
     [Test]
-    public async Task What_was_exported_comes_back_as_it_was([Values] bool csv)
+    public async Task Exported_data_round_trips_through_import([Values] bool csv)
     {
         using TempFolder data = new(), copy = new(), files = new();
         string[] texts = ["", "=1+1", "'=1+1", "+cmd|' /C calc'!A0", "-5", "-5+3", "@SUM(A1)", "\t=1", " a ", "a,b;c", "\"q\"",

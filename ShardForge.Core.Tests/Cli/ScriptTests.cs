@@ -56,7 +56,7 @@ public sealed class ScriptTests
     [TestCase("copy t from stdin (encoding 'latin1');\n\\.\n", "ENCODING")]
     [TestCase("\\i other.sql\n", "Line 2: the command \\i other.sql")]
     [TestCase("select 'a\0';\n", "Line 2 has a zero byte")]
-    public async Task A_script_that_cannot_be_read_to_its_end_is_not_begun(string rest, string message)
+    public async Task A_script_that_cannot_be_read_to_its_end_is_not_started(string rest, string message)
     {
         ToolRun run = await ToolRun.CallAsync(Table + rest, ["sql", "--file", "-", "--data", "never opened"]);
         Assert.That(run.Code, Is.EqualTo(ExitCode.Failed));
@@ -72,7 +72,7 @@ public sealed class ScriptTests
     [TestCase("\\connect test\ninsert into t values ('a');", false, "", "has one database")]
     [TestCase("do $$ begin raise notice 'about to'; perform 1/0; end $$;", false, "", "NOTICE: about to\nshardforge: 22012")]
     [TestCase("create table c (n text references t deferrable initially deferred);\ninsert into c values ('x');", true, "", "23503")]
-    public async Task What_it_says_after_a_failure_is_true(string script, bool isSingle, string rows, string message)
+    public async Task The_report_after_a_failure_is_accurate(string script, bool isSingle, string rows, string message)
     {
         await using Node node = await Node.OpenAsync();
         await node.ReadAsync("create table t (n text primary key)");

@@ -30,7 +30,7 @@ public sealed class SettingToolTests
     }
 
     [Test]
-    public async Task What_is_no_setting_or_no_value_is_told()
+    public async Task An_unknown_setting_or_invalid_value_is_reported()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data });

@@ -12,7 +12,7 @@ namespace ShardForge.Tests.Cli;
 public sealed class SqlToolTests
 {
     [Test]
-    public async Task A_statement_gives_lines_or_a_document()
+    public async Task A_statement_prints_lines_or_a_JSON_document()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await OpenAsync(data);
@@ -36,7 +36,7 @@ public sealed class SqlToolTests
     }
 
     [Test]
-    public async Task An_error_shows_its_place_and_ends_a_file()
+    public async Task An_error_shows_its_position_and_stops_a_script_file()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await OpenAsync(data);
@@ -90,7 +90,7 @@ public sealed class SqlToolTests
     }
 
     [Test]
-    public async Task A_stopped_node_that_is_alone_is_opened_for_a_statement()
+    public async Task A_stopped_single_node_is_opened_to_run_a_statement()
     {
         using TempFolder data = new();
         await using (ShardForgeCluster db = await OpenAsync(data))
@@ -102,7 +102,7 @@ public sealed class SqlToolTests
     }
 
     [Test]
-    public async Task Sessions_of_one_connection_know_nothing_of_each_other()
+    public async Task Sessions_of_one_admin_connection_are_independent()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await OpenAsync(data);

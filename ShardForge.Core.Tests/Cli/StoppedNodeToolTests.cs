@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Cli;
 public sealed class StoppedNodeToolTests
 {
     [Test]
-    public async Task It_is_read_checked_and_saved()
+    public async Task A_stopped_node_is_read_verified_and_salvaged()
     {
         using TempFolder data = new(), other = new();
         ShardForgeConfig config = new() { DataDirectory = data, ShardCount = 1, NodeId = "n1" };
@@ -45,7 +45,7 @@ public sealed class StoppedNodeToolTests
     }
 
     [Test]
-    public async Task What_one_of_three_nodes_has_becomes_a_cluster_of_its_own()
+    public async Task The_data_of_one_of_three_nodes_becomes_a_cluster_of_its_own()
     {
         using TempFolder root = new();
         string last = Path.Combine(root, "n1"), target = Path.Combine(root, "new");

@@ -62,7 +62,7 @@ public sealed class ToolTests
     }
 
     [Test]
-    public async Task What_scripts_read_has_its_fields()
+    public async Task JSON_output_has_the_fields_that_scripts_read()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await OpenAsync(data);
@@ -80,7 +80,7 @@ public sealed class ToolTests
     }
 
     [Test]
-    public async Task The_cluster_is_changed_only_when_it_is_meant()
+    public async Task The_cluster_is_changed_only_without_dry_run_and_with_confirmation()
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await OpenAsync(data);
@@ -112,7 +112,7 @@ public sealed class ToolTests
     }
 
     [Test]
-    public void Every_command_has_an_example_that_is_right()
+    public void Every_command_has_a_valid_example()
     {
         RootCommand root = Tool.Build(ToolConsole.OpenStandard());
         Stack<Command> open = new([root]);
@@ -137,7 +137,7 @@ public sealed class ToolTests
     }
 
     [Test]
-    public async Task A_shell_learns_what_can_follow()
+    public async Task Shell_completion_lists_what_can_follow()
     {
         Assert.That(await ToolRun.ReadAsync("[suggest:13]", "shardforge le"), Does.Contain("leader\n").And.Not.Contain("status"));
         foreach (string shell in new[] { "bash", "zsh", "powershell" })
@@ -145,7 +145,7 @@ public sealed class ToolTests
     }
 
     [Test]
-    public async Task A_process_of_its_own_ends_with_the_code()
+    public async Task The_command_run_as_a_process_returns_its_exit_code()
     {
         using TempFolder data = new();
         await using (ShardForgeCluster db = await OpenAsync(data))

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Common;
 public sealed class BackgroundTasksTests
 {
     [Test]
-    public void A_task_tells_whether_it_runs_and_its_last_error()
+    public void A_task_reports_its_state_and_its_last_error()
     {
         BackgroundTasks tasks = new(TimeProvider.System);
         TaskCompletionSource running = new();

@@ -12,7 +12,7 @@ internal sealed class BackoffTests
     [TestCase(5, 160)]
     [TestCase(6, 250)]
     [TestCase(int.MaxValue, 250)]
-    public void The_pause_doubles_with_each_failure_up_to_the_longest(int failures, int milliseconds) =>
+    public void The_delay_doubles_with_each_failure_up_to_the_maximum(int failures, int milliseconds) =>
         Assert.That(s_backoff.After(failures), Is.EqualTo(TimeSpan.FromMilliseconds(milliseconds)));
 
     [Test]

@@ -12,7 +12,7 @@ internal sealed class CallGateTests
         new(limit ?? TimeSpan.FromMinutes(1), TimeProvider.System, caller);
 
     [Test]
-    public async Task Whoever_came_first_has_its_turn_first()
+    public async Task Calls_are_admitted_in_FIFO_order()
     {
         using CallGate gate = new();
         using Deadline deadline = NewDeadline();
@@ -27,7 +27,7 @@ internal sealed class CallGateTests
     }
 
     [Test]
-    public async Task One_call_is_let_in_however_large_it_is()
+    public async Task A_single_call_is_admitted_however_large_it_is()
     {
         using CallGate gate = new();
         using Deadline deadline = NewDeadline();
@@ -38,7 +38,7 @@ internal sealed class CallGateTests
     }
 
     [Test]
-    public async Task Whoever_leaves_the_queue_is_told_why_and_keeps_nobody_out()
+    public async Task A_call_that_leaves_the_queue_gets_the_reason_and_blocks_no_others()
     {
         using CallGate gate = new();
         using Deadline deadline = NewDeadline(), shortOne = NewDeadline(TimeSpan.FromMilliseconds(1));
@@ -56,7 +56,7 @@ internal sealed class CallGateTests
 
     // With tens of thousands of deadlines at once, timers come late.
     [Test]
-    public async Task A_turn_that_comes_after_the_deadline_is_none_though_no_timer_has_said_so()
+    public async Task A_call_is_not_admitted_after_its_deadline_even_if_its_timer_has_not_fired()
     {
         using CallGate gate = new();
         ScriptedTime time = new();
@@ -70,7 +70,7 @@ internal sealed class CallGateTests
     }
 
     [Test]
-    public async Task Whoever_goes_on_with_a_transaction_goes_first_and_keeps_nobody_out()
+    public async Task A_call_of_a_running_transaction_goes_first_and_does_not_starve_others()
     {
         using CallGate gate = new();
         using Deadline deadline = NewDeadline();
@@ -91,7 +91,7 @@ internal sealed class CallGateTests
     }
 
     [Test]
-    public async Task Calls_that_stand_still_do_not_keep_the_others_out_for_ever()
+    public async Task Stalled_calls_do_not_block_the_others_forever()
     {
         using CallGate gate = new();
         using Deadline deadline = NewDeadline();

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Common;
 public sealed class DeadlineTests
 {
     [Test]
-    public void Its_time_counts_from_its_start([Values(0, 6, 10)] int secondsBeforeToken)
+    public void A_deadline_is_measured_from_its_start([Values(0, 6, 10)] int secondsBeforeToken)
     {
         FakeTimeProvider time = new();
         using Deadline deadline = new(TimeSpan.FromSeconds(10), time, CancellationToken.None);
@@ -18,14 +18,14 @@ public sealed class DeadlineTests
     }
 
     [Test]
-    public void A_caller_who_has_cancelled_before_counts()
+    public void An_already_cancelled_caller_token_is_honoured()
     {
         using Deadline deadline = Deadline.WithoutLimit(new CancellationToken(canceled: true), CancellationToken.None);
         Assert.That(deadline.Token.IsCancellationRequested, Is.True);
     }
 
     [Test]
-    public async Task In_real_time_it_rings_when_its_own_time_is_over([Values(1, 3_600_000)] int millisecondsOfLastOne)
+    public async Task On_the_real_clock_a_deadline_fires_at_its_own_time([Values(1, 3_600_000)] int millisecondsOfLastOne)
     {
         using (Deadline last = new(TimeSpan.FromMilliseconds(millisecondsOfLastOne), TimeProvider.System, CancellationToken.None))
             Assert.That(last.Token.CanBeCanceled, Is.True);
@@ -37,7 +37,7 @@ public sealed class DeadlineTests
     }
 
     [Test]
-    public void The_caller_of_an_earlier_one_does_not_end_it([Values] bool cancelsInTime)
+    public void The_caller_token_of_an_earlier_deadline_does_not_cancel_a_later_one([Values] bool cancelsInTime)
     {
         using CancellationTokenSource caller = new();
         using (Deadline last = Deadline.WithoutLimit(caller.Token, CancellationToken.None))
@@ -55,7 +55,7 @@ public sealed class DeadlineTests
     }
 
     [Test]
-    public void It_has_no_token_after_its_end()
+    public void A_disposed_deadline_has_no_token()
     {
         Deadline deadline = Deadline.WithoutLimit(CancellationToken.None, CancellationToken.None);
         deadline.Dispose();

@@ -40,7 +40,7 @@ public sealed class FileSystemTests(string kind)
     }
 
     [Test]
-    public void Bytes_written_at_a_place_are_read_there_and_gaps_are_zero()
+    public void Bytes_are_read_at_the_offset_where_they_were_written_and_gaps_are_zero()
     {
         using IFile file = _files.Open(At("a"), FileOpenMode.CreateNew);
         byte[] bytes = [.. Enumerable.Range(0, 200_000).Select(static i => (byte)(i * 7))];
@@ -55,7 +55,7 @@ public sealed class FileSystemTests(string kind)
     }
 
     [Test]
-    public void What_was_cut_off_is_zero_when_the_file_grows_again()
+    public void A_truncated_region_is_zero_when_the_file_grows_again()
     {
         using IFile file = _files.Open(At("a"), FileOpenMode.CreateNew);
         file.Write(Enumerable.Repeat((byte)9, 200_000).ToArray(), 0);
@@ -68,7 +68,7 @@ public sealed class FileSystemTests(string kind)
     }
 
     [Test]
-    public void Modes_of_opening_are_kept()
+    public void Open_modes_are_enforced()
     {
         Assert.Throws<FileNotFoundException>(() => _files.Open(At("a"), FileOpenMode.Read));
         Assert.Throws<FileNotFoundException>(() => _files.Open(At("a"), FileOpenMode.ReadWrite));
@@ -149,7 +149,7 @@ public sealed class FileSystemTests(string kind)
     }
 
     [Test]
-    public void A_map_and_the_file_are_the_same_bytes()
+    public void A_memory_map_and_its_file_share_the_same_bytes()
     {
         using IFile file = _files.Open(At("a"), FileOpenMode.CreateNew);
         file.Preallocate(200_000);

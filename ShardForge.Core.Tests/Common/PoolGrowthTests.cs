@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Common;
 internal sealed class PoolGrowthTests
 {
     [Test]
-    public void A_pool_that_moves_keeps_the_minimum_of_its_host()
+    public void A_pool_that_makes_progress_keeps_the_minimum_of_its_host()
     {
         PoolGrowth growth = new(usualThreads: 4);
         for (int look = 0; look < 10; look++)
@@ -15,7 +15,7 @@ internal sealed class PoolGrowthTests
     }
 
     [Test]
-    public void A_blocked_pool_grows_by_half_each_look_up_to_its_bound()
+    public void A_blocked_pool_grows_by_half_on_each_sample_up_to_its_bound()
     {
         PoolGrowth growth = new(usualThreads: 2);
         int looks = 0;
@@ -30,7 +30,7 @@ internal sealed class PoolGrowthTests
     }
 
     [Test]
-    public void The_hosts_minimum_comes_back_after_a_calm_time_and_not_before()
+    public void The_minimum_of_the_host_is_restored_only_after_a_calm_period()
     {
         PoolGrowth growth = new(usualThreads: 2);
         for (int look = 0; look < PoolGrowth.StuckLooksMin; look++)
@@ -45,7 +45,7 @@ internal sealed class PoolGrowthTests
     }
 
     [Test]
-    public void A_blocked_pool_is_told_once_each_time()
+    public void A_blocked_pool_is_reported_once_per_episode()
     {
         PoolGrowth growth = new(usualThreads: 2);
         int told = 0;
@@ -59,7 +59,7 @@ internal sealed class PoolGrowthTests
     }
 
     [Test]
-    public void A_pool_that_computes_gets_a_few_threads_later_and_nobody_is_warned()
+    public void A_CPU_bound_pool_gets_a_few_threads_later_and_without_a_warning()
     {
         PoolGrowth growth = new(usualThreads: 2);
         for (int look = 1; look < PoolGrowth.ComputingLooksMin; look++)

@@ -20,7 +20,7 @@ public sealed class RadixSortTests
     }
 
     [Test]
-    public void Numbers_that_rise_or_fall_but_for_one_are_sorted([Values(1, -1)] int step, [Values(-1, 0, 2_500, 4_999)] int odd)
+    public void Nearly_ascending_or_descending_numbers_are_sorted([Values(1, -1)] int step, [Values(-1, 0, 2_500, 4_999)] int odd)
     {
         ulong[] given = [.. Enumerable.Range(0, 5_000).Select(i => (ulong)(i == odd ? 10_007 : 10_000 + (step * i)))], numbers = [.. given];
         long[] places = [.. Enumerable.Range(0, given.Length).Select(static place => (long)place)];

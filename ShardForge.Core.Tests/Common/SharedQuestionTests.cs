@@ -8,7 +8,7 @@ internal sealed class SharedQuestionTests
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
 
     [Test]
-    public async Task A_question_that_has_left_is_neither_joined_nor_waited_for()
+    public async Task A_request_already_in_flight_is_neither_joined_nor_awaited()
     {
         SharedQuestion<int> question = new();
         Channel<TaskCompletionSource<int>> sent = Channel.CreateUnbounded<TaskCompletionSource<int>>();

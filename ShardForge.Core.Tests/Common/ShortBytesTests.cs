@@ -22,7 +22,7 @@ public sealed class ShortBytesTests
     }
 
     [Test]
-    public void A_copy_touches_nothing_behind_it()
+    public void A_copy_writes_nothing_past_its_end()
     {
         for (int length = 0; length <= 50; length++)
         {

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Common;
 public sealed class WorkSignalTests
 {
     [Test]
-    public async Task Calls_between_two_waits_count_as_one()
+    public async Task Signals_between_two_waits_are_coalesced()
     {
         WorkSignal signal = new();
         signal.Set();
@@ -20,7 +20,7 @@ public sealed class WorkSignalTests
     }
 
     [Test]
-    public async Task Work_that_comes_while_the_loop_falls_asleep_is_seen()
+    public async Task A_signal_that_races_with_the_start_of_a_wait_is_not_lost()
     {
         const int Rounds = 20_000;
         WorkSignal there = new(), back = new();

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Compatibility;
 public sealed class DefaultValueTests
 {
     [Test]
-    public void Released_defaults_are_what_they_were()
+    public void Released_defaults_are_unchanged()
     {
         string[] released = File.ReadAllLines(
             Path.Combine(RepositoryFiles.Root, "ShardForge.Core.Tests", "Compatibility", "Released", "default-values.txt"));

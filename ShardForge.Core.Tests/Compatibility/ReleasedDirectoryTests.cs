@@ -18,7 +18,7 @@ public sealed class ReleasedDirectoryTests
 
     [Category("Slow")]
     [TestCaseSource(nameof(Nodes))]
-    public async Task A_directory_opens_whole_at_any_age_and_is_written_on(string name)
+    public async Task A_released_directory_of_any_age_opens_intact_and_accepts_writes(string name)
     {
         foreach (TimeSpan? age in (TimeSpan?[])[null, s_late])
         {
@@ -45,7 +45,7 @@ public sealed class ReleasedDirectoryTests
 
     [Category("Slow")]
     [TestCaseSource(nameof(Nodes))]
-    public async Task Earlier_moments_inside_the_history_window_are_read_and_watched(string name)
+    public async Task Past_timestamps_inside_the_history_window_can_be_read_and_watched(string name)
     {
         using ReleasedDirectory directory = new(name);
         await using ReleasedCluster cluster = new(directory, s_soon);
@@ -80,7 +80,7 @@ public sealed class ReleasedDirectoryTests
     }
 
     [TestCaseSource(nameof(Engines))]
-    public async Task An_engine_without_a_node_opens_whole_and_is_written_on(string name)
+    public async Task A_standalone_engine_opens_intact_and_accepts_writes(string name)
     {
         using ReleasedDirectory directory = new(name);
         StorageEngineContext context = new() { Directory = directory.Path("data"), TimeProvider = directory.TimeAt(s_soon) };
@@ -105,7 +105,7 @@ public sealed class ReleasedDirectoryTests
 
     [TestCase("engine.lsm-expiring.closed")]
     [TestCase("engine.lsm-expiring.killed")]
-    public async Task Values_whose_time_to_live_has_passed_since_are_gone(string name)
+    public async Task Values_whose_TTL_has_since_expired_are_gone(string name)
     {
         using ReleasedDirectory directory = new(name);
         StorageEngineContext context = new() { Directory = directory.Path("data"), TimeProvider = directory.TimeAt(s_late) };

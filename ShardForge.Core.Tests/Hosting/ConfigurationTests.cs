@@ -109,7 +109,7 @@ public sealed class ConfigurationTests
     }
 
     [TestCaseSource(nameof(Readers))]
-    public void Join_is_a_list_or_one_text_with_commas_and_what_is_not_there_keeps_its_default(string reader)
+    public void Join_is_a_list_or_a_comma_separated_string_and_missing_settings_keep_their_defaults(string reader)
     {
         EndPoint[] expected = [IPEndPoint.Parse("10.0.0.1:7400"), new DnsEndPoint("n2", 7401)];
         foreach (string json in new[] { """["10.0.0.1:7400", "n2:7401"]""", "\"10.0.0.1:7400, n2:7401\"" })
@@ -119,7 +119,7 @@ public sealed class ConfigurationTests
     }
 
     [Test]
-    public void An_address_that_is_not_understood_is_an_error_with_the_setting_and_the_text(
+    public void An_invalid_address_is_an_error_that_names_the_setting_and_the_text(
         [Values("5000", "10.0.0.5", "10.0.0.256:1", "10.5:1", "::1:5000", "[::1]", "[10.0.0.1]:1", "http://a:1", "a b:1", "a:65536", "a:-1",
             ":5000", "a:")] string text, [ValueSource(nameof(Readers))] string reader)
     {
@@ -150,7 +150,7 @@ public sealed class ConfigurationTests
     [TestCase("""{ "Members": "n1" }""", "'n1'")]
     [TestCase("""{ "StorageEngine": "rocksdb" }""", "'rocksdb' is not a built-in storage engine")]
     [TestCase("""{ "PartitionRule": "FixedLength(0)" }""", "'FixedLength(0)' is not a partition rule")]
-    public void What_cannot_be_used_is_refused_with_what_can(string json, string message) =>
+    public void An_invalid_setting_is_rejected_with_a_hint(string json, string message) =>
         Assert.That(
             Assert.Throws<ConfigurationException>(() => new ServiceCollection().AddShardForge(Json(json)))!.Message,
             Does.Contain(message).And.Contain("Nothing was opened or changed."));
@@ -170,7 +170,7 @@ public sealed class ConfigurationTests
     }
 
     [Test]
-    public void A_missing_section_is_an_error_and_not_a_node_in_memory()
+    public void A_missing_section_is_an_error_and_not_an_in_memory_node()
     {
         IConfiguration configuration = Json("{ \"NodeId\": \"n1\" }", "Shardforge2");
         Assert.That(
@@ -194,7 +194,7 @@ public sealed class ConfigurationTests
     }
 
     [Test]
-    public void The_reader_knows_every_setting_there_is()
+    public void The_configuration_reader_knows_every_setting()
     {
         Check<ShardForgeConfig>(SettingsReader.Node);
         Check<Limits>(SettingsReader.Limits);
@@ -208,14 +208,14 @@ public sealed class ConfigurationTests
     }
 
     [Test]
-    public void What_a_partition_rule_shows_is_read_again()
+    public void A_partition_rule_round_trips_through_its_text()
     {
         foreach (PartitionRule rule in new[] { PartitionRule.WholeKey, PartitionRule.FixedLength(8), PartitionRule.UpTo(0), PartitionRule.UpTo((byte)'/') })
             Assert.That(PartitionRule.Parse(rule.ToString()), Is.EqualTo(rule));
     }
 
     [Test]
-    public async Task A_certificate_file_that_was_renewed_is_read_again_and_half_a_renewal_is_not()
+    public async Task A_renewed_certificate_file_is_reloaded_and_a_partial_renewal_is_not()
     {
         using TempFolder folder = new();
         string certificate = Path.Combine(folder, "node.pem"), key = Path.Combine(folder, "node.key"), roots = Path.Combine(
@@ -249,7 +249,7 @@ public sealed class ConfigurationTests
 
     [TestCase(null, null, "needs one of")]
     [TestCase("missing.pem", null, "gives no certificate")]
-    public void Tls_files_that_cannot_work_are_refused_at_the_open(string? certificate, string? key, string message)
+    public void Unusable_TLS_files_are_rejected_at_open(string? certificate, string? key, string message)
     {
         ShardForgeConfig config = new() { PeerTls = new PeerTlsOptions { CertificateFile = certificate, KeyFile = key, TrustedRootsFile = "missing.pem" } };
         Assert.That(() => ShardForgeCluster.Open(config), Throws.InstanceOf<ConfigurationException>().With.Message.Contain(message));

@@ -36,7 +36,7 @@ public sealed class HostingTests
     }
 
     [Test]
-    public async Task Settings_are_made_once_from_what_the_container_holds()
+    public async Task Settings_are_built_once_from_the_service_container()
     {
         using CancellationTokenSource limit = new(s_patience);
         int made = 0;
@@ -97,7 +97,7 @@ public sealed class HostingTests
     [TestCase(ClusterHealth.Healthy, HealthStatus.Healthy)]
     [TestCase(ClusterHealth.Degraded, HealthStatus.Degraded)]
     [TestCase(ClusterHealth.Unhealthy, HealthStatus.Unhealthy)]
-    public void Health_is_translated_with_its_problems(ClusterHealth health, HealthStatus expected)
+    public void Cluster_health_maps_to_a_health_check_result_with_its_problems(ClusterHealth health, HealthStatus expected)
     {
         ClusterStatus status = new() { NodeId = "n1", ClusterName = "c", Health = health, Problems = ["first", "second"] };
         HealthCheckResult result = NodeHealthCheck.Translate(status, HealthStatus.Unhealthy);
@@ -106,7 +106,7 @@ public sealed class HostingTests
     }
 
     [Test]
-    public async Task Every_instrument_that_is_named_is_recorded()
+    public async Task Every_declared_instrument_is_recorded()
     {
         using CancellationTokenSource limit = new(s_patience);
         string nodeId = $"metrics-{Guid.NewGuid():N}";

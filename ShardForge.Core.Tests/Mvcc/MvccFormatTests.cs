@@ -23,7 +23,7 @@ internal sealed class MvccFormatTests
     private const string IdBytes = "0807060504030201" + "100F0E0D0C0B0A09";
 
     [Test]
-    public void R25_A_version_header_has_these_bytes()
+    public void R25_A_version_header_matches_the_golden_bytes()
     {
         Assert.That(Hex(new VersionHeader()), Is.EqualTo("00"));
         Assert.That(Hex(new VersionHeader { IsDeleted = true }), Is.EqualTo("01"));
@@ -35,7 +35,7 @@ internal sealed class MvccFormatTests
     }
 
     [Test]
-    public void A_version_header_is_read_back() =>
+    public void A_version_header_round_trips() =>
         Gen.Select(Gen.Bool, Gen.ULong, Gen.ULong, Gen.ULong).Sample((deleted, expiry, high, low) =>
         {
             VersionHeader header = new() { IsDeleted = deleted, Expiry = new(expiry % 2 == 0 ? 0 : expiry), Operation = new(high, low) };
@@ -56,7 +56,7 @@ internal sealed class MvccFormatTests
     }
 
     [Test]
-    public void R14_A_lock_has_these_bytes_and_is_read_back()
+    public void R14_A_lock_matches_the_golden_bytes_and_round_trips()
     {
         byte[] bytes = s_lock.Encode();
         Assert.That(
@@ -79,7 +79,7 @@ internal sealed class MvccFormatTests
     }
 
     [Test]
-    public void A_lock_that_is_cut_or_of_another_version_is_refused()
+    public void A_truncated_lock_or_one_of_another_version_is_rejected()
     {
         byte[] bytes = s_lock.Encode();
         for (int length = 0; length < bytes.Length; length++)
@@ -90,7 +90,7 @@ internal sealed class MvccFormatTests
     }
 
     [Test]
-    public void R18_An_operations_record_has_these_bytes_and_is_read_back()
+    public void R18_An_operation_record_matches_the_golden_bytes_and_round_trips()
     {
         OperationRecord record = new(IsCommitted: true, new(0x11), new(0x12));
         byte[] bytes = new byte[OperationRecord.Bytes];

@@ -14,11 +14,11 @@ internal sealed class MvccKeyTests
     [TestCase("61", 0x0102030405060708UL, "40" + "61" + "0001" + "FEFDFCFBFAF9F8F7")]
     [TestCase("6100", 0UL, "40" + "6100FF" + "0001" + "FFFFFFFFFFFFFFFF")]
     [TestCase("00FF01", ulong.MaxValue, "40" + "00FFFF01" + "0001" + "0000000000000000")]
-    public void A_version_has_these_bytes(string userKey, ulong timestamp, string expected) =>
+    public void A_version_key_matches_the_golden_bytes(string userKey, ulong timestamp, string expected) =>
         Assert.That(Convert.ToHexString(Version(Convert.FromHexString(userKey), new(timestamp))), Is.EqualTo(expected));
 
     [Test]
-    public void Locks_operations_and_local_keys_have_these_bytes()
+    public void Lock_operation_and_local_keys_match_the_golden_bytes()
     {
         byte[] target = new byte[64];
         int length = MvccKey.WriteLock(target, [0x61, 0x00]);
@@ -41,7 +41,7 @@ internal sealed class MvccKeyTests
         });
 
     [Test]
-    public void What_is_written_is_read_back() =>
+    public void Encoded_keys_round_trip() =>
         Gen.Select(s_keys, Gen.ULong).Sample((key, timestamp) =>
         {
             byte[] encoded = Version(key, new(timestamp)), userKey = new byte[encoded.Length];
@@ -55,7 +55,7 @@ internal sealed class MvccKeyTests
     [TestCase("40" + "61" + "00", TestName = "an end inside an escape")]
     [TestCase("40" + "61" + "0001" + "00000000000000", TestName = "a short suffix")]
     [TestCase("40" + "61" + "0001" + "000000000000000000", TestName = "a long suffix")]
-    public void What_is_no_version_is_refused(string bytes)
+    public void A_malformed_version_key_is_rejected(string bytes)
     {
         byte[] key = Convert.FromHexString(bytes);
         Assert.That(MvccKey.TryReadVersion(key, new byte[key.Length], out _, out _), Is.False);

@@ -17,7 +17,7 @@ internal sealed class MvccReadTests
             new Write(key, timestamp, value)).Array[0, 40];
 
     [Test]
-    public void Reads_and_scans_at_every_timestamp_see_what_a_dictionary_of_histories_has() =>
+    public void Reads_and_scans_at_every_timestamp_match_a_model_of_key_histories() =>
         Gen.Select(s_histories, s_keys, s_keys).Sample((writes, start, end) =>
         {
             IStorageEngine engine = Open(writes);
@@ -43,7 +43,7 @@ internal sealed class MvccReadTests
 
     [TestCase(false)]
     [TestCase(true)]
-    public void R24_Keys_with_thousands_of_versions_are_passed_in_both_directions(bool reverse)
+    public void R24_Keys_with_thousands_of_versions_are_skipped_in_both_directions(bool reverse)
     {
         List<Write> writes = [];
         foreach (byte key in "bdf"u8)

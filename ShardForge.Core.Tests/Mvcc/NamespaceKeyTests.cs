@@ -21,7 +21,7 @@ internal sealed class NamespaceKeyTests
 
     // For ever: accounts(42) of the design has these bytes, in requests and in an engine.
     [Test]
-    public void A_key_of_a_table_has_these_bytes()
+    public void A_table_key_matches_the_golden_bytes()
     {
         byte[] key = NamespaceKey.Create(KeyNamespace.Tables, Convert.FromHexString("816C8101812A"), new Slot(0x0D5B));
         Assert.That(Convert.ToHexString(key), Is.EqualTo("994131BC1E1A33" + "01" + "816C8101812A" + "0D5B"));
@@ -39,7 +39,7 @@ internal sealed class NamespaceKeyTests
     }
 
     [Test]
-    public void What_is_written_is_read_back() =>
+    public void Encoded_keys_round_trip() =>
         Gen.Select(s_rows, Gen.ULong).Sample((row, timestamp) =>
         {
             byte[] encoded = Version(row, timestamp), read = new byte[encoded.Length];
@@ -49,7 +49,7 @@ internal sealed class NamespaceKeyTests
         });
 
     [Test]
-    public void What_is_no_version_is_refused() =>
+    public void A_malformed_version_key_is_rejected() =>
         Gen.Select(Gen.Byte, s_bytes, s_bytes).Sample((space, first, second) =>
         {
             // Cut anywhere, and with escapes that are none: an answer, and no way out of the buffer.
@@ -81,7 +81,7 @@ internal sealed class NamespaceKeyTests
         });
 
     [Test]
-    public async Task A_walk_over_a_space_meets_it_in_all_name_spaces_and_nothing_else()
+    public async Task Iterating_a_key_space_covers_it_in_all_namespaces_and_nothing_else()
     {
         await using IStorageEngine engine = await StorageEngines.InMemory().OpenAsync(new StorageEngineContext());
         string[] versions = ["4061", "4062", "80014061", "80014062", "80054061", "80FF4061"];

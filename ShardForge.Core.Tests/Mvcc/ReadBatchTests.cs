@@ -11,7 +11,7 @@ internal sealed class ReadBatchTests
     private const int KeyCount = 400;
 
     [Test]
-    public async Task Keys_that_are_read_together_have_the_values_of_their_histories(
+    public async Task A_batched_read_returns_the_values_of_the_key_histories(
         [Values("tiny blocks", "large blocks", "in memory")] string kind, [Values(1, 2)] int seed)
     {
         Random random = new(seed);
@@ -41,7 +41,7 @@ internal sealed class ReadBatchTests
     }
 
     [Test]
-    public async Task What_expires_or_comes_after_a_mebibyte_stays_unknown([Values] bool isLsm)
+    public async Task Expiring_values_and_values_beyond_one_mebibyte_are_left_unanswered([Values] bool isLsm)
     {
         await using IStorageEngine engine = await OpenAsync(isLsm ? StorageEngines.Lsm() : StorageEngines.InMemory());
         StorageBatch write = new();

@@ -57,7 +57,7 @@ internal sealed class VacantRangeTests
     }
 
     [Test]
-    public void What_was_deleted_is_stepped_over_at_once_and_an_earlier_moment_still_shows_it([Values] bool reverse)
+    public void A_deleted_range_is_skipped_in_one_step_and_stays_visible_to_historical_reads([Values] bool reverse)
     {
         VacantRanges vacant = new(new ExpiredValues());
         using IDisposable held = Own(out IStorageEngine engine);
@@ -73,7 +73,7 @@ internal sealed class VacantRangeTests
     }
 
     [Test]
-    public void A_value_that_comes_while_somebody_looks_is_seen_whenever_the_look_began([Values(0, 1, 2, 3)] int began)
+    public void A_value_written_during_a_survey_is_seen_whenever_the_survey_began([Values(0, 1, 2, 3)] int began)
     {
         VacantRanges vacant = new(new ExpiredValues());
         using IDisposable held = Own(out IStorageEngine engine);
@@ -108,7 +108,7 @@ internal sealed class VacantRangeTests
     }
 
     [Test]
-    public async Task A_scan_beside_the_end_of_a_look_sees_the_values_that_came_during_the_look()
+    public async Task A_scan_racing_the_end_of_a_survey_sees_the_values_written_during_it()
     {
         VacantRanges vacant = new(new ExpiredValues());
         using IDisposable held = Own(out IStorageEngine engine);
@@ -140,7 +140,7 @@ internal sealed class VacantRangeTests
 
     [Category("Slow")]
     [Test]
-    public void Scans_with_vacant_ranges_see_what_scans_without_them_see() =>
+    public void Scans_return_the_same_rows_with_and_without_vacant_ranges() =>
         Gen.Select(Gen.Int[0, 5], Gen.Int[0, 900], Gen.Int[1, 300], static (kind, from, count) => new Step(kind, from, count)).Array[1, 40].Sample(steps =>
         {
             VacantRanges vacant = new(new ExpiredValues());
@@ -175,7 +175,7 @@ internal sealed class VacantRangeTests
         }, iter: 60);
 
     [Test]
-    public void The_number_of_ranges_is_bounded_and_what_is_left_is_right()
+    public void The_number_of_ranges_is_bounded_and_the_remaining_ones_are_correct()
     {
         VacantRanges vacant = new(new ExpiredValues());
         using IDisposable held = Own(out IStorageEngine engine);
@@ -191,7 +191,7 @@ internal sealed class VacantRangeTests
     }
 
     [Test]
-    public void What_no_read_sees_into_any_more_is_collected_once()
+    public void A_vacant_range_below_the_history_limit_is_collected_once()
     {
         VacantRanges vacant = new(new ExpiredValues());
         using IDisposable held = Own(out IStorageEngine engine);

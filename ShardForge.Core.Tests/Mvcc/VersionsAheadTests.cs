@@ -17,7 +17,7 @@ internal sealed class VersionsAheadTests
     public void DeleteFolder() => _folder.Delete(recursive: true);
 
     [Test]
-    public async Task A_scan_sees_the_same_however_versions_lie_in_blocks_and_tables([Range(1, 24)] int seed)
+    public async Task A_scan_returns_the_same_rows_however_versions_are_laid_out_in_blocks_and_SSTables([Range(1, 24)] int seed)
     {
         Random random = new(seed);
         await using IStorageEngine tables = await OpenAsync(StorageEngines.Lsm(
@@ -55,7 +55,7 @@ internal sealed class VersionsAheadTests
     }
 
     [Test]
-    public async Task A_vacant_range_is_left_from_the_middle_of_what_was_read_ahead([Values(20, 70, 400)] int deletedCount)
+    public async Task A_vacant_range_is_skipped_from_the_middle_of_a_read_ahead_batch([Values(20, 70, 400)] int deletedCount)
     {
         await using IStorageEngine engine = await OpenAsync(StorageEngines.Lsm());
         byte[][] keys = [.. Enumerable.Range(0, KeyCount).Select(static i => new[] { (byte)(i >> 8), (byte)i })];

@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Network;
 internal sealed class AnswerWayTests(TransportKind kind)
 {
     [Test]
-    public async Task An_answer_goes_over_the_answering_nodes_own_link()
+    public async Task A_response_uses_the_outgoing_link_of_the_responding_node()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1");
@@ -27,7 +27,7 @@ internal sealed class AnswerWayTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_node_takes_answers_from_the_other_ones_own_link()
+    public async Task A_node_accepts_responses_on_the_outgoing_link_of_its_peer()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1");
@@ -42,7 +42,7 @@ internal sealed class AnswerWayTests(TransportKind kind)
     }
 
     [Test]
-    public async Task An_answer_by_another_way_is_allowed_only_while_there_is_one()
+    public async Task A_response_on_another_link_is_allowed_only_while_that_link_exists()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1");

@@ -49,7 +49,7 @@ public sealed class ConnectionSetupTests
     }
 
     [Test]
-    public async Task A_listener_beyond_loopback_is_warned_about_and_one_on_loopback_is_not()
+    public async Task A_non_loopback_listener_logs_a_warning_and_a_loopback_one_does_not()
     {
         await using PeerWorld world = new(TransportKind.Tcp);
         Lines beyond = new(), loopback = new();
@@ -62,7 +62,7 @@ public sealed class ConnectionSetupTests
     }
 
     [Test]
-    public async Task Security_is_put_around_both_ends_before_the_first_byte()
+    public async Task Both_ends_are_secured_before_the_first_byte()
     {
         await using PeerWorld world = new(TransportKind.Tcp);
         Masks security = new();
@@ -75,7 +75,7 @@ public sealed class ConnectionSetupTests
     }
 
     [Test]
-    public async Task A_node_without_a_listener_can_ask_others()
+    public async Task A_node_without_a_listener_can_send_requests()
     {
         await using PeerWorld world = new(TransportKind.InMemory);
         PeerNetwork client = world.Add("node-1", with: options => options with { ListenEndPoint = null }), server = world.Add("node-2");
@@ -87,7 +87,7 @@ public sealed class ConnectionSetupTests
     }
 
     [Test]
-    public async Task Networks_that_are_disposed_in_the_middle_of_everything_end([Values] TransportKind kind)
+    public async Task Networks_disposed_under_load_shut_down([Values] TransportKind kind)
     {
         for (int round = 0; round < 10; round++)
         {

@@ -73,7 +73,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_killed_node_behind_a_block_is_not_noticed_before_the_alarm()
+    public async Task A_killed_node_behind_a_block_is_not_detected_before_the_liveness_timeout()
     {
         await using PeerWorld world = new(kind);
         (PeerNetwork client, PeerNetwork server) = await world.PairAsync();
@@ -143,7 +143,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
     }
 
     [Test]
-    public async Task R22_frames_that_are_lost_or_come_twice_never_let_a_request_be_handled_twice()
+    public async Task R22_lost_or_duplicated_frames_never_cause_a_request_to_be_handled_twice()
     {
         await using PeerWorld world = new(kind, seed: 4_711);
         HashSet<int> handled = [];

@@ -12,7 +12,7 @@ public sealed class FrameFormatTests
     private const int FrameBytesMax = 2_048;
 
     [Test]
-    public void The_bytes_of_a_frame_are_these()
+    public void A_frame_matches_the_golden_bytes()
     {
         byte[] frame = Frame(new FrameHeader(1, FrameKind.Request, FrameFlags.Whole, PeerPriority.Request, 3, 7, 258), null, [0xAA, 0xBB]);
 
@@ -49,7 +49,7 @@ public sealed class FrameFormatTests
             Is.Unique);
 
     [Test]
-    public void Frames_are_read_back_wherever_the_stream_is_cut() =>
+    public void Frames_are_decoded_wherever_the_stream_is_split() =>
         Gen.Select(s_genFrames, Gen.Int[0, int.MaxValue]).Sample(
             (frames, cutSeed) =>
             {
@@ -85,7 +85,7 @@ public sealed class FrameFormatTests
             iter: 300);
 
     [Test]
-    public void A_frame_that_is_cut_off_is_not_there_yet()
+    public void A_truncated_frame_waits_for_more_bytes()
     {
         byte[] frame = Frame(new FrameHeader(1, FrameKind.OneWay, FrameFlags.Whole, PeerPriority.Raft, 1, 0, 0), null, new byte[40]);
         for (int bytes = 0; bytes < frame.Length; bytes++)
@@ -97,7 +97,7 @@ public sealed class FrameFormatTests
     }
 
     [Test]
-    public void A_flipped_bit_anywhere_in_a_frame_is_noticed()
+    public void A_flipped_bit_anywhere_in_a_frame_is_detected()
     {
         FrameHeader original = new(1, FrameKind.Request, FrameFlags.Whole, PeerPriority.Request, 3, 11, 12);
         byte[] frame = Frame(original, null, [1, 2, 3, 4, 5, 6, 7]);
@@ -143,7 +143,7 @@ public sealed class FrameFormatTests
     [TestCase(FrameBytesMax - 7u)]
     [TestCase(0x2045_4847u, Description = "GET ")]
     [TestCase(uint.MaxValue)]
-    public void A_length_out_of_bounds_is_refused_before_its_bytes_come(uint length)
+    public void An_out_of_bounds_length_is_rejected_before_its_payload_arrives(uint length)
     {
         ReadOnlySequence<byte> buffer = new(BitConverter.GetBytes(length));
 

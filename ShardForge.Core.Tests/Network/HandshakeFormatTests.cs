@@ -16,7 +16,7 @@ public sealed class HandshakeFormatTests
     };
 
     [Test]
-    public void The_bytes_of_a_hello_are_these()
+    public void A_hello_matches_the_golden_bytes()
     {
         string[] expected =
         [
@@ -37,7 +37,7 @@ public sealed class HandshakeFormatTests
     }
 
     [Test]
-    public void A_hello_is_read_back()
+    public void A_hello_round_trips()
     {
         foreach (EndPoint? address in new EndPoint?[] { null, new IPEndPoint(IPAddress.IPv6Loopback, 1), new DnsEndPoint(
             "db-1.example", 65_535) })
@@ -61,12 +61,12 @@ public sealed class HandshakeFormatTests
     }
 
     [Test]
-    public void A_name_that_is_too_long_is_refused_by_its_own_side() =>
+    public void An_overlong_name_is_rejected_by_the_sender() =>
         Assert.That(
             Assert.Throws<LimitExceededException>(() => Hello(s_hello with { NodeId = new string('ü', 128) }))!.Actual, Is.EqualTo(256));
 
     [Test]
-    public void A_refusal_is_read_whatever_its_version_and_its_text_is_cut_to_what_fits()
+    public void A_refusal_of_any_version_is_readable_and_its_text_is_truncated_to_fit()
     {
         ArrayBufferWriter<byte> output = new();
         HandshakeFormat.WriteRefused(output, new ProtocolRange(8, 9), (RefusalCode)999, new string('é', 400));
@@ -99,7 +99,7 @@ public sealed class HandshakeFormatTests
     }
 
     [Test]
-    public void Random_bytes_with_a_right_checksum_are_refused_or_read_and_nothing_else() =>
+    public void Random_bytes_with_a_valid_checksum_are_either_rejected_or_decoded() =>
         Gen.Select(Gen.Byte.Array[0, 300], Gen.Int[0, 3]).Sample(
             (body, kind) =>
             {

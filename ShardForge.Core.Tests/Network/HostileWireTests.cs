@@ -41,7 +41,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_stranger_that_says_nothing_is_closed_when_its_time_is_up()
+    public async Task A_silent_unknown_client_is_disconnected_at_the_handshake_timeout()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1", with: options => options with { ConnectTimeout = TimeSpan.FromMilliseconds(50) });
@@ -55,7 +55,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task Strangers_take_a_bounded_number_of_places()
+    public async Task Unknown_clients_occupy_a_bounded_number_of_slots()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1", with: options => options with { HandshakesMax = 2 });
@@ -86,7 +86,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task R22_a_frame_that_comes_twice_is_handled_once()
+    public async Task R22_a_duplicated_frame_is_handled_once()
     {
         await using PeerWorld world = new(kind);
         Handler handler = new((request, _) => new(PeerReply.Copy(request.Payload.Span)));
@@ -141,7 +141,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_damaged_length_that_swallows_what_follows_ends_with_the_alarm()
+    public async Task A_corrupt_length_that_swallows_later_frames_ends_at_the_liveness_timeout()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1", with: options => options with
@@ -180,7 +180,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task Fragments_that_announce_too_much_end_the_connection()
+    public async Task Fragments_that_announce_an_oversized_message_end_the_connection()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1", with: options => options with { MessageBytesMax = 1_000 });
@@ -225,7 +225,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_late_answer_is_dropped_and_an_answer_of_unknown_status_ends_the_connection()
+    public async Task A_late_response_is_dropped_and_a_response_of_unknown_status_ends_the_connection()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1");
@@ -244,7 +244,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_goodbye_fails_what_is_pending_with_its_words_and_is_reported()
+    public async Task A_goodbye_fails_pending_requests_with_its_reason_and_is_reported()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1");
@@ -263,7 +263,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_cancelled_large_request_is_not_sent_to_its_end_and_the_link_goes_on()
+    public async Task A_cancelled_large_request_is_not_sent_to_its_end_and_the_link_stays_usable()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1");
@@ -293,7 +293,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_link_that_broke_within_a_large_request_knows_that_it_had_not_left()
+    public async Task A_large_request_whose_link_broke_midway_is_known_to_be_unsent()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1");
@@ -331,7 +331,7 @@ public sealed class HostileWireTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_peer_that_asks_and_does_not_read_loses_its_connection()
+    public async Task A_peer_that_sends_requests_and_does_not_read_loses_its_connection()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork node = world.Add("node-1", new Handler((_, _) => new(PeerReply.Copy(new byte[200_000]))), options => options with

@@ -11,7 +11,7 @@ public sealed class MessageAssemblerTests
     private const int MessageBytesMax = 10_000;
 
     [Test]
-    public void What_the_queue_cuts_is_put_together_again() =>
+    public void Fragments_from_the_send_queue_are_reassembled() =>
         Gen.Select(Gen.Int[0, 3], Gen.Int[0, MessageBytesMax]).Array[1, 30].Sample(
             messages =>
             {

@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Network;
 public sealed class PeerLivenessTests
 {
     [Test]
-    public async Task A_half_open_link_is_torn_down_by_the_alarm_and_its_requests_fail()
+    public async Task A_half_open_link_is_closed_by_the_liveness_timeout_and_its_requests_fail()
     {
         FakeTimeProvider time = new();
         await using PeerWorld world = new(TransportKind.FaultyInMemory, time);
@@ -45,7 +45,7 @@ public sealed class PeerLivenessTests
     }
 
     [Test]
-    public async Task A_quiet_link_outlives_the_alarm()
+    public async Task An_idle_link_outlives_the_liveness_timeout()
     {
         FakeTimeProvider time = new();
         await using PeerWorld world = new(TransportKind.InMemory, time);
@@ -81,7 +81,7 @@ public sealed class PeerLivenessTests
     }
 
     [Test]
-    public async Task A_request_that_waits_for_its_link_has_not_left_when_its_time_is_up()
+    public async Task A_request_that_times_out_waiting_for_its_link_is_known_to_be_unsent()
     {
         FakeTimeProvider time = new();
         await using PeerWorld world = new(TransportKind.FaultyInMemory, time);
@@ -97,7 +97,7 @@ public sealed class PeerLivenessTests
     }
 
     [Test]
-    public async Task A_connection_that_hangs_is_given_up_at_its_time_limit()
+    public async Task A_hanging_connection_attempt_is_abandoned_at_its_timeout()
     {
         FakeTimeProvider time = new();
         await using PeerWorld world = new(TransportKind.FaultyInMemory, time);
@@ -127,7 +127,7 @@ public sealed class PeerLivenessTests
     }
 
     [Test]
-    public void Reconnects_wait_longer_and_longer_up_to_a_cap_with_jitter()
+    public void Reconnects_back_off_up_to_a_cap_with_jitter()
     {
         PeerNetworkOptions options = new()
         {

@@ -27,7 +27,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_handler_sees_who_asks_and_how()
+    public async Task A_handler_sees_the_sender_and_the_kind_of_a_request()
     {
         await using PeerWorld world = new(kind);
         List<PeerRequest> seen = [];
@@ -80,7 +80,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_request_goes_over_a_link_that_opens_in_its_moment()
+    public async Task A_request_made_just_as_its_link_opens_is_delivered()
     {
         for (int round = 0; round < 40; round++)
         {
@@ -142,7 +142,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_failing_handler_is_told_to_the_caller_and_the_link_stays()
+    public async Task A_handler_failure_is_reported_to_the_caller_and_the_link_stays_open()
     {
         await using PeerWorld world = new(kind);
         (PeerNetwork client, PeerNetwork server) = await world.PairAsync(
@@ -170,7 +170,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_request_to_nobody_had_not_left()
+    public async Task A_request_to_an_unreachable_peer_is_known_to_be_unsent()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork client = world.Add("node-1"), gone = world.Add("node-2");
@@ -190,7 +190,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_request_that_was_handled_when_its_peer_was_killed_may_have_left()
+    public async Task A_request_handled_as_its_peer_was_killed_counts_as_possibly_sent()
     {
         await using PeerWorld world = new(kind);
         Gate gate = new();
@@ -206,7 +206,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_killed_peer_is_linked_again_when_it_is_back_on_its_address()
+    public async Task A_killed_peer_is_reconnected_when_it_returns_at_its_address()
     {
         await using PeerWorld world = new(kind);
         List<string> states = [];
@@ -230,7 +230,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task R22_nothing_is_handled_twice_when_links_break_again_and_again()
+    public async Task R22_nothing_is_handled_twice_when_links_break_repeatedly()
     {
         await using PeerWorld world = new(kind);
         HashSet<int> handled = [];
@@ -279,7 +279,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_request_without_an_answer_in_time_may_have_left()
+    public async Task A_request_that_times_out_counts_as_possibly_sent()
     {
         await using PeerWorld world = new(kind);
         Gate gate = new();
@@ -346,7 +346,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task Disposing_fails_what_is_pending_frees_the_address_and_leaves_nothing_behind()
+    public async Task Disposing_fails_pending_requests_frees_the_address_and_leaks_nothing()
     {
         await using PeerWorld world = new(kind);
         Gate gate = new();
@@ -383,7 +383,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_probe_gives_the_hello_of_whoever_is_there()
+    public async Task A_probe_returns_the_hello_of_the_node_at_an_address()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork first = world.Add("node-1"), second = world.Add("node-2", with: options => options with
@@ -408,7 +408,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task An_address_can_be_asked_without_knowing_who_is_there()
+    public async Task A_request_can_be_sent_to_an_address_without_knowing_its_node_id()
     {
         await using PeerWorld world = new(kind);
         HandshakePurpose purpose = default;
@@ -465,7 +465,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task Who_dials_and_then_refuses_is_named_where_it_dialled()
+    public async Task A_peer_that_dials_and_then_refuses_is_named_on_the_node_that_it_dialled()
     {
         await using PeerWorld world = new(kind);
         PeerRefusal? refusal = null;
@@ -480,7 +480,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task R42_without_a_common_protocol_version_both_are_named()
+    public async Task R42_without_a_common_protocol_version_the_error_names_both_versions()
     {
         await using PeerWorld world = new(kind);
         PeerNetwork older = world.Add("node-1"), newer = world.Add(
@@ -534,7 +534,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
     }
 
     [Test]
-    public async Task A_quiet_link_is_kept_alive_by_pings_and_their_time_is_measured()
+    public async Task An_idle_link_is_kept_alive_by_pings_and_their_round_trip_time_is_measured()
     {
         await using PeerWorld world = new(kind);
         (PeerNetwork client, PeerNetwork server) = await world.PairAsync(

@@ -9,7 +9,7 @@ public sealed class SendQueueTests
     private const int FrameBytesMax = 1_024;
 
     [Test]
-    public void The_most_urgent_goes_first_and_equals_keep_their_order()
+    public void The_highest_priority_goes_first_and_equal_priorities_keep_their_order()
     {
         SendQueue queue = Queue();
         Add(queue, 1, 10, PeerPriority.Bulk);
@@ -22,7 +22,7 @@ public sealed class SendQueueTests
     }
 
     [Test]
-    public void A_large_message_gives_way_to_small_ones_after_each_fragment()
+    public void A_large_message_yields_to_small_ones_after_each_fragment()
     {
         SendQueue queue = Queue();
         Add(queue, 1, 3_000, PeerPriority.Request);
@@ -45,7 +45,7 @@ public sealed class SendQueueTests
     }
 
     [Test]
-    public void Large_messages_of_one_priority_go_one_after_the_other_of_two_priorities_they_interleave()
+    public void Large_messages_of_one_priority_are_sequential_and_those_of_two_priorities_interleave()
     {
         SendQueue queue = Queue();
         Add(queue, 1, 1_500, PeerPriority.Bulk);
@@ -57,7 +57,7 @@ public sealed class SendQueueTests
     }
 
     [Test]
-    public void The_less_urgent_gets_a_frame_after_a_megabyte_of_others()
+    public void A_lower_priority_gets_a_frame_after_a_megabyte_of_higher_priorities()
     {
         SendQueue queue = new(64 * 1024, long.MaxValue, int.MaxValue);
         Add(queue, 1, 10, PeerPriority.Bulk);
@@ -71,7 +71,7 @@ public sealed class SendQueueTests
     }
 
     [Test]
-    public void Bytes_and_items_are_bounded_and_come_free_as_they_go()
+    public void Queued_bytes_and_items_are_bounded_and_released_as_they_are_sent()
     {
         SendQueue queue = new(FrameBytesMax, bytesMax: 5_000, countMax: 3);
         Add(queue, 1, 4_000, PeerPriority.Bulk);
@@ -88,7 +88,7 @@ public sealed class SendQueueTests
     }
 
     [Test]
-    public void A_call_that_was_given_up_is_not_written_and_one_in_fragments_is_abandoned()
+    public void An_abandoned_call_is_not_written_and_a_partly_sent_one_is_aborted()
     {
         SendQueue queue = Queue();
         PeerCall small = new(null!, 0), large = new(null!, 0), unsent = new(null!, 0);

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Network;
 internal sealed class TlsTests
 {
     [Test]
-    public async Task Nodes_with_certificates_of_one_authority_talk([Values(TransportKind.Tcp, TransportKind.InMemory)] TransportKind kind)
+    public async Task Nodes_with_certificates_from_one_CA_connect([Values(TransportKind.Tcp, TransportKind.InMemory)] TransportKind kind)
     {
         using X509Certificate2 authority = TestCertificates.Authority("a"), first = TestCertificates.SignedBy(authority, "n1"),
             second = TestCertificates.SignedBy(authority, "n2");
@@ -23,7 +23,7 @@ internal sealed class TlsTests
     }
 
     [Test]
-    public async Task Nodes_with_pinned_certificates_talk_and_others_do_not()
+    public async Task Nodes_with_pinned_certificates_connect_and_others_do_not()
     {
         using X509Certificate2 first = TestCertificates.SelfSigned("n1"), second = TestCertificates.SelfSigned("n2"),
             stranger = TestCertificates.SelfSigned("n1");
@@ -39,7 +39,7 @@ internal sealed class TlsTests
     }
 
     [Test]
-    public async Task A_stranger_gets_no_hello([Values] Stranger stranger)
+    public async Task An_untrusted_client_gets_no_hello([Values] Stranger stranger)
     {
         using X509Certificate2 authority = TestCertificates.Authority("a"), own = TestCertificates.SignedBy(authority, "n2");
         using X509Certificate2 otherAuthority = TestCertificates.Authority("a"), forged = TestCertificates.SignedBy(otherAuthority, "n1");
@@ -95,7 +95,7 @@ internal sealed class TlsTests
     }
 
     [Test]
-    public async Task Silent_connections_take_only_the_places_of_handshakes_and_not_for_long()
+    public async Task Silent_connections_occupy_only_handshake_slots_and_only_briefly()
     {
         using X509Certificate2 authority = TestCertificates.Authority("a"), first = TestCertificates.SignedBy(authority, "n1"),
             second = TestCertificates.SignedBy(authority, "n2");

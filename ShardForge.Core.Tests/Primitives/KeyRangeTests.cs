@@ -5,7 +5,7 @@ namespace ShardForge.Tests.Primitives;
 public sealed class KeyRangeTests
 {
     [Test]
-    public void Default_and_the_empty_prefix_are_all() => Assert.Multiple(static () =>
+    public void The_default_range_and_the_empty_prefix_cover_all_keys() => Assert.Multiple(static () =>
     {
         Assert.That(default(KeyRange), Is.EqualTo(KeyRange.All));
         Assert.That(KeyRange.Prefix(default), Is.EqualTo(KeyRange.All));

@@ -13,7 +13,7 @@ public sealed class PartitionRuleTests
         Assert.That(Slot.OfPartitionKey(System.Text.Encoding.UTF8.GetBytes(key)).Value, Is.EqualTo(slot));
 
     [Test]
-    public void Partition_key_is_what_the_rule_says()
+    public void The_partition_key_follows_the_rule()
     {
         Assert.Multiple(static () =>
         {
@@ -32,7 +32,7 @@ public sealed class PartitionRuleTests
     }
 
     [Test]
-    public void A_range_asks_one_shard_only_if_all_its_keys_share_a_partition_key()
+    public void A_range_targets_a_single_shard_only_if_all_its_keys_share_a_partition_key()
     {
         PartitionRule upTo = PartitionRule.UpTo((byte)'/');
         Assert.Multiple(() =>
@@ -60,7 +60,7 @@ public sealed class PartitionRuleTests
         }, iter: 20_000);
 
     [Test]
-    public void Impossible_lengths_are_refused() => Assert.Multiple(static () =>
+    public void Invalid_lengths_are_rejected() => Assert.Multiple(static () =>
     {
         Assert.That(static () => PartitionRule.FixedLength(0), Throws.InstanceOf<ArgumentOutOfRangeException>());
         Assert.That(static () => PartitionRule.FixedLength(8193), Throws.InstanceOf<ArgumentOutOfRangeException>());

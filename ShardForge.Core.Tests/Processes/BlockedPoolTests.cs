@@ -13,7 +13,7 @@ internal sealed class BlockedPoolTests
 
     // To a pool that is busy it adds one in a second or less.
     [Test]
-    public Task Writes_succeed_though_readers_keep_every_thread_of_the_pool() => RunAsync("reading", Environment.ProcessorCount + 30);
+    public Task Writes_succeed_though_readers_occupy_every_pool_thread() => RunAsync("reading", Environment.ProcessorCount + 30);
 
     [Test]
     public Task Writes_succeed_though_the_host_computes_on_every_thread_of_the_pool() =>
@@ -22,7 +22,7 @@ internal sealed class BlockedPoolTests
     // The pool cannot grow there.
     [TestCase("select count(*) from t where {0} = ''")]
     [TestCase("create index on t (({0}))")]
-    public Task Writes_succeed_beside_a_statement_whose_rows_each_take_long(string statement) => RunAsync(
+    public Task Writes_succeed_alongside_a_statement_with_slow_rows(string statement) => RunAsync(
         "statement", statement.Replace("{0}", "md5(repeat('x', case when id > 1100 then 2000000 + id end))", StringComparison.Ordinal));
 
     private static async Task RunAsync(string session, object task)

@@ -10,7 +10,7 @@ internal sealed class DescriptorTests
 {
     [Test]
     [Platform("Linux")]
-    public async Task Threads_can_start_and_the_node_goes_on_though_the_process_used_up_its_descriptors()
+    public async Task Threads_start_and_the_node_continues_though_the_process_has_used_up_its_descriptors()
     {
         string directory = Directory.CreateTempSubdirectory("shardforge-descriptors-").FullName;
         try

@@ -45,7 +45,7 @@ public sealed class KilledProcessTests : IDisposable
     }
 
     [Test]
-    public async Task A_single_node_killed_in_the_middle_of_writes_holds_every_acknowledged_write()
+    public async Task A_single_node_killed_during_writes_keeps_every_acknowledged_write()
     {
         WriteRecord record = new("n1");
         for (int round = 0; round <= _rounds; round++)
@@ -62,7 +62,7 @@ public sealed class KilledProcessTests : IDisposable
     }
 
     [Test]
-    public async Task Three_nodes_killed_all_at_once_in_the_middle_of_writes_hold_every_acknowledged_write()
+    public async Task Three_nodes_killed_at_once_during_writes_keep_every_acknowledged_write()
     {
         WriteRecord[] records = [new("n1"), new("n2"), new("n3")];
         Dictionary<string, int> ports = FindPorts(records);

@@ -36,7 +36,7 @@ internal sealed class RoutedCallTests
         """;
 
     [Test]
-    public void Each_answer_has_its_next_step()
+    public void Each_response_status_maps_to_its_next_step()
     {
         string[][] rows = [.. Table.Split('\n').Skip(1).Select(static row => row.Split(' ', StringSplitOptions.RemoveEmptyEntries))];
         ShardRequest[] requests = [Get(), Validate(age: 5), LockFirst(), Admission(), Write(), Write()];
@@ -77,7 +77,7 @@ internal sealed class RoutedCallTests
     }
 
     [Test]
-    public void A_round_ends_when_all_replicas_were_asked_or_the_shard_is_busy()
+    public void A_round_ends_when_all_replicas_were_tried_or_the_shard_is_busy()
     {
         RoutedCall call = new();
         Refuse(call, "n2");
@@ -89,7 +89,7 @@ internal sealed class RoutedCallTests
     }
 
     [Test]
-    public void A_leader_that_is_named_is_asked_before_the_round_ends()
+    public void A_hinted_leader_is_tried_before_the_round_ends()
     {
         RoutedCall call = new();
         call.OnAnswer(Get(), "n2", new ShardResponse { Status = ShardStatus.NotLeader, LeaderNode = "n4" });
@@ -99,7 +99,7 @@ internal sealed class RoutedCallTests
     }
 
     [Test]
-    public void A_write_that_is_only_met_by_full_queues_fails_after_some_rounds_and_a_read_goes_on([Values] bool isWrite)
+    public void A_write_that_meets_only_full_queues_fails_after_some_rounds_and_a_read_keeps_trying([Values] bool isWrite)
     {
         RoutedCall call = new();
         ShardRequest request = isWrite ? Write() : Get();

@@ -23,7 +23,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public async Task A_request_that_never_left_goes_to_another_replica_as_a_first_attempt()
+    public async Task An_unsent_request_goes_to_another_replica_as_a_first_attempt()
     {
         FakeCluster cluster = new();
         cluster.OnSend = (node, _) => node == "n2" ? throw new ShardLinkException("down", mayHaveLeft: false) : FakeCluster.Ok();
@@ -34,7 +34,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public async Task A_write_in_doubt_is_repeated_under_its_id()
+    public async Task A_write_in_doubt_is_retried_with_the_same_id()
     {
         FakeCluster cluster = new();
         int calls = 0;
@@ -51,7 +51,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public void R22_A_negative_answer_after_a_doubt_is_an_unknown_outcome(
+    public void R22_A_negative_response_after_an_attempt_in_doubt_is_an_unknown_outcome(
         [Values((int)ShardStatus.ConditionFailed, (int)ShardStatus.Conflict, (int)ShardStatus.TooOld)] int status)
     {
         FakeCluster cluster = new();
@@ -64,7 +64,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public async Task R18_A_first_attempt_from_before_the_horizon_begins_anew()
+    public async Task R18_A_first_attempt_from_before_the_horizon_starts_over()
     {
         FakeCluster cluster = new();
         cluster.OnSend = (_, request) => ((WriteRequest)request.Request).KnownTimestamp == new Timestamp(7) ? FakeCluster.Ok()
@@ -77,7 +77,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public async Task A_condition_that_fails_without_a_doubt_is_an_answer()
+    public async Task A_failed_condition_with_no_attempt_in_doubt_is_a_definite_result()
     {
         FakeCluster cluster = new() { OnSend = static (_, _) => new ShardResponse { Status = ShardStatus.ConditionFailed } };
 
@@ -87,7 +87,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public void A_write_that_nobody_took_is_unavailable_at_the_deadline()
+    public void A_write_that_no_replica_accepted_fails_as_unavailable_at_the_deadline()
     {
         FakeCluster cluster = new() { Limit = TimeSpan.FromMilliseconds(50), OnSend = static (_, _) => FakeCluster.NotLeader(null) };
 
@@ -97,7 +97,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public void A_write_that_may_have_left_is_unknown_at_the_deadline()
+    public void A_write_that_may_have_been_sent_has_an_unknown_outcome_at_the_deadline()
     {
         FakeCluster cluster = new()
         {
@@ -111,7 +111,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public void A_read_that_nobody_answers_is_unavailable_at_the_deadline()
+    public void An_unanswered_read_fails_as_unavailable_at_the_deadline()
     {
         FakeCluster cluster = new()
         {
@@ -123,7 +123,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public void The_callers_token_gives_its_own_error()
+    public void Cancellation_by_the_caller_throws_its_own_error()
     {
         using CancellationTokenSource source = new();
         FakeCluster cluster = new() { Token = source.Token };
@@ -149,7 +149,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public async Task A_node_that_does_not_answer_is_asked_last()
+    public async Task An_unresponsive_node_is_tried_last()
     {
         FakeCluster cluster = new() { Time = new FakeTimeProvider() };    // the pause does not end by itself
         cluster.OnSend = (node, _) => node == "n2"
@@ -178,7 +178,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public async Task What_is_posted_goes_once_to_the_leader_that_is_known_and_its_loss_is_nobodys_error()
+    public async Task A_one_way_message_goes_once_to_the_known_leader_and_its_loss_is_no_error()
     {
         FakeCluster cluster = new();
         await cluster.PostAsync();

@@ -10,7 +10,7 @@ public sealed class ShardServiceTests
     private static readonly Timestamp s_known = new(77);
 
     [Test]
-    public async Task R07_A_request_tells_first_what_the_oracle_has_given_to_its_sender()
+    public async Task R07_The_timestamp_known_to_the_sender_is_learned_before_its_request_is_executed()
     {
         FakeReplica replica = new();
         using PeerBuffer? answer = (await replica.AskAsync(PeerRequestKind.Request)).Payload;
@@ -21,7 +21,7 @@ public sealed class ShardServiceTests
     }
 
     [Test]
-    public async Task What_is_said_once_is_executed_and_not_answered()
+    public async Task A_one_way_message_is_executed_and_not_answered()
     {
         FakeReplica replica = new();
         PeerReply reply = await replica.AskAsync(PeerRequestKind.OneWay);

@@ -15,7 +15,7 @@ internal sealed class EngineMarkerTests
     public void RemoveDirectory() => Directory.Delete(_directory, recursive: true);
 
     [Test]
-    public void A_directory_opens_again_with_its_engine_and_only_once_at_a_time()
+    public void A_directory_reopens_with_its_engine_and_has_one_owner_at_a_time()
     {
         using (Acquire("one", 2))
         {
@@ -39,7 +39,7 @@ internal sealed class EngineMarkerTests
     }
 
     [Test]
-    public void A_directory_with_files_of_somebody_else_is_refused()
+    public void A_directory_with_foreign_files_is_refused()
     {
         File.WriteAllText(Path.Combine(_directory, "letter.txt"), "hello");
         Assert.That(Assert.Throws<ConfigurationException>(() => Acquire("one", 1).Dispose())!.Setting, Is.EqualTo("DataDirectory"));
@@ -47,7 +47,7 @@ internal sealed class EngineMarkerTests
     }
 
     [Test]
-    public void Every_damaged_byte_of_the_marker_is_noticed()
+    public void Every_corrupt_byte_of_the_marker_is_detected()
     {
         Acquire("one", 1).Dispose();
         byte[] whole = File.ReadAllBytes(MarkerPath);

@@ -11,7 +11,7 @@ internal sealed class SortedMapTests
     }
 
     [Test]
-    public void Random_edits_give_what_a_sorted_dictionary_gives_and_old_versions_stay(
+    public void Random_edits_match_a_sorted_dictionary_and_leave_old_versions_unchanged(
         [Values(1, 2, 3)] int seed, [Values(40, 3000)] int keys)
     {
         TestContext.Out.WriteLine($"seed {seed}, keys {keys}");

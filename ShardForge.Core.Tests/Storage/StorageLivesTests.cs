@@ -24,7 +24,7 @@ internal sealed class StorageLivesTests
 
     [Category("Slow")]
     [Test]
-    public async Task Whatever_fails_and_however_a_life_ends_a_prefix_is_there_with_all_that_was_flushed(
+    public async Task Any_failure_and_any_kind_of_shutdown_leave_a_prefix_that_includes_all_flushed_writes(
         [Values("memory", "lsm", "tiny lsm")] string engine, [Values] bool log)
     {
         int seeds = Environment.GetEnvironmentVariable("SHARDFORGE_LONG") == "1" ? 5000 : 100;

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Storage;
 internal sealed class StorageWriterTests
 {
     [Test]
-    public async Task Writes_that_wait_are_committed_as_one_group_in_their_order()
+    public async Task Waiting_writes_are_group_committed_in_order()
     {
         Committer committer = new();
         await using StorageWriter writer = new("w", committer);
@@ -20,7 +20,7 @@ internal sealed class StorageWriterTests
     }
 
     [Test]
-    public async Task A_refused_write_fails_alone()
+    public async Task A_refused_write_does_not_fail_the_rest_of_its_group()
     {
         await using StorageWriter writer = new("w", new Committer { Refuses = 2 });
         using ManualResetEventSlim hold = new();
@@ -32,7 +32,7 @@ internal sealed class StorageWriterTests
     }
 
     [Test]
-    public async Task A_transient_failure_fails_its_group_and_writing_goes_on()
+    public async Task A_transient_failure_fails_its_group_and_writing_continues()
     {
         Committer committer = new() { Failure = new ShardForgeException("full", isTransient: true) };
         await using StorageWriter writer = new("w", committer);
@@ -43,7 +43,7 @@ internal sealed class StorageWriterTests
     }
 
     [Test]
-    public async Task Any_other_failure_ends_the_writing_and_says_why()
+    public async Task Any_other_failure_stops_the_writer_and_reports_why()
     {
         Committer committer = new() { Failure = new IOException("the disk said no") };
         await using StorageWriter writer = new("w", committer);
@@ -56,7 +56,7 @@ internal sealed class StorageWriterTests
     }
 
     [Test]
-    public async Task A_full_queue_refuses()
+    public async Task A_full_queue_rejects_writes()
     {
         await using StorageWriter writer = new("w", new Committer());
         using ManualResetEventSlim hold = new(), started = new();

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Storage;
 internal sealed class WriteHistoryTests
 {
     [Test]
-    public void Only_what_was_written_after_the_begin_conflicts()
+    public void Only_writes_after_the_start_of_a_transaction_conflict()
     {
         WriteHistory history = new();
         history.Begin(0);
@@ -34,7 +34,7 @@ internal sealed class WriteHistoryTests
     }
 
     [Test]
-    public void What_the_oldest_open_transaction_does_not_need_is_forgotten()
+    public void Writes_that_the_oldest_open_transaction_does_not_need_are_discarded()
     {
         WriteHistory history = new(entriesMax: 10);
         history.Begin(0);
@@ -48,7 +48,7 @@ internal sealed class WriteHistoryTests
     }
 
     [Test]
-    public void A_transaction_that_is_older_than_what_is_remembered_conflicts()
+    public void A_transaction_older_than_the_retained_history_conflicts()
     {
         WriteHistory history = new(entriesMax: 10);
         history.Begin(0);

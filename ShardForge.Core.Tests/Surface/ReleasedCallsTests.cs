@@ -11,7 +11,7 @@ namespace ShardForge.Tests.Surface;
 public sealed class ReleasedCallsTests
 {
     [Test]
-    public void No_call_of_a_released_program_is_taken_over_by_a_later_overload()
+    public void No_call_of_a_released_program_binds_to_a_later_overload()
     {
         const BindingFlags All = BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.Instance | BindingFlags.Static | BindingFlags.DeclaredOnly;
         HashSet<string> released = [.. Library.ProjectFiles.Select(Path.GetDirectoryName)

@@ -92,7 +92,7 @@ public sealed class SurfaceTests
     }
 
     [Test]
-    public async Task A_transaction_refuses_a_read_at_another_moment_than_its_own()
+    public async Task A_transaction_rejects_a_read_at_a_timestamp_other_than_its_own()
     {
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeTransaction transaction = await db.BeginTransactionAsync();
@@ -107,7 +107,7 @@ public sealed class SurfaceTests
     }
 
     [Test]
-    public async Task An_overload_says_which_limit_it_was_also_from_another_node()
+    public async Task An_overload_error_names_its_limit_even_when_it_comes_from_another_node()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new ShardForgeTestClusterOptions { ShardCount = 1, Limits = new Limits { ShardLocksMax = 1 } });

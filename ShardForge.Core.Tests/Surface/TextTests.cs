@@ -10,7 +10,7 @@ public sealed class TextTests
     private static readonly string s_cut = "user/" + "\U0001F600"[..1];
 
     [Test]
-    public async Task A_text_cut_inside_a_character_is_refused_by_every_call_with_its_place()
+    public async Task Text_with_a_lone_surrogate_is_rejected_by_every_call_with_its_position()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync();
@@ -39,7 +39,7 @@ public sealed class TextTests
     }
 
     [Test]
-    public async Task A_whole_character_outside_the_basic_plane_is_text_like_any()
+    public async Task A_supplementary_plane_character_is_ordinary_text()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.PutAsync("user/\U0001F600", "\U0001F9E1");
@@ -47,7 +47,7 @@ public sealed class TextTests
     }
 
     [Test]
-    public void A_name_cut_inside_a_character_is_refused_before_anything_is_opened()
+    public void A_name_with_a_lone_surrogate_is_rejected_before_anything_is_opened()
     {
         ShardForgeConfig[] configs =
         [

@@ -21,7 +21,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void What_was_flushed_is_there_after_a_power_cut()
+    public void Fsynced_data_survives_a_power_cut()
     {
         ForEachSeed((files, root, _) =>
         {
@@ -32,7 +32,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void What_was_flushed_into_the_successor_of_a_file_with_unflushed_bytes_is_there()
+    public void Fsynced_data_in_the_successor_of_a_file_with_unsynced_bytes_survives()
     {
         ForEachSeed((files, root, _) =>
         {
@@ -51,7 +51,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void Each_unflushed_sector_is_kept_lost_or_torn()
+    public void Each_unsynced_sector_is_kept_lost_or_torn()
     {
         HashSet<string> fates = [];
         ForEachSeed((files, root, _) =>
@@ -79,7 +79,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void An_unflushed_length_ends_somewhere_between_old_and_new()
+    public void An_unsynced_length_ends_up_between_the_old_and_the_new_length()
     {
         HashSet<int> lengths = [];
         ForEachSeed((files, root, _) =>
@@ -101,7 +101,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void A_truncation_that_was_not_flushed_may_be_undone()
+    public void An_unsynced_truncation_may_be_undone()
     {
         HashSet<string> outcomes = [];
         ForEachSeed((files, root, _) =>
@@ -120,7 +120,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void A_new_name_needs_the_flush_of_its_directory()
+    public void A_new_name_needs_an_fsync_of_its_directory()
     {
         HashSet<bool> there = [];
         ForEachSeed((files, root, _) =>
@@ -152,7 +152,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void A_deleted_file_may_come_back_with_its_bytes_until_the_directory_is_flushed()
+    public void A_deleted_file_may_reappear_with_its_bytes_until_the_directory_is_synced()
     {
         HashSet<bool> back = [];
         ForEachSeed((files, root, seed) =>
@@ -175,7 +175,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void Directories_and_what_is_in_them_go_and_come_as_one()
+    public void A_directory_and_its_contents_appear_and_disappear_together()
     {
         HashSet<string> outcomes = [];
         ForEachSeed((files, root, _) =>
@@ -199,7 +199,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
 
     // What lies in a deleted directory is forgotten with it, and nothing else is.
     [Test]
-    public void A_flush_that_ends_the_life_of_a_directory_makes_every_other_name_beside_it_durable()
+    public void An_fsync_that_makes_a_directory_deletion_durable_does_the_same_for_its_siblings()
     {
         ForEachSeed((files, root, _) =>
         {
@@ -225,7 +225,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void A_failed_flush_loses_the_pages_and_a_later_one_does_not_bring_them_back()
+    public void A_failed_fsync_loses_the_pages_and_a_later_one_does_not_restore_them()
     {
         ForEachSeed((files, root, _) =>
         {
@@ -250,7 +250,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void What_is_stored_through_a_map_is_durable_with_the_next_flush_only()
+    public void Writes_through_a_memory_map_are_durable_only_after_the_next_fsync()
     {
         HashSet<byte> seen = [];
         ForEachSeed((files, root, _) =>
@@ -277,7 +277,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void Handles_and_locks_end_with_the_power()
+    public void A_power_cut_invalidates_handles_and_locks()
     {
         (FaultyFileSystem files, string root) = New();
         IDisposable? held = files.TryLock(At(root, "LOCK"));
@@ -295,7 +295,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void The_n_th_operation_fails_once_and_operations_are_told_as_lines()
+    public void The_nth_operation_fails_once_and_operations_are_logged_as_lines()
     {
         (FaultyFileSystem files, string root) = New();
         using IFile file = files.Open(At(root, "a"), FileOpenMode.CreateNew);
@@ -330,7 +330,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
     }
 
     [Test]
-    public void Nothing_is_remembered_of_what_is_durable()
+    public void No_undo_state_is_kept_for_durable_data()
     {
         (FaultyFileSystem files, string root) = New();
         for (int i = 0; i < 50; i++)

@@ -19,7 +19,7 @@ internal sealed class HistoryTests
     [TestCase("acknowledged write lost", Both, "Cycle (G-single, with real time")]
     [TestCase("stale read", Both, "Cycle (G-single, with real time")]
     [TestCase("write skew", OnlySerializable, "Cycle (G2")]
-    public void An_anomaly_is_found(string anomaly, bool isForbiddenInSnapshots, string name)
+    public void An_anomaly_is_detected(string anomaly, bool isForbiddenInSnapshots, string name)
     {
         History history = new();
         Record(history, anomaly);
@@ -29,7 +29,7 @@ internal sealed class HistoryTests
     }
 
     [Test]
-    public void What_is_right_passes_also_with_outcomes_that_are_not_known()
+    public void A_correct_history_passes_even_with_unknown_outcomes()
     {
         History history = new();
         HistoryTransaction first = Run(history, [("x", "")], [("x", "1"), ("y", "1")]);

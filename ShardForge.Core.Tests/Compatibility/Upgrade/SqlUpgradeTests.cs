@@ -54,7 +54,7 @@ public sealed class SqlUpgradeTests
     }
 
     [Test]
-    public async Task Lock_cycles_through_an_older_node_end()
+    public async Task Deadlocks_that_pass_through_an_older_node_are_broken()
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.SqlRelease), ("new", Build.Present));
         (int oldPort, int newPort) = (await cluster["old"].FindPostgresPortAsync(), await cluster["new"].FindPostgresPortAsync());

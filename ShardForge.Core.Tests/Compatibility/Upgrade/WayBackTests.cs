@@ -12,7 +12,7 @@ public sealed class WayBackTests
 
     [TestCase("node.lsm-leveled.closed")]
     [TestCase("node.lsm-leveled.killed")]
-    public async Task A_node_alone_goes_back_or_is_refused(string written)
+    public async Task A_single_node_can_be_downgraded_or_is_refused(string written)
     {
         DirectoryInfo folder = Directory.CreateTempSubdirectory("shardforge-back-");
         try
@@ -43,7 +43,7 @@ public sealed class WayBackTests
 
     [TestCase(nameof(Build.Released))]
     [TestCase(nameof(Build.SqlRelease))]
-    public async Task A_member_of_an_upgraded_cluster_goes_back_or_is_refused(string release)
+    public async Task A_member_of_an_upgraded_cluster_can_be_downgraded_or_is_refused(string release)
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(
             ("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present));

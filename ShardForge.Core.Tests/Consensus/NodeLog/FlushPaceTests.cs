@@ -17,22 +17,22 @@ public sealed class FlushPaceTests
         Assert.That(pace.Gathers(1), Is.False);
     }
 
-    [TestCase(1, 150, 200, 150, TestName = "The_thread_stays_awake_for_a_prompt_lone_writer_as_long_as_a_flush_takes")]
-    [TestCase(1, 5_000, 5_050, 200, TestName = "The_time_awake_has_a_bound_where_flushes_are_slow")]
-    [TestCase(1, 150, 400, 0, TestName = "The_thread_sleeps_where_the_writer_takes_its_time")]
-    [TestCase(1, 5, 40, 0, TestName = "The_thread_sleeps_where_a_flush_costs_nothing")]
-    [TestCase(4, 150, 200, 0, TestName = "The_thread_leaves_its_processor_to_several_writers")]
-    public void Time_awake(int records, int flush, int apart, int awake)
+    [TestCase(1, 150, 200, 150, TestName = "The_thread_stays_awake_for_a_single_fast_writer_as_long_as_an_fsync_takes")]
+    [TestCase(1, 5_000, 5_050, 200, TestName = "The_time_awake_is_bounded_when_fsync_is_slow")]
+    [TestCase(1, 150, 400, 0, TestName = "The_thread_sleeps_when_the_writer_is_slow")]
+    [TestCase(1, 5, 40, 0, TestName = "The_thread_sleeps_when_fsync_costs_nothing")]
+    [TestCase(4, 150, 200, 0, TestName = "The_thread_leaves_its_CPU_to_several_writers")]
+    public void The_log_thread_stays_awake_only_for_a_single_fast_writer(int records, int flush, int apart, int awake)
     {
         FlushPace pace = NewPace();
         Note(pace, batches: 100, records, flush, apart);
         Assert.That(pace.Awake.TotalMicroseconds, Is.EqualTo(awake).Within(1));
     }
 
-    [TestCase(5, 0, TestName = "Nobody_is_waited_for_where_a_flush_costs_nothing")]
-    [TestCase(1_000, 500, TestName = "Returning_writers_have_half_a_flush")]
+    [TestCase(5, 0, TestName = "No_writer_is_awaited_when_fsync_costs_nothing")]
+    [TestCase(1_000, 500, TestName = "Returning_writers_are_awaited_for_half_an_fsync")]
     [TestCase(1_000_000, 2_000, TestName = "The_wait_for_returning_writers_has_a_bound")]
-    public void Patience(int flush, int patience)
+    public void The_wait_for_returning_writers_follows_the_fsync_time(int flush, int patience)
     {
         FlushPace pace = NewPace();
         Note(pace, batches: 100, records: 4, flush, apart: flush + 50);

@@ -5,10 +5,10 @@ namespace ShardForge.Tests.Consensus.NodeLog;
 /// <summary>When the log thread waits for those whom it has just told.</summary>
 public sealed class ReturningWritersTests
 {
-    [TestCase(1, 0, 0, TestName = "Nobody_is_expected_beside_a_lone_writer")]
-    [TestCase(1, 1, 2, TestName = "Two_writers_that_take_turns_are_brought_together")]
-    [TestCase(16, 0, 16, TestName = "Writers_that_share_a_flush_stay_together")]
-    public void Expected(int told, int waiting, int expected) =>
+    [TestCase(1, 0, 0, TestName = "No_other_writer_is_expected_with_a_single_writer")]
+    [TestCase(1, 1, 2, TestName = "Two_alternating_writers_are_merged_into_one_batch")]
+    [TestCase(16, 0, 16, TestName = "Writers_that_share_an_fsync_stay_together")]
+    public void Acknowledged_and_waiting_writers_are_expected(int told, int waiting, int expected) =>
         Assert.That(new ReturningWriters().Expect(told, waiting), Is.EqualTo(expected));
 
     [Test]

@@ -26,7 +26,7 @@ public sealed class AddressTests
     }
 
     [Test]
-    public void A_wrong_address_is_refused_and_not_repeated()
+    public void An_invalid_address_is_rejected_without_being_echoed()
     {
         foreach (string address in new[] { "", "bucket", "s3://", "s3:///a", "https://bucket", "s3://key:secret@bucket/a", "s3://b/../a" })
         {
@@ -36,7 +36,7 @@ public sealed class AddressTests
     }
 
     [Test]
-    public void A_shared_access_signature_is_in_no_message()
+    public void A_shared_access_signature_appears_in_no_message()
     {
         Uri address = new(Servers.Azure, $"{Servers.AzureAccount}/{Servers.Bucket}?sv=2024-11-04&sp=rw&sig=c2VjcmV0");
         BlobContainerClient container = new(address);

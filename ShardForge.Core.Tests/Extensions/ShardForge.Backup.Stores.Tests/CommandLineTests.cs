@@ -6,7 +6,7 @@ namespace ShardForge.Tests.ObjectStores;
 public sealed class CommandLineTests
 {
     [Test]
-    public async Task A_backup_and_its_archive_go_to_a_store_and_come_back([Values("s3", "azure")] string scheme)
+    public async Task A_backup_and_its_archive_are_written_to_a_store_and_restored([Values("s3", "azure")] string scheme)
     {
         string account = $"{Servers.Azure}{Servers.AzureAccount}";
         string connection = $"DefaultEndpointsProtocol=http;AccountName={Servers.AzureAccount};AccountKey={Servers.AzureKey};"

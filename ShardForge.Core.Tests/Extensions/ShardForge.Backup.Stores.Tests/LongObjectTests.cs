@@ -13,7 +13,7 @@ public sealed class LongObjectTests
 
     [Test]
     [Explicit("Writes 2.5 GiB to the temporary folder.")]
-    public async Task An_object_of_several_GiB_is_stored_as_it_is([Values(StoreKind.S3, StoreKind.Azure)] StoreKind kind)
+    public async Task An_object_of_several_GiB_is_stored_intact([Values(StoreKind.S3, StoreKind.Azure)] StoreKind kind)
     {
         Uri address = kind == StoreKind.S3 ? Servers.S3 : new Uri(Servers.Azure, $"{Servers.AzureAccount}/long");
         using S3ObjectStore? s3 = kind == StoreKind.S3 ? new S3ObjectStore($"s3://{Servers.Bucket}/long") : null;

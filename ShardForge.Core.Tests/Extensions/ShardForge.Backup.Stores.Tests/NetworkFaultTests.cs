@@ -69,7 +69,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
     [TestCase(Fault.Refused, "the connection failed")]
     [TestCase(Fault.SlowDown, "SlowDown (503)")]
     [TestCase(Fault.Silence, "no answer in time")]
-    public async Task What_does_not_pass_is_an_error_that_names_store_object_and_cause(Fault fault, string cause)
+    public async Task A_persistent_failure_is_an_error_that_names_store_object_and_cause(Fault fault, string cause)
     {
         await _test.Store.PutAsync("a/b", new MemoryStream([1]));
         _test.Network.Plan = _ => fault;
@@ -114,7 +114,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
     }
 
     [Test]
-    public async Task A_bucket_that_is_missing_is_no_missing_object()
+    public async Task A_missing_bucket_is_not_reported_as_a_missing_object()
     {
         using StoreUnderTest nowhere = await StoreUnderTest.CreateAsync(kind, place: "nowhere");
         Assert.That(() => nowhere.Store.OpenReadAsync("a"), Throws.InstanceOf<IOException>().And.Not.InstanceOf<FileNotFoundException>());

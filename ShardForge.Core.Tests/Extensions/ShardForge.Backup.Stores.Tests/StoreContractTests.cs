@@ -30,7 +30,7 @@ public sealed class StoreContractTests(StoreKind kind)
     [TestCase(PartBytes)]
     [TestCase(PartBytes + 1)]
     [TestCase((3 * PartBytes) + 12_345)]
-    public async Task What_was_written_is_read(int bytes)
+    public async Task A_written_object_is_read_back(int bytes)
     {
         byte[] content = RandomNumberGenerator.GetBytes(bytes);
         await Store.PutAsync("a/b.sst", new OnceStream(new MemoryStream(content)));
@@ -39,7 +39,7 @@ public sealed class StoreContractTests(StoreKind kind)
     }
 
     [Test]
-    public async Task Content_is_written_from_where_it_stands_and_stays_open()
+    public async Task Content_is_written_from_its_current_position_and_stays_open()
     {
         using MemoryStream content = new([1, 2, 3, 4]) { Position = 2 };
         await Store.PutAsync("a", content);
@@ -51,7 +51,7 @@ public sealed class StoreContractTests(StoreKind kind)
 
     [TestCase(10)]
     [TestCase(PartBytes + 10)]
-    public async Task Of_several_who_write_if_it_is_absent_one_succeeds(int bytes)
+    public async Task One_of_several_concurrent_put_if_absent_calls_succeeds(int bytes)
     {
         byte[][] contents = [.. Enumerable.Range(0, 4).Select(_ => RandomNumberGenerator.GetBytes(bytes))];
         Exception?[] ends = await Task.WhenAll(contents.Select(async content =>
@@ -109,7 +109,7 @@ public sealed class StoreContractTests(StoreKind kind)
     }
 
     [Test]
-    public async Task A_list_of_several_pages_is_whole()
+    public async Task A_listing_of_several_pages_is_complete()
     {
         string[] names = [.. Enumerable.Range(0, 30).Select(static i => $"many/{i:D2}")];
         foreach (string name in names)
@@ -119,7 +119,7 @@ public sealed class StoreContractTests(StoreKind kind)
     }
 
     [Test]
-    public async Task What_is_absent_can_be_deleted_and_not_be_read()
+    public async Task An_absent_object_can_be_deleted_but_not_read()
     {
         await Store.PutAsync("a", new MemoryStream([1]));
         await Store.DeleteAsync("a");
@@ -134,7 +134,7 @@ public sealed class StoreContractTests(StoreKind kind)
 
     [TestCase(100_000)]
     [TestCase(PartBytes + 100_000)]
-    public async Task Content_that_breaks_leaves_nothing(int bytes)
+    public async Task A_content_stream_that_fails_leaves_no_object(int bytes)
     {
         using CutStream content = new(new MemoryStream(new byte[2 * PartBytes]), bytes, breaks: true);
         Assert.That(() => Store.PutAsync("a", content), Throws.InstanceOf<IOException>().With.Message.EqualTo("It breaks here"));
@@ -144,7 +144,7 @@ public sealed class StoreContractTests(StoreKind kind)
     }
 
     [Test]
-    public void A_name_that_leads_elsewhere_is_refused()
+    public void A_name_that_escapes_the_store_is_rejected()
     {
         foreach (string name in new[] { "", "/a", "a/", "a//b", "../a", "a/./b", "a b", "ä", new string('a', 513) })
         {
@@ -155,7 +155,7 @@ public sealed class StoreContractTests(StoreKind kind)
     }
 
     [Test]
-    public async Task A_call_that_is_cancelled_says_so()
+    public async Task A_cancelled_call_throws_a_cancellation()
     {
         await Store.PutAsync("a", new MemoryStream([1]));
         CancellationToken cancelled = new(canceled: true);
@@ -171,7 +171,7 @@ public sealed class StoreContractTests(StoreKind kind)
     }
 
     [Test]
-    public async Task A_backup_comes_back()
+    public async Task A_backup_can_be_restored()
     {
         ShardForgeConfig config = new() { StorageEngine = StorageEngines.InMemory() };
         BackupEncryption encryption = BackupEncryption.FromPassphrase("correct horse");

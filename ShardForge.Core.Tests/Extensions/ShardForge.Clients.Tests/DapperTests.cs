@@ -11,7 +11,7 @@ public sealed class DapperTests
     private sealed record Item(int Id, string Name, decimal Price, Guid Code, DateTime Added);
 
     [Test]
-    public async Task Listener_and_process_answer_as_PostgreSQL()
+    public async Task Wire_and_in_process_connections_match_PostgreSQL()
     {
         await using ServerPair servers = await ServerPair.StartAsync();
         string expected = await servers.AssertSameAsync(static server => WorkAsync(new NpgsqlConnection(server.ConnectionString)));

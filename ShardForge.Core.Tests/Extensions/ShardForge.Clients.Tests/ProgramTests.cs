@@ -12,31 +12,31 @@ public sealed class ProgramTests
     public async Task StopAsync() => await _servers.DisposeAsync();
 
     [Test]
-    public Task Psql_prints_the_same([Values("copy.sql", "describe.sql", "session.sql")] string script) =>
+    public Task Psql_output_matches_PostgreSQL([Values("copy.sql", "describe.sql", "session.sql")] string script) =>
         _servers.AssertSameAsync(server => server.RunAsync("psql", "-X", "--echo-all", "-f", script));
 
     [Test]
-    public Task Psycopg_2_gets_the_same() => RunPythonAsync("psycopg2", "with_psycopg2.py");
+    public Task Psycopg_2_results_match_PostgreSQL() => RunPythonAsync("psycopg2", "with_psycopg2.py");
 
     [Test]
-    public Task Psycopg_3_gets_the_same() => RunPythonAsync("psycopg", "with_psycopg3.py");
+    public Task Psycopg_3_results_match_PostgreSQL() => RunPythonAsync("psycopg", "with_psycopg3.py");
 
     [Test]
-    public Task Node_postgres_gets_the_same()
+    public Task Node_postgres_results_match_PostgreSQL()
     {
         string modules = RequireInstalled("node_modules");
         return _servers.AssertSameAsync(server => server.RunAsync("env", $"NODE_PATH={modules}", "node", "with_node.js"));
     }
 
     [Test]
-    public Task PgJdbc_gets_the_same_rows_and_metadata()
+    public Task PgJdbc_rows_and_metadata_match_PostgreSQL()
     {
         string driver = Require("/usr/share/java/postgresql.jar");
         return _servers.AssertSameAsync(server => server.RunAsync("java", "-XX:TieredStopAtLevel=1", "-cp", driver, "WithJdbc.java"));
     }
 
     [Test]
-    public async Task Pgbench_loads_its_tables_and_its_scripts_keep_the_books()
+    public async Task Pgbench_loads_its_tables_and_its_scripts_keep_balances_consistent()
     {
         Require("/usr/bin/pgbench");
         Server server = _servers.Ours;
@@ -55,7 +55,7 @@ public sealed class ProgramTests
     }
 
     [Test]
-    public async Task A_dump_of_a_node_is_that_of_PostgreSQL_and_can_be_restored([Values("--no-owner", "--inserts")] string option)
+    public async Task A_dump_of_a_node_matches_PostgreSQL_and_can_be_restored([Values("--no-owner", "--inserts")] string option)
     {
         string file = Path.GetTempFileName();
         try
@@ -74,7 +74,7 @@ public sealed class ProgramTests
     }
 
     [Test]
-    public async Task Definitions_that_a_node_prints_in_its_own_way_mean_the_same_to_PostgreSQL()
+    public async Task DDL_that_a_node_prints_differently_means_the_same_to_PostgreSQL()
     {
         string file = Path.GetTempFileName();
         async Task<string> MoveToPostgresAsync(Server server)

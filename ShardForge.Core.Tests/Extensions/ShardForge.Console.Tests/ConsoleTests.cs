@@ -14,7 +14,7 @@ namespace ShardForge.Tests.WebConsole;
 public sealed class ConsoleTests
 {
     [Test]
-    public async Task A_developer_at_this_machine_sees_the_cluster_and_no_data()
+    public async Task A_local_developer_sees_the_cluster_but_no_data()
     {
         await using WebApplication app = await StartAsync("Development");
         await app.Services.GetRequiredService<ShardForgeCluster>().PutAsync("a-secret-key"u8.ToArray(), "a-secret-value"u8.ToArray());
@@ -36,7 +36,7 @@ public sealed class ConsoleTests
     [TestCase("Production", null, null)]
     [TestCase("Development", "X-Forwarded-For", "10.0.0.1")]
     [TestCase("Development", "Host", "rebound.example")]
-    public async Task Without_a_policy_nobody_else_sees_it(string environment, string? header, string? value)
+    public async Task Without_a_policy_nobody_else_can_see_the_console(string environment, string? header, string? value)
     {
         await using WebApplication app = await StartAsync(environment);
         using HttpClient browser = BrowserOf(app);

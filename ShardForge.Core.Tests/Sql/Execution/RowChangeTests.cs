@@ -316,8 +316,8 @@ public sealed class RowChangeTests
         Assert.That(await SqlAnswers.AnswerAsync(clerk, Change), Is.EqualTo(answer));
     }
 
-    [TestCase("delete from parent where id = 2", "ERROR 23503", TestName = "A change waits for the delete of its parent")]
-    [TestCase("truncate child", "1 rows", TestName = "A change waits for a table that is closed and goes on with its new definition")]
+    [TestCase("delete from parent where id = 2", "ERROR 23503", TestName = "An insert waits for the delete of its parent")]
+    [TestCase("truncate child", "1 rows", TestName = "An insert waits for a locked table and uses its new definition")]
     public async Task A_cached_insert_waits_for_a_conflicting_transaction(string first, string answer)
     {
         const string Insert = "insert into child values ($1, $1)";

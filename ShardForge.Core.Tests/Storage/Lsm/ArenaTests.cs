@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 internal sealed unsafe class ArenaTests
 {
     [Test]
-    public void Pieces_of_one_chunk_are_shared_and_come_back_as_a_chunk()
+    public void Pieces_of_one_chunk_are_shared_and_returned_as_a_whole_chunk()
     {
         using NativeChunkPool pool = new(4);
         nint[] pieces = [.. Enumerable.Range(0, 9).Select(_ => (nint)pool.RentPiece())];
@@ -26,7 +26,7 @@ internal sealed unsafe class ArenaTests
     }
 
     [Test]
-    public void Many_small_arenas_hold_little_more_than_what_they_use_and_do_not_overlap()
+    public void Many_small_arenas_reserve_little_more_than_they_use_and_do_not_overlap()
     {
         using NativeChunkPool pool = new(64);
         Random random = new(3);

@@ -15,7 +15,7 @@ internal sealed unsafe class BlockCacheTests
     private readonly nint* _cells = (nint*)NativeMemory.AllocZeroed(Blocks, (nuint)sizeof(nint));
 
     [Test]
-    public void The_budget_holds_and_the_oldest_go()
+    public void The_cache_stays_within_its_budget_and_evicts_the_oldest_blocks()
     {
         using BlockCache cache = new(400_000);
         for (int number = 0; number < Blocks; number++)
@@ -29,7 +29,7 @@ internal sealed unsafe class BlockCacheTests
     }
 
     [Test]
-    public void A_scan_leaves_what_is_used_again()
+    public void A_scan_does_not_evict_reused_blocks()
     {
         using BlockCache cache = new(400_000);
         for (int number = 0; number < 100; number++)
@@ -52,7 +52,7 @@ internal sealed unsafe class BlockCacheTests
     }
 
     [Test]
-    public void What_comes_back_soon_after_its_eviction_stays_longer()
+    public void A_block_reloaded_soon_after_its_eviction_stays_longer()
     {
         using BlockCache cache = new(400_000);
         int next = 0;
@@ -86,7 +86,7 @@ internal sealed unsafe class BlockCacheTests
     }
 
     [Test]
-    public void A_block_that_nothing_has_room_for_stays_the_callers()
+    public void A_block_that_does_not_fit_stays_owned_by_the_caller()
     {
         using BlockCache cache = new(0);
         CachedBlock* block = Allocate(cache, 0);
@@ -100,7 +100,7 @@ internal sealed unsafe class BlockCacheTests
     // Alone: readers of other tests keep blocks that were let go for as long as they read.
     [Test]
     [NonParallelizable]
-    public void Blocks_of_another_size_find_room_in_the_same_budget()
+    public void Blocks_of_different_sizes_share_one_budget()
     {
         const int Budget = (int)BlockMemory.SlabsFromBytes, OneSize = 8_000, OtherSize = 9_000;
         int count = 2 * Budget / OneSize;
@@ -134,7 +134,7 @@ internal sealed unsafe class BlockCacheTests
 
     // As one that the system takes off the processor in the middle of a read.
     [Test]
-    public void A_reader_that_stays_long_does_not_make_the_cache_grow()
+    public void A_long_lived_reader_does_not_make_the_cache_grow()
     {
         const int Budget = 4_000_000, Size = 8_000, Count = 4 * Budget / Size;
         nint* cells = (nint*)NativeMemory.AllocZeroed(Count, (nuint)sizeof(nint));
@@ -171,7 +171,7 @@ internal sealed unsafe class BlockCacheTests
     }
 
     [Test]
-    public void Readers_never_see_another_blocks_bytes()
+    public void Readers_never_see_the_bytes_of_another_block()
     {
         using BlockCache cache = new(200_000);
         Exception? failure = null;

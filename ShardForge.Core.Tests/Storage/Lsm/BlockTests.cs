@@ -16,7 +16,7 @@ internal sealed unsafe class BlockTests
 
     [Category("Slow")]
     [Test]
-    public void Search_and_cursor_find_what_a_sorted_list_has([Values(1, 3, 8, 16)] int interval)
+    public void Search_and_cursor_match_a_sorted_list([Values(1, 3, 8, 16)] int interval)
     {
         Gen.Select(s_entry.Array[0, 60], s_entry.Array[1, 30]).Sample((entries, wanted) =>
         {
@@ -36,7 +36,7 @@ internal sealed unsafe class BlockTests
     }
 
     [Test]
-    public void Tags_find_what_a_sorted_list_has([Values(0, 1, 2)] int suffixBytes, [Values(1, 8)] int interval)
+    public void Tag_lookups_match_a_sorted_list([Values(0, 1, 2)] int suffixBytes, [Values(1, 8)] int interval)
     {
         // Versions of a key have one length, and nothing else lies between them.
         Gen<(byte[] Key, ulong Trailer)> entry = suffixBytes == 0

@@ -71,7 +71,7 @@ internal sealed class CompactionPickerTests
         PickAll(levels, s_runs with { CompactionStyle = LsmCompactionStyle.Tiered, LevelZeroSlowdownTables = 5 });
 
     [Test]
-    public void Versions_of_one_key_go_down_together()
+    public void Versions_of_one_key_are_compacted_together()
     {
         // Two tables of level 1 cannot share a key group; the next level's table with other versions of the same key is merged, although no
         // key is in both.
@@ -80,7 +80,7 @@ internal sealed class CompactionPickerTests
     }
 
     [Test]
-    public void A_merge_is_cut_into_parts_at_first_keys_of_tables()
+    public void A_compaction_is_split_into_subcompactions_at_the_first_keys_of_SSTables()
     {
         LsmVersion version = Parse("4:a-z:4000 3:a-z:4000 | 1:a-c:4000 2:d-f:4000 5:g-k:4000 6:p-q:4000", suffixBytes: 0);
         CompactionPick pick = LeveledPicker.Down(version, 0, version.Levels[0], mayMove: false);

@@ -14,7 +14,7 @@ internal sealed class LsmCompactionFilterTests
     private static readonly byte[] s_limitKey = [0, 0, 0, 0, 0, 0, 0, 0, 0];
 
     [Test]
-    public async Task R28_versions_below_a_durable_limit_go_and_the_newest_at_or_below_it_stays()
+    public async Task R28_versions_below_a_durable_limit_are_dropped_and_the_newest_at_or_below_it_is_kept()
     {
         await using IStorageEngine engine = await OpenAsync();
         for (ulong version = 1; version <= 40; version++)
@@ -45,7 +45,7 @@ internal sealed class LsmCompactionFilterTests
     }
 
     [Test]
-    public async Task A_dropped_entry_lets_no_older_value_of_its_key_come_to_light()
+    public async Task A_dropped_entry_does_not_resurrect_an_older_value_of_its_key()
     {
         DropValues filter = new();
         await using IStorageEngine engine = await OpenAsync(filter);

@@ -30,7 +30,7 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
-    public async Task Merges_make_way_for_nobody_while_level_zero_is_long_or_one_was_asked_for([Values] bool isAsked)
+    public async Task Compactions_are_not_throttled_while_level_zero_is_backlogged_or_one_was_requested([Values] bool isAsked)
     {
         using StorageResources resources = new(new StorageResourceOptions { CompactionBytesPerSecond = SlowBytesPerSecond });
         LsmOptions neverLong = TinyLsm.Options with { LevelZeroTables = 100, LevelZeroSlowdownTables = 200, LevelZeroStopTables = 300 };
@@ -57,7 +57,7 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
-    public async Task Compactions_that_do_not_conflict_run_side_by_side([Values] LsmCompactionStyle style)
+    public async Task Compactions_that_do_not_conflict_run_in_parallel([Values] LsmCompactionStyle style)
     {
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 4, CompactionBytesPerSecond = 200_000 });
         await using IStorageEngine engine = await OpenAsync(resources, TinyLsm.Options with { CompactionStyle = style });
@@ -72,7 +72,7 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
-    public async Task A_compaction_of_a_range_tells_how_far_it_is_and_leaves_no_table_as_it_was()
+    public async Task A_range_compaction_reports_progress_and_rewrites_every_SSTable()
     {
         using StorageResources resources = new();
         await using ILsmEngine engine = (ILsmEngine)await OpenAsync(resources, TinyLsm.Options);
@@ -93,7 +93,7 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
-    public async Task What_a_range_that_was_asked_for_merges_is_not_merged_just_before_it()
+    public async Task A_requested_range_compaction_is_not_preceded_by_a_redundant_automatic_one()
     {
         using StorageResources resources = new();
         for (int round = 0; round < 100; round++)
@@ -113,7 +113,7 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
-    public async Task A_cancelled_compaction_ends_and_the_engine_goes_on()
+    public async Task A_cancelled_compaction_stops_and_the_engine_continues()
     {
         using StorageResources resources = new(
             new StorageResourceOptions { BackgroundJobs = 2, CompactionBytesPerSecond = SlowBytesPerSecond });
@@ -129,7 +129,7 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
-    public async Task What_a_progress_throws_ends_the_task_and_not_the_engine()
+    public async Task An_exception_from_a_progress_callback_fails_the_task_and_not_the_engine()
     {
         using StorageResources resources = new();
         await using ILsmEngine engine = (ILsmEngine)await OpenAsync(resources, TinyLsm.Options);
@@ -140,7 +140,7 @@ internal sealed class LsmCompactionTests
     }
 
     [Test]
-    public async Task Keys_in_order_are_moved_down_and_not_written_again([Values] LsmCompactionStyle style)
+    public async Task Sequential_keys_are_moved_down_a_level_without_being_rewritten([Values] LsmCompactionStyle style)
     {
         using StorageResources resources = new();
         await using IStorageEngine engine = await OpenAsync(
@@ -155,7 +155,7 @@ internal sealed class LsmCompactionTests
 
     [Category("Slow")]
     [Test]
-    public async Task Writers_never_wait_for_ever_for_a_shorter_level_0([Values] LsmCompactionStyle style)
+    public async Task A_level_0_write_stall_never_lasts_forever([Values] LsmCompactionStyle style)
     {
         using StorageResources resources = new();
         LsmOptions options = TinyLsm.Options with { CompactionStyle = style, LevelZeroTables = 10, LevelZeroSlowdownTables = 11, LevelZeroStopTables = 12 };
@@ -168,7 +168,7 @@ internal sealed class LsmCompactionTests
     [TestCase(nameof(LsmOptions.LevelZeroTables))]
     [TestCase(nameof(LsmOptions.UniversalSizeRatioPercent))]
     [TestCase(nameof(LsmOptions.UniversalSpaceAmplificationPercent))]
-    public void An_impossible_option_of_a_style_is_refused_by_name(string name)
+    public void An_invalid_compaction_style_option_is_rejected_by_name(string name)
     {
         LsmOptions options = name switch
         {

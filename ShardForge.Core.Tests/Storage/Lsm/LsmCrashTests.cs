@@ -18,7 +18,7 @@ internal sealed class LsmCrashTests
 
     [Category("Slow")]
     [Test]
-    public async Task After_a_power_cut_a_prefix_is_there_with_all_that_was_flushed([Values] bool log, [Values] LsmCompactionStyle style)
+    public async Task A_power_cut_leaves_a_prefix_that_includes_all_flushed_writes([Values] bool log, [Values] LsmCompactionStyle style)
     {
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1, BlockCacheBytes = 1 << 20 });
         long operations = await CountAsync(resources, log, style);
@@ -37,7 +37,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task A_power_cut_after_a_close_takes_nothing([Values(0, 1, 3)] int writes)
+    public async Task A_power_cut_after_a_close_loses_nothing([Values(0, 1, 3)] int writes)
     {
         for (int seed = 0; seed < 60; seed++)
         {
@@ -69,7 +69,7 @@ internal sealed class LsmCrashTests
 
     [Category("Slow")]
     [Test]
-    public async Task After_a_failed_operation_and_a_power_cut_a_prefix_is_there(
+    public async Task A_failed_operation_and_a_power_cut_leave_a_prefix_of_the_writes(
         [Values] bool log, [Values(FileFault.Error, FileFault.DiskFull)] FileFault fault)
     {
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1, BlockCacheBytes = 1 << 20 });
@@ -88,7 +88,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task A_full_disk_refuses_writes_reads_go_on_and_room_lets_it_go_on([Values] bool log)
+    public async Task A_full_disk_refuses_writes_serves_reads_and_recovers_when_space_is_freed([Values] bool log)
     {
         FaultyFileSystem files = new();
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1, BlockCacheBytes = 1 << 20 });
@@ -107,7 +107,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task A_write_that_the_log_had_no_room_for_does_not_come_back()
+    public async Task A_write_that_did_not_fit_in_the_log_does_not_reappear()
     {
         // The half of it that was written is whole: behind it come zeros, in the value as in the file.
         FaultyFileSystem files = new();
@@ -125,7 +125,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task What_an_open_finds_after_a_failed_flush_survives_a_power_cut([Range(1, 10)] int seed)
+    public async Task Data_recovered_after_a_failed_fsync_survives_a_power_cut([Range(1, 10)] int seed)
     {
         FaultyFileSystem files = new();
         StorageEngineContext context = new() { Directory = "/db", FileSystem = files, WriteAheadLog = false };
@@ -150,7 +150,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task A_log_file_that_cannot_be_made_refuses_one_write_with_a_reason()
+    public async Task Failing_to_create_a_log_file_rejects_one_write_with_a_reason()
     {
         FaultyFileSystem files = new();
         await using IStorageEngine engine = await TinyLsm.Factory.OpenAsync(
@@ -180,7 +180,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task After_a_failed_flush_the_engine_takes_no_writes_says_why_and_reads_go_on()
+    public async Task After_a_failed_fsync_the_engine_refuses_writes_with_a_reason_and_still_serves_reads()
     {
         FaultyFileSystem files = new();
         await using IStorageEngine engine = await TinyLsm.Factory.OpenAsync(
@@ -196,7 +196,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task R32_A_memtable_and_what_is_taken_in_after_it_count_together(
+    public async Task R32_A_memtable_flush_and_the_ingestion_after_it_become_durable_together(
         [Values] bool log, [Values(FileFault.PowerOff, FileFault.Error, FileFault.DiskFull)] FileFault fault)
     {
         (_, long operations) = await IngestAsync(log, fault: null, failAt: 0);
@@ -224,7 +224,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task What_was_taken_in_is_durable_also_where_its_file_was_not()
+    public async Task An_ingested_SSTable_is_durable_even_if_its_source_file_was_not()
     {
         for (int seed = 0; seed < 20; seed++)
         {
@@ -258,7 +258,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task What_only_helps_may_fail(
+    public async Task Failures_of_optional_file_operations_are_tolerated(
         [Values("promise", "closed", "trim")] string what, [Values(FileFault.Error, FileFault.Denied)] FileFault fault)
     {
         FaultyFileSystem files = new();
@@ -281,7 +281,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task A_flush_whose_caller_has_left_fails_without_an_error_that_nobody_looked_at()
+    public async Task A_failed_flush_whose_caller_has_left_causes_no_unobserved_exception()
     {
         ConcurrentQueue<Exception> unobserved = [];
         void Keep(object? sender, UnobservedTaskExceptionEventArgs error) => unobserved.Enqueue(error.Exception);
@@ -337,7 +337,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public void An_edit_is_in_doubt_once_it_has_failed_and_not_while_it_is_written()
+    public void A_manifest_edit_is_in_doubt_only_after_it_has_failed()
     {
         // A compaction that meets a full disk beside it asks.
         FaultyFileSystem files = new();
@@ -355,7 +355,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
-    public async Task Nothing_follows_a_manifest_of_which_nobody_knows_whether_it_counts(
+    public async Task Nothing_is_written_after_a_manifest_whose_durability_is_unknown(
         [Values(FileFault.Error, FileFault.DiskFull)] FileFault fault)
     {
         FaultyFileSystem files = new();

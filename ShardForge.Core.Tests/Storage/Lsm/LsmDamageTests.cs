@@ -19,7 +19,7 @@ internal sealed class LsmDamageTests
     private static int Step => Environment.GetEnvironmentVariable("SHARDFORGE_LONG") == "1" ? 1 : 13;
 
     [Test]
-    public async Task A_changed_byte_is_noticed_or_does_not_matter([Values] bool closed)
+    public async Task A_changed_byte_is_detected_or_harmless([Values] bool closed)
     {
         (Dictionary<string, byte[]> files, SortedDictionary<string, string> expected) = await BuildAsync(closed);
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1, BlockCacheBytes = 1 << 20 });
@@ -47,7 +47,7 @@ internal sealed class LsmDamageTests
     }
 
     [Test]
-    public async Task A_file_cut_short_is_noticed_or_does_not_matter()
+    public async Task A_truncated_file_is_detected_or_harmless()
     {
         (Dictionary<string, byte[]> files, SortedDictionary<string, string> expected) = await BuildAsync(closed: true);
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1, BlockCacheBytes = 1 << 20 });

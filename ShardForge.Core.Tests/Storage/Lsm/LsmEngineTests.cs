@@ -96,7 +96,7 @@ internal sealed class LsmEngineTests
     }
 
     [Test]
-    public async Task A_write_that_ends_half_way_is_never_seen()
+    public async Task A_partially_applied_write_is_never_visible()
     {
         await using IStorageEngine engine = await TinyLsm.Factory.OpenAsync(
             new StorageEngineContext { Directory = "/db", FileSystem = new InMemoryFileSystem(), WriteAheadLog = false });
@@ -132,7 +132,7 @@ internal sealed class LsmEngineTests
     }
 
     [Test]
-    public async Task Obsolete_files_go_and_an_empty_range_leaves_no_tables()
+    public async Task Obsolete_files_are_deleted_and_an_empty_range_leaves_no_SSTables()
     {
         InMemoryFileSystem files = new();
         await using IStorageEngine engine = await TinyLsm.Factory.OpenAsync(
@@ -154,7 +154,7 @@ internal sealed class LsmEngineTests
     }
 
     [Test]
-    public async Task Level_0_goes_down_early_only_without_an_owner_that_asks_for_flushes([Values] bool hasOwnLog)
+    public async Task Level_0_is_compacted_early_only_when_no_owner_requests_flushes([Values] bool hasOwnLog)
     {
         // One thread: the second engine's job comes after what the first one began by itself.
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1 });
@@ -203,7 +203,7 @@ internal sealed class LsmEngineTests
     [TestCase("MemtableBytes")]
     [TestCase("BloomBitsPerKey")]
     [TestCase("LevelZeroStopTables")]
-    public void An_impossible_option_is_refused_by_name(string name)
+    public void An_invalid_option_is_rejected_by_name(string name)
     {
         LsmOptions options = name switch
         {

@@ -16,7 +16,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 internal sealed class LsmFormatTests
 {
     [Test]
-    public void Formats_are_the_bytes_that_they_were()
+    public void File_formats_match_the_golden_bytes()
     {
         StringBuilder text = new();
         Add(text, "log header: magic, version, zero, log number 7, zero, crc", LogFormat.Header(7), 8, 4, 4, 8, 4, 4);

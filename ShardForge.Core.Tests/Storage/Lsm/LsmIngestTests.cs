@@ -14,7 +14,7 @@ internal sealed class LsmIngestTests
     public LsmIngestTests() => _files.CreateDirectory("/out");
 
     [Test]
-    public async Task Tables_go_to_the_deepest_level_where_they_overlap_nothing_and_are_not_written_again()
+    public async Task Ingested_SSTables_go_to_the_deepest_level_without_overlap_and_are_not_rewritten()
     {
         await using ILsmEngine engine = await OpenAsync();
         await engine.IngestAsync([Table(0, 100, "one"), Table(200, 300, "one")]);
@@ -26,7 +26,7 @@ internal sealed class LsmIngestTests
     }
 
     [Test]
-    public async Task What_is_taken_in_is_newer_than_what_was_written_before_and_older_than_what_comes_after([Values] bool log)
+    public async Task Ingested_data_is_newer_than_earlier_writes_and_older_than_later_ones([Values] bool log)
     {
         await using (ILsmEngine engine = await OpenAsync(log))
         {
@@ -51,7 +51,7 @@ internal sealed class LsmIngestTests
     }
 
     [Test]
-    public async Task An_open_transaction_that_writes_one_of_the_keys_conflicts()
+    public async Task An_open_transaction_that_writes_an_ingested_key_conflicts()
     {
         await using ILsmEngine engine = await OpenAsync();
         await using IStorageTransaction transaction = await engine.BeginTransactionAsync();
@@ -62,7 +62,7 @@ internal sealed class LsmIngestTests
     }
 
     [Test]
-    public async Task Deletes_in_a_table_delete()
+    public async Task Tombstones_in_an_ingested_SSTable_delete_keys()
     {
         await using ILsmEngine engine = await OpenAsync();
         await engine.PutAsync(Key(1), new byte[1]);
@@ -79,7 +79,7 @@ internal sealed class LsmIngestTests
     }
 
     [Test]
-    public async Task Tables_that_overlap_or_are_damaged_or_an_engines_own_are_refused_and_nothing_is_written()
+    public async Task Overlapping_corrupt_or_engine_owned_SSTables_are_rejected_and_nothing_is_written()
     {
         await using ILsmEngine engine = await OpenAsync();
         await engine.PutAsync(Key(1), new byte[1]);
@@ -98,7 +98,7 @@ internal sealed class LsmIngestTests
     }
 
     [Test]
-    public void A_table_takes_keys_in_ascending_order_only_and_is_removed_if_it_is_not_finished()
+    public void An_SSTable_writer_requires_ascending_keys_and_removes_an_unfinished_file()
     {
         using (LsmTableWriter writer = new("/out/order.sst", null, _files))
         {

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 internal sealed class LsmIteratorTests
 {
     [Test]
-    public void Any_moves_meet_what_a_sorted_map_has()
+    public void Random_iterator_moves_match_a_sorted_map()
     {
         Gen<(int Kind, int Key)> write = Gen.Select(Gen.Int[0, 9], Gen.Int[0, 150]);
         Gen<(int Kind, int Key)> move = Gen.Select(Gen.Int[0, 7], Gen.Int[0, 155]);
@@ -19,7 +19,7 @@ internal sealed class LsmIteratorTests
     }
 
     [Test]
-    public async Task Keys_that_were_written_many_times_are_met_once_in_both_directions([Values] bool compacts, [Range(1, 6)] int seed)
+    public async Task Overwritten_keys_are_returned_once_in_both_directions([Values] bool compacts, [Range(1, 6)] int seed)
     {
         const int KeyCount = 7;
         Random random = new(seed);
@@ -99,7 +99,7 @@ internal sealed class LsmIteratorTests
     }
 
     [Test]
-    public async Task A_disposed_iterator_is_not_the_next_one()
+    public async Task A_disposed_iterator_cannot_affect_the_next_one()
     {
         await using IStorageEngine engine = await TinyLsm.Factory.OpenAsync(directory: null);
         for (int number = 0; number < 10; number++)

@@ -31,7 +31,7 @@ internal sealed class LsmKillTests : IDisposable
 
     [Category("Slow")]
     [Test]
-    public async Task What_a_killed_process_leaves_is_a_prefix_with_all_that_was_acknowledged([Values] LsmCompactionStyle style)
+    public async Task A_killed_process_leaves_a_prefix_that_includes_all_acknowledged_writes([Values] LsmCompactionStyle style)
     {
         TestContext.Out.WriteLine(
             $"again: SHARDFORGE_SEED={_seed} SHARDFORGE_ROUNDS={_rounds} dotnet test --filter FullyQualifiedName~{nameof(LsmKillTests)}");

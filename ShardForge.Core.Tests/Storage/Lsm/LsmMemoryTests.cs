@@ -27,7 +27,7 @@ internal sealed class LsmMemoryTests
     }
 
     [Test]
-    public async Task Ten_million_keys_need_no_more_than_the_budgets_and_what_the_process_needs_anyway()
+    public async Task Ten_million_keys_need_no_more_memory_than_the_budgets_plus_the_process_baseline()
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_LONG") != "1")
             Assert.Ignore("SHARDFORGE_LONG=1 runs it; it loads 10 million keys.");

@@ -33,7 +33,7 @@ internal sealed class LsmModelTests
         (2, Gen.Int[0, 2].Select(style => new Step(StepKind.Reopen, style, 0))));
 
     [Test]
-    public async Task Random_operations_give_what_a_sorted_map_gives([Values] LsmCompactionStyle style, [Values] bool log)
+    public async Task Random_operations_match_a_sorted_map([Values] LsmCompactionStyle style, [Values] bool log)
     {
         long count = Environment.GetEnvironmentVariable("SHARDFORGE_LONG") == "1" ? 2000 : 12;
         await s_step.Array[1, 400].SampleAsync(steps => RunAsync(steps, style, log), iter: count, threads: 1, print: Print);

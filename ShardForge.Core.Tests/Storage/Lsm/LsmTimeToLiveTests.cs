@@ -14,7 +14,7 @@ internal sealed class LsmTimeToLiveTests
     private readonly InMemoryFileSystem _files = new();
 
     [Test]
-    public async Task A_value_is_gone_once_its_time_is_over_and_a_new_put_gives_it_a_new_one()
+    public async Task A_value_expires_after_its_TTL_and_a_new_put_restarts_the_TTL()
     {
         await using IStorageEngine engine = await OpenAsync();
         await engine.PutAsync(Key(1), new byte[3]);
@@ -32,7 +32,7 @@ internal sealed class LsmTimeToLiveTests
     }
 
     [Test]
-    public async Task A_snapshot_and_a_transaction_keep_what_lived_when_they_began_also_past_a_compaction()
+    public async Task Snapshots_and_transactions_keep_values_that_were_live_at_their_start_across_compactions()
     {
         await using IStorageEngine engine = await OpenAsync();
         await engine.PutAsync(Key(1), new byte[3]);
@@ -49,7 +49,7 @@ internal sealed class LsmTimeToLiveTests
     }
 
     [Test]
-    public async Task Compactions_give_the_space_of_expired_values_back()
+    public async Task Compactions_reclaim_the_space_of_expired_values()
     {
         await using IStorageEngine engine = await OpenAsync();
         for (int number = 0; number < 200; number++)
@@ -62,7 +62,7 @@ internal sealed class LsmTimeToLiveTests
     }
 
     [Test]
-    public async Task Tables_from_outside_live_from_their_writing_on()
+    public async Task The_TTL_of_ingested_SSTables_starts_when_they_were_written()
     {
         await using ILsmEngine engine = (ILsmEngine)await OpenAsync();
         _files.CreateDirectory("/out");
@@ -86,7 +86,7 @@ internal sealed class LsmTimeToLiveTests
     }
 
     [Test]
-    public async Task A_directory_keeps_to_what_it_was_made_with_and_a_node_refuses_it()
+    public async Task A_directory_keeps_its_TTL_mode_and_a_node_rejects_that_mode()
     {
         await using (IStorageEngine engine = await OpenAsync())
             await engine.PutAsync(Key(1), new byte[3]);

@@ -15,7 +15,7 @@ internal sealed class LsmVerifyTests
     private const int Keys = 400;
 
     [Test]
-    public async Task A_whole_directory_is_intact_and_every_entry_is_counted([Values] bool closed)
+    public async Task An_undamaged_directory_verifies_and_every_entry_is_counted([Values] bool closed)
     {
         InMemoryFileSystem files = await BuildAsync(closed);
         StorageVerification found = await StorageEngines.VerifyAsync(Context(files));
@@ -26,7 +26,7 @@ internal sealed class LsmVerifyTests
     }
 
     [Test]
-    public async Task Every_damaged_block_is_reported_with_its_file_and_offset()
+    public async Task Every_corrupt_block_is_reported_with_its_file_and_offset()
     {
         InMemoryFileSystem files = await BuildAsync(closed: true);
         string[] tables = [.. files.ListFiles(Root).Where(path => path.EndsWith(".sst", StringComparison.Ordinal)).Order()];
@@ -46,7 +46,7 @@ internal sealed class LsmVerifyTests
     [TestCase(".sst", -20)]
     [TestCase(".sst", -70)]
     [TestCase(".log", 60)]
-    public async Task What_is_whole_is_saved_and_opens(string file, int at = 36)
+    public async Task Repair_saves_the_intact_data_into_a_directory_that_opens(string file, int at = 36)
     {
         InMemoryFileSystem files = await BuildAsync(closed: true);
         string path = files.ListFiles(Root).Where(path => path.Contains(file, StringComparison.Ordinal)).Order().First();
@@ -72,7 +72,7 @@ internal sealed class LsmVerifyTests
 
     /// <summary>A merge that ends while the engine closes leaves nothing behind: every table that is there counts.</summary>
     [Test]
-    public async Task A_closed_directory_has_no_tables_that_nobody_needs()
+    public async Task A_closed_directory_has_no_obsolete_SSTables()
     {
         FaultyFileSystem files = new();
         IStorageEngine engine = await TinyLsm.Factory.OpenAsync(Context(files));
@@ -103,7 +103,7 @@ internal sealed class LsmVerifyTests
     }
 
     [Test]
-    public async Task Only_a_closed_directory_of_this_engine_is_looked_at()
+    public async Task Only_a_closed_directory_of_this_engine_is_verified()
     {
         InMemoryFileSystem files = new();
         Assert.ThrowsAsync<ConfigurationException>(async () => await StorageEngines.VerifyAsync(Context(files)));

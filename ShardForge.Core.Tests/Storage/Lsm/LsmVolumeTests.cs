@@ -10,7 +10,7 @@ public sealed class LsmVolumeTests
     private static readonly byte[] s_value = new byte[1000];
 
     [Test]
-    public async Task A_full_copy_on_write_disk_refuses_writes_and_nothing_that_was_refused_comes_back(
+    public async Task A_full_copy_on_write_disk_refuses_writes_and_no_refused_write_reappears(
         [Values] bool isFlushed, [Values] bool endsProcess)
     {
         FaultyFileSystem files = new() { IsCopyOnWrite = true };
@@ -42,7 +42,7 @@ public sealed class LsmVolumeTests
     }
 
     [Test]
-    public async Task Without_maps_flushed_writes_survive_power_cuts([Values("MacOS", "Windows")] string platform)
+    public async Task Without_memory_mapping_flushed_writes_survive_power_cuts([Values("MacOS", "Windows")] string platform)
     {
         for (int seed = 1; seed <= 10; seed++)
         {

@@ -15,7 +15,7 @@ internal sealed class LsmWriterTests
     private static readonly LsmOptions s_options = TinyLsm.Options with { MemtableBytes = 64 * 1024, TableBytes = 64 * 1024, LevelBaseBytes = 256 * 1024 };
 
     [Test]
-    public async Task Batches_of_several_writers_are_whole_and_in_order_for_readers_and_after_a_crash([Values(2, 5)] int writerCount)
+    public async Task Concurrent_batches_are_atomic_and_ordered_for_readers_and_after_a_crash([Values(2, 5)] int writerCount)
     {
         FaultyFileSystem files = new();
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 2, BlockCacheBytes = 1 << 20 });

@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 internal sealed class Lz4Tests
 {
     [Test]
-    public void The_library_reads_every_block_back_and_would_not_make_them_much_shorter()
+    public void The_reference_library_decodes_every_block_and_compresses_little_better()
     {
         int seed = TestContext.CurrentContext.Random.Next();
         TestContext.Out.WriteLine($"seed {seed}");
@@ -32,7 +32,7 @@ internal sealed class Lz4Tests
     }
 
     [Test]
-    public void Damaged_bytes_are_refused_or_read_as_the_library_does_and_nothing_beside_the_target_is_written()
+    public void Corrupt_input_is_rejected_or_decoded_like_the_reference_library_and_never_overruns_the_target()
     {
         const int Margin = 64;
         int seed = TestContext.CurrentContext.Random.Next();
@@ -61,7 +61,7 @@ internal sealed class Lz4Tests
     [TestCase("10 61 01 00", TestName = "A block that ends with a match is refused")]
     [TestCase("40 61 61 61 61", TestName = "A block that is too short is refused")]
     [TestCase("F0 FF FF", TestName = "A block that ends inside a count is refused")]
-    public void What_is_no_block_of_five_bytes_is_refused(string hex) =>
+    public void Input_that_is_not_a_valid_block_of_five_bytes_is_rejected(string hex) =>
         Assert.That(Lz4Decoder.TryDecode(Convert.FromHexString(hex.Replace(" ", "", StringComparison.Ordinal)), new byte[5]), Is.False);
 
     private static bool Decodes(ReadOnlySpan<byte> encoded, byte[] block)

@@ -14,7 +14,7 @@ internal sealed class RangeTombstoneSetTests
         Gen.Int[0, KeyCount - 2], Gen.Int[1, KeyCount], (start, length) => (start, Math.Min(KeyCount, start + length)));
 
     [Test]
-    public void The_newest_over_a_key_is_found_for_every_reader([Values] bool growing) => s_range.Array[0, 150].Sample(ranges =>
+    public void Every_reader_finds_the_newest_tombstone_covering_a_key([Values] bool growing) => s_range.Array[0, 150].Sample(ranges =>
     {
         RangeTombstone[] all = [.. ranges.Select(
             (range, index) => new RangeTombstone(Key(range.Start), Key(range.End), (ulong)(2 * (index + 1))))];
@@ -36,7 +36,7 @@ internal sealed class RangeTombstoneSetTests
     }, iter: 100, threads: 1);
 
     [Test]
-    public void Ranges_inside_one_another_take_no_more_memory_than_others()
+    public void Nested_ranges_use_no_more_memory_than_disjoint_ones()
     {
         // A queue that is trimmed from its beginning.
         const int Count = 5000;

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 internal sealed class ReadBufferTests
 {
     [Test]
-    public void One_large_block_does_not_keep_its_memory()
+    public void The_buffer_does_not_retain_the_memory_of_one_large_block()
     {
         InMemoryFileSystem files = new();
         using IFile file = files.Open("/table", FileOpenMode.CreateNew);

@@ -8,7 +8,7 @@ internal sealed class ReadEpochTests
     private static readonly TimeSpan s_deadline = TimeSpan.FromSeconds(30);
 
     [Test]
-    public void What_is_retired_goes_when_no_reader_is_left()
+    public void A_retired_object_is_released_when_no_reader_is_left()
     {
         Retired item = new();
         ReadEpoch.Retire(item);
@@ -18,7 +18,7 @@ internal sealed class ReadEpochTests
     }
 
     [Test]
-    public void What_is_retired_stays_while_a_reader_that_came_before_is_inside()
+    public void A_retired_object_is_kept_while_an_earlier_reader_is_active()
     {
         Retired item = new();
         using ManualResetEventSlim entered = new(), leave = new();
@@ -41,7 +41,7 @@ internal sealed class ReadEpochTests
     }
 
     [Test]
-    public void A_reader_that_came_after_does_not_hold_it_back()
+    public void A_later_reader_does_not_delay_the_release()
     {
         Retired first = new(), second = new();
         using ManualResetEventSlim entered = new(), leave = new();
@@ -63,7 +63,7 @@ internal sealed class ReadEpochTests
     }
 
     [Test]
-    public void Threads_that_come_and_go_share_few_slots()
+    public void Short_lived_threads_share_a_few_slots()
     {
         int largest = 0;
         for (int round = 0; round < 200; round++)

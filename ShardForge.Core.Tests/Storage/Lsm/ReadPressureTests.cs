@@ -8,7 +8,7 @@ internal sealed class ReadPressureTests
     [TestCase(5_000, 0, 0, false)]
     [TestCase(20_000, 20_000, 0, false)]
     [TestCase(20_000, 0, 5_000, false)]
-    public void A_merge_pays_after_many_reads_while_little_is_written(int reads, int writes, int laterWrites, bool pays)
+    public void Many_reads_and_few_writes_justify_a_compaction(int reads, int writes, int laterWrites, bool pays)
     {
         ReadPressure pressure = new();
         pressure.Look(reads, writes);

@@ -13,7 +13,7 @@ internal sealed class SkipListTests
         "one key", "long prefix"];
 
     [Test]
-    public void It_holds_what_a_sorted_list_holds([ValueSource(nameof(s_shapes))] string shape)
+    public void The_skip_list_matches_a_sorted_list([ValueSource(nameof(s_shapes))] string shape)
     {
         using NativeChunkPool pool = new(4);
         using Arena arena = new(pool);
@@ -49,7 +49,7 @@ internal sealed class SkipListTests
     }
 
     [Test]
-    public void Readers_beside_the_writer_miss_nothing_that_was_there(
+    public void Readers_concurrent_with_the_writer_miss_no_existing_entry(
         [Values("random", "decimal", "ascending", "descending", "one key", "prefixes")] string shape)
     {
         using NativeChunkPool pool = new(4);

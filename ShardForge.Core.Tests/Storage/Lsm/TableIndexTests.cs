@@ -46,7 +46,7 @@ internal sealed unsafe class TableIndexTests
     }
 
     [Test]
-    public void One_key_in_a_hundred_passes_a_filter_of_ten_bits_wrongly()
+    public void A_ten_bit_Bloom_filter_has_one_percent_false_positives()
     {
         ulong[] hashes = new ulong[20_000];
         for (int at = 0; at < hashes.Length; at++)

@@ -15,7 +15,7 @@ internal sealed class WriteAheadLogTests
     private const string Root = "/log";
 
     [Test]
-    public void Records_of_a_files_former_life_do_not_come_back([Values] bool powerCut, [Values] bool flushed)
+    public void Old_records_of_a_recycled_file_do_not_reappear([Values] bool powerCut, [Values] bool flushed)
     {
         for (int seed = 0; seed < 50; seed++)
         {
@@ -41,7 +41,7 @@ internal sealed class WriteAheadLogTests
     }
 
     [Test]
-    public void At_every_operation_the_power_may_go()
+    public void The_log_survives_a_power_cut_at_every_operation()
     {
         long operations = Script(failAt: 0, seed: 0);
         Assert.That(operations, Is.GreaterThan(20));
@@ -86,7 +86,7 @@ internal sealed class WriteAheadLogTests
     }
 
     [Test]
-    public void A_disk_without_room_refuses_the_append_and_the_log_goes_on_when_there_is_room()
+    public void A_full_disk_refuses_the_append_and_the_log_continues_when_space_is_freed()
     {
         using Run run = new();
         WriteAheadLog log = run.Open();
@@ -101,7 +101,7 @@ internal sealed class WriteAheadLogTests
     }
 
     [Test]
-    public void A_failed_flush_is_final_and_a_later_one_is_not_called_durable()
+    public void A_failed_fsync_is_fatal_and_no_later_write_is_reported_as_durable()
     {
         using Run run = new();
         using WriteAheadLog log = run.Open();
@@ -115,7 +115,7 @@ internal sealed class WriteAheadLogTests
     }
 
     [Test]
-    public void A_lull_that_begins_while_a_file_is_prepared_makes_the_file_no_shorter()
+    public void Going_idle_while_a_file_is_being_prepared_does_not_shorten_the_file()
     {
         InMemoryFileSystem files = new();
         files.CreateDirectory(Root);
@@ -139,7 +139,7 @@ internal sealed class WriteAheadLogTests
     }
 
     [Test]
-    public void Files_that_nobody_takes_for_a_second_go_but_for_two()
+    public void Spare_files_unused_for_a_second_are_deleted_except_for_two()
     {
         const int FileBytes = 4096;
         FakeTimeProvider time = new();
@@ -158,7 +158,7 @@ internal sealed class WriteAheadLogTests
     }
 
     [Test]
-    public void A_batch_longer_than_any_file_gets_one_of_its_own()
+    public void A_batch_larger_than_any_file_gets_its_own_file()
     {
         using Run run = new();
         WriteAheadLog log = run.Open();

@@ -27,7 +27,7 @@ internal sealed class WritePaceTests
     }
 
     [Test]
-    public void Writers_pause_twice_in_a_memtable_that_could_not_be_replaced_and_never_in_one_that_could([Values] bool canRotate)
+    public void Writers_pause_twice_per_memtable_only_if_it_could_not_be_rotated([Values] bool canRotate)
     {
         WritePace pace = new(20, 36);
         for (int memtable = 0; memtable < 3; memtable++)

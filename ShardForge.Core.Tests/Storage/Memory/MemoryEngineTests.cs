@@ -12,7 +12,7 @@ internal sealed class MemoryEngineTests
     private static readonly string[] s_files = ["image", "redo"];
 
     [Test]
-    public async Task After_a_power_cut_a_prefix_with_every_flushed_write_is_there([Range(1, 40)] int seed, [Values] bool log)
+    public async Task A_power_cut_leaves_a_prefix_that_includes_every_flushed_write([Range(1, 40)] int seed, [Values] bool log)
     {
         TestContext.Out.WriteLine($"seed {seed}");
         Random random = new(seed);
@@ -44,7 +44,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task A_power_cut_after_a_restart_is_no_damage([Range(1, 20)] int seed)
+    public async Task A_power_cut_after_a_restart_causes_no_corruption([Range(1, 20)] int seed)
     {
         FaultyFileSystem files = new();
         IStorageEngine first = await OpenAsync(files, log: true);
@@ -60,7 +60,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task What_an_open_finds_after_a_failed_flush_survives_a_power_cut([Range(1, 10)] int seed)
+    public async Task Data_recovered_after_a_failed_fsync_survives_a_power_cut([Range(1, 10)] int seed)
     {
         FaultyFileSystem files = new();
         await using (IStorageEngine engine = await OpenAsync(files, log: true))
@@ -79,7 +79,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task After_an_open_that_failed_at_any_place_the_next_one_loses_nothing([Range(1, 8)] int seed)
+    public async Task After_an_open_fails_at_any_point_the_next_open_loses_nothing([Range(1, 8)] int seed)
     {
         for (int n = 1; ; n++)
         {
@@ -106,7 +106,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task Whichever_file_operation_fails_nothing_acknowledged_is_lost_and_writes_end_with_a_reason([Values] bool log)
+    public async Task Any_failed_file_operation_loses_nothing_acknowledged_and_stops_writes_with_a_reason([Values] bool log)
     {
         for (int n = 1; ; n++)
         {
@@ -172,7 +172,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task Torn_record_at_the_tail_is_dropped_and_the_log_goes_on_behind_the_one_before()
+    public async Task A_torn_record_at_the_tail_is_dropped_and_the_log_continues_after_the_previous_one()
     {
         InMemoryFileSystem files = new();
         long whole;
@@ -201,7 +201,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task Every_damaged_byte_of_what_was_promised_is_reported()
+    public async Task Every_corrupt_byte_of_durable_data_is_reported()
     {
         InMemoryFileSystem files = new();
         long promised = 0;
@@ -242,7 +242,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task Opened_alone_and_inside_a_node_by_turns_it_keeps_what_was_durable()
+    public async Task Durable_data_survives_opening_alternately_standalone_and_inside_a_node()
     {
         InMemoryFileSystem files = new();
         int written = 0;
@@ -260,7 +260,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task A_checkpoint_that_is_cancelled_on_its_way_leaves_nothing()
+    public async Task A_checkpoint_cancelled_midway_leaves_no_files()
     {
         FaultyFileSystem files = new();
         await using IStorageEngine engine = await OpenAsync(files, log: true);
@@ -278,7 +278,7 @@ internal sealed class MemoryEngineTests
     }
 
     [Test]
-    public async Task A_full_disk_refuses_a_flush_transiently_and_writes_go_on()
+    public async Task A_full_disk_fails_a_flush_transiently_and_writes_continue()
     {
         FaultyFileSystem files = new();
         await using (IStorageEngine engine = await OpenAsync(files, log: false))

@@ -36,7 +36,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task A_damaged_byte_gives_the_right_answer_or_an_error_never_a_wrong_one([Values(1, 2)] int seed)
+    public async Task A_corrupt_byte_gives_the_right_answer_or_an_error_but_never_a_wrong_answer([Values(1, 2)] int seed)
     {
         TestContext.Out.WriteLine($"seed {seed}");
         await FillAsync();
@@ -69,7 +69,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task A_damaged_row_is_noticed_by_the_read_when_the_open_did_not_check([Values(1, 2)] int seed)
+    public async Task A_corrupt_row_is_detected_on_read_if_the_open_did_not_check([Values(1, 2)] int seed)
     {
         TestContext.Out.WriteLine($"seed {seed}");
         await FillAsync();
@@ -122,7 +122,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task Another_applications_database_and_a_newer_format_are_refused([Values("application_id", "user_version")] string mark)
+    public async Task A_foreign_database_and_a_newer_format_are_refused([Values("application_id", "user_version")] string mark)
     {
         await FillAsync();
         using (SqliteConnection connection = new($"Data Source={DatabasePath};Pooling=False"))
@@ -150,7 +150,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task Damage_in_what_was_flushed_of_the_write_ahead_file_is_reported()
+    public async Task Corruption_in_the_synced_part_of_the_WAL_file_is_reported()
     {
         await using IStorageEngine engine = await StorageEngines.Sqlite().OpenAsync(Folder);
         for (int number = 0; number < 4; number++)
@@ -184,7 +184,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task After_a_kill_at_any_moment_the_promise_fits_the_write_ahead_file()
+    public async Task After_a_kill_at_any_point_the_durability_promise_matches_the_WAL_file()
     {
         await using IStorageEngine engine = await StorageEngines.Sqlite().OpenAsync(Folder);
         for (int round = 0; round < 40; round++)
@@ -208,7 +208,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task After_a_kill_another_tool_may_look_before_the_next_open([Values] bool log)
+    public async Task After_a_kill_another_tool_may_read_the_database_before_the_next_open([Values] bool log)
     {
         await using IStorageEngine engine = await StorageEngines.Sqlite().OpenAsync(
             new StorageEngineContext { Directory = Folder, WriteAheadLog = log });
@@ -234,7 +234,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task A_full_database_refuses_writes_transiently_and_goes_on()
+    public async Task A_full_database_refuses_writes_transiently_and_recovers()
     {
         await using IStorageEngine engine = await StorageEngines.Sqlite(new SqliteOptions { DatabaseBytesMax = 1024 * 1024 }).OpenAsync(Folder);
         int written = 0;
@@ -299,7 +299,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task After_a_failed_flush_none_succeeds_and_the_write_ahead_file_is_left_for_the_next_open()
+    public async Task After_a_failed_fsync_no_flush_succeeds_and_the_WAL_file_is_left_for_the_next_open()
     {
         FaultyFileSystem files = new(PhysicalFileSystem.Instance, Path.Combine(_root, "lost"), flushInner: false);
         await using (IStorageEngine engine = await StorageEngines.Sqlite().OpenAsync(
@@ -323,7 +323,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task A_promise_needs_no_room_on_a_full_disk()
+    public async Task A_durability_promise_needs_no_space_on_a_full_disk()
     {
         FaultyFileSystem files = new(PhysicalFileSystem.Instance, Path.Combine(_root, "lost"), flushInner: false);
         await using IStorageEngine engine = await StorageEngines.Sqlite().OpenAsync(
@@ -339,7 +339,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task One_reader_too_many_is_refused_and_the_next_one_is_not()
+    public async Task A_reader_over_the_limit_is_refused_and_a_later_one_is_accepted()
     {
         await using IStorageEngine engine = await StorageEngines.Sqlite(new SqliteOptions { ReadersMax = 4 }).OpenAsync(Folder);
         await engine.WriteAsync(Put(1));
@@ -351,7 +351,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task On_files_that_sqlite_does_not_see_it_keeps_what_was_flushed()
+    public async Task Flushed_data_is_kept_on_a_file_system_that_SQLite_cannot_access()
     {
         InMemoryFileSystem files = new();
         StorageEngineContext context = new() { Directory = "/memory/engine", FileSystem = files, WriteAheadLog = false };
@@ -382,7 +382,7 @@ internal sealed class SqliteEngineTests
     }
 
     [Test]
-    public async Task A_creation_that_was_cut_short_begins_again()
+    public async Task An_interrupted_creation_starts_over()
     {
         Directory.CreateDirectory(Folder);
         await File.WriteAllBytesAsync(DatabasePath, [1, 2, 3]);

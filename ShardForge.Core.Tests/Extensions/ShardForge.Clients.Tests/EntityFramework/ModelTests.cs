@@ -33,7 +33,7 @@ public sealed class ModelTests
     });
 
     [Test]
-    public async Task Migrations_up_and_down_leave_the_same_definitions()
+    public async Task Migrations_up_and_down_leave_the_same_schema()
     {
         foreach (string target in (string[])["First", "Second", "First", Migration.InitialDatabase, "Second"])
         {

@@ -31,7 +31,7 @@ public sealed class QueryTests
     public async Task StopAsync() => await _servers.DisposeAsync();
 
     [TestCaseSource(nameof(Names))]
-    public async Task A_query_gives_the_same(string name)
+    public async Task A_query_matches_PostgreSQL(string name)
     {
         string answer = await _servers.AssertSameAsync(async server =>
         {
