@@ -5,9 +5,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>GROUP BY and aggregates. A group's row is a copy of its first one, with the results of the aggregates; so everything that is
-/// equal in the group is where it was.</summary>
-/// <remarks><paramref name="keys"/>: null: all rows are one group, which is there without rows too.</remarks>
+/// <summary>
+/// Hash aggregation for GROUP BY and aggregates. A group's output row is a copy of its first input row with the aggregate results filled
+/// in, so the grouping columns keep their slots.
+/// </summary>
+/// <remarks>If <paramref name="keys"/> is null, all rows form one group, which exists even when the input is empty.</remarks>
 internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpression>? keys, IReadOnlyList<AggregateCall> calls) : PlanNode
 {
     private readonly BoundExpression[] _keys = [.. keys ?? []];
@@ -66,7 +68,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
         }
     }
 
-    // Groups for which there was no room: their rows come one group after the other.
+    // Aggregates the groups that did not fit in memory. Their spilled rows are read back one group at a time.
     private IEnumerable<SqlValue[]> ReadSpilled(KeyedRows spilled, GroupMemory memory, StatementRun run, int width)
     {
         GroupState? group = null;

@@ -5,7 +5,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>The row that it is given, once: a query without FROM.</summary>
+/// <summary>Returns the seed row once. This is the input of a query without FROM.</summary>
 internal sealed class SingleRowNode : PlanNode
 {
     public override IEnumerable<BoundExpression?> Reads => [];
@@ -19,7 +19,7 @@ internal sealed class SingleRowNode : PlanNode
     }
 }
 
-/// <summary>VALUES. <paramref name="slots"/>: of the columns.</summary>
+/// <summary>A VALUES list. <paramref name="slots"/> has the slot of each column.</summary>
 internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] slots) : ListedRowsNode(rows.Count)
 {
     public IReadOnlyList<BoundExpression[]> Rows => rows;
@@ -38,7 +38,7 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
     }
 }
 
-/// <summary>VALUES with nothing to compute. <paramref name="columns"/>: the values of each.</summary>
+/// <summary>A VALUES list of plain literals. <paramref name="columns"/> holds the values, column by column.</summary>
 internal sealed class LiteralRowsNode(SqlValue[][] columns, int[] slots) : ListedRowsNode(columns[0].Length)
 {
     public override IEnumerable<BoundExpression?> Reads => [];
@@ -52,7 +52,7 @@ internal sealed class LiteralRowsNode(SqlValue[][] columns, int[] slots) : Liste
     }
 }
 
-/// <summary>Rows that stand in the statement.</summary>
+/// <summary>The base class of operators that return rows written in the statement.</summary>
 internal abstract class ListedRowsNode(int rowCount) : PlanNode
 {
     public override string Describe() => "Values Scan";
@@ -101,7 +101,7 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
         }
     }
 
-    /// <summary>Unknown is not true.</summary>
+    /// <summary>Returns whether all conditions are true. NULL counts as false.</summary>
     public static bool Holds(IReadOnlyList<BoundExpression> conditions, SqlValue[] row, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
@@ -116,7 +116,7 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
     }
 }
 
-/// <summary>Computes values and puts them into places of the row.</summary>
+/// <summary>Evaluates expressions and stores the results in slots of the row.</summary>
 internal sealed class ProjectNode(PlanNode input, IReadOnlyList<BoundExpression> values, int[] slots) : PlanNode
 {
     private bool? _isSteady;
@@ -148,16 +148,18 @@ internal sealed class ProjectNode(PlanNode input, IReadOnlyList<BoundExpression>
         }
     }
 
-    // It is computed in any case, and cannot fail where its column was left NULL.
+    // A copy is always evaluated, but cannot fail if its source column was pruned and left NULL. So it does not count as a read.
     private static bool IsCopy(BoundExpression value) => value is SlotValue or CastValue { Operand: SlotValue };
 }
 
-/// <summary>LIMIT and OFFSET. <paramref name="tieKeys"/>: rows that are equal to the last one there come too; empty: they do not.</summary>
+/// <summary>
+/// LIMIT and OFFSET. For WITH TIES, <paramref name="tieKeys"/> has the sort keys, and rows that tie with the last row are returned too.
+/// </summary>
 internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExpression? offset, IReadOnlyList<SortKey> tieKeys) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
-    /// <summary>The rows of the offset come too, for a step above that skips them.</summary>
+    /// <summary>Whether the rows before the offset are returned too, because an operator above skips them.</summary>
     public bool GivesSkipped { get; init; }
 
     public override IEnumerable<BoundExpression?> Reads => [limit, offset, .. tieKeys.Select(static key => key.Value)];
@@ -194,7 +196,7 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
         }
     }
 
-    /// <summary>How many rows of its input a LIMIT reads at most.</summary>
+    /// <summary>Returns the most input rows that a LIMIT can read: the limit plus the offset.</summary>
     public static long CountWanted(BoundExpression? limit, BoundExpression? offset, StatementRun run, SqlValue[] seed)
     {
         if (limit?.Evaluate(seed, run) is not { IsNull: false } count)
@@ -214,7 +216,7 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
         return true;
     }
 
-    /// <summary>NULL is as good as nothing.</summary>
+    /// <summary>Evaluates a LIMIT or OFFSET count. NULL means the same as omitting the clause.</summary>
     private static long? Count(BoundExpression? count, SqlValue[] seed, StatementRun run, string state, string clause)
     {
         SqlValue value = count?.Evaluate(seed, run) ?? SqlValue.Null;
@@ -224,7 +226,7 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
     }
 }
 
-/// <summary>Compares lists of values as DISTINCT, GROUP BY and UNION do.</summary>
+/// <summary>Compares keys for equality as DISTINCT, GROUP BY and UNION do, where NULLs are equal.</summary>
 internal sealed class RowComparer(IEnumerable<SqlType> types) : IEqualityComparer<SqlValue[]>
 {
     private readonly SqlType[] _types = [.. types];

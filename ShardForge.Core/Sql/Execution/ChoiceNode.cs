@@ -4,7 +4,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Runs one of two steps that give the same rows: which is the quicker one depends on a value that the plan does not know.
+/// <summary>
+/// Chooses at run time between two plans that return the same rows. The faster plan depends on a parameter value that the planner does not
+/// know.
 /// </summary>
 internal sealed class ChoiceNode(BoundExpression test, PlanNode whenTrue, PlanNode otherwise) : PlanNode
 {
@@ -28,7 +30,7 @@ internal sealed class ChoiceNode(BoundExpression test, PlanNode whenTrue, PlanNo
         }
         catch (Language.SqlException)
         {
-            // That step checks the conditions as they were written, and meets the error if a row comes so far.
+            // The general plan checks the original conditions, and raises the error itself if a row gets that far.
             return whenTrue;
         }
     }

@@ -5,14 +5,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>An inner query as a table: the values of its result go to the places that its columns have in the outer one.</summary>
+/// <summary>Scans a subquery in FROM: stores the subquery's output values in the slots that its columns have in the outer query.</summary>
 internal sealed class DerivedNode(PlanNode input, IReadOnlyList<BoundExpression> values, ScopeTable names) : PlanNode
 {
     private bool? _isSteady;
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
-    // Which columns are used is known once the whole statement is planned.
+    // Computed lazily, because the used columns are known only after the whole statement is planned.
     private int[] Slots =>
         field ??= [.. names.Columns.Take(values.Count).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
 
@@ -33,7 +33,7 @@ internal sealed class DerivedNode(PlanNode input, IReadOnlyList<BoundExpression>
             List<SqlValue[]> outer = new(rows.Count);
             foreach (SqlValue[] row in rows)
             {
-                // Not the inner row itself: another use of the same query may have it too.
+                // Use a new row, because another reference to the same CTE may share the subquery's row.
                 SqlValue[] copy = Copy(seed);
                 for (int i = 0; i < slots.Length; i++)
                     copy[slots[i]] = used[i].Evaluate(row, run);
@@ -49,7 +49,7 @@ internal sealed class DerivedNode(PlanNode input, IReadOnlyList<BoundExpression>
             ? input.ReadThroughAsync(new ProjectStage(Used, Slots, seed, stage), run, seed) : base.RunThroughAsync(stage, run, seed);
 }
 
-/// <summary>Queries one below the other: UNION ALL. Each puts its values into the same places.</summary>
+/// <summary>Concatenates its inputs, as UNION ALL does. All inputs store their values in the same slots.</summary>
 internal sealed class AppendNode(IReadOnlyList<PlanNode> inputs) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => inputs;

@@ -6,15 +6,17 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>The first row of those that are equal in some values, in the order of the input. NULLs are equal to each other.</summary>
-/// <remarks>Rows stream through a hash set until it is full. Later rows that are not in it are sorted by their values to drop duplicates,
-/// and then back into their order.</remarks>
+/// <summary>DISTINCT and DISTINCT ON: returns the first row for each key, in input order. NULLs are equal to each other.</summary>
+/// <remarks>
+/// Rows stream through a hash set until it is full. Later rows that are not in the set are sorted by key to remove duplicates, and then
+/// sorted back into input order.
+/// </remarks>
 internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression> values) : PlanNode
 {
     private readonly BoundExpression[] _values = [.. values];
     private readonly SqlType[] _types = [.. values.Select(static value => value.Type)];
 
-    /// <summary>No LIMIT is known to follow, so it need not give its first rows soon.</summary>
+    /// <summary>Whether the consumer is expected to read all rows, so that the first rows need not be returned early.</summary>
     public bool IsReadWhole { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [input];

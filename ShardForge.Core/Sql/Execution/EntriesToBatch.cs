@@ -4,7 +4,10 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Puts entries into a batch; with a <paramref name="naming"/> index, the keys of the rows that they name.</summary>
+/// <summary>
+/// Collects scanned entries in a read batch. If <paramref name="naming"/> gives a secondary index, collects the keys of the rows that its
+/// entries point to instead.
+/// </summary>
 internal sealed class EntriesToBatch(ReadBatch batch, IndexLayout? naming, int countMax) : IScanResult
 {
     public bool IsFull => batch.Count >= countMax;

@@ -6,10 +6,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>A function that gives rows, as a statement calls it.</summary>
+/// <summary>A bound call of a set-returning function.</summary>
 internal sealed record SetCall(string Name, SetFunctionBody Body, IReadOnlyList<BoundExpression> Arguments, int ColumnCount)
 {
-    /// <summary>There are no rows for a NULL. Not so for functions that give one value, and a row with it whatever it is.</summary>
+    /// <summary>Whether a NULL argument gives no rows. False for a scalar function in FROM, which always gives one row.</summary>
     public bool IsStrict { get; init; } = true;
 
     public IEnumerator<SqlValue[]>? Start(SqlValue[] row, StatementRun run)
@@ -20,8 +20,10 @@ internal sealed record SetCall(string Name, SetFunctionBody Body, IReadOnlyList<
     }
 }
 
-/// <summary>Functions side by side, behind FROM or in a select list: the n-th row has the n-th row of each, and NULL for those that have
-/// ended. With ORDINALITY, its last column counts the rows from 1.</summary>
+/// <summary>
+/// Runs set-returning functions in lockstep, for FROM or a select list. The n-th row combines the n-th row of each function, with NULLs for
+/// the functions that have ended. WITH ORDINALITY adds a last column that numbers the rows from 1.
+/// </summary>
 internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable names, bool hasOrdinality) : PlanNode
 {
     public override IEnumerable<BoundExpression?> Reads => calls.SelectMany(static call => call.Arguments);
@@ -49,7 +51,7 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable 
             yield return rows;
     }
 
-    /// <returns>Null: all functions have ended.</returns>
+    /// <summary>Returns the next combined row, or null when all functions have ended.</summary>
     private SqlValue[]? ReadRow(IEnumerator<SqlValue[]>?[] sources, SqlValue[] seed, long number, StatementRun run)
     {
         using Interrupts.Scope interrupts = Interrupts.WatchCall(run.CallContext.GetCancellation());

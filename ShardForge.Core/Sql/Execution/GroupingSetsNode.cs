@@ -6,7 +6,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>GROUP BY with several sets: each row counts in one group of every set. What a set leaves out is NULL in its groups.</summary>
+/// <summary>
+/// Hash aggregation for GROUPING SETS, ROLLUP and CUBE. Each row is added to one group of every set. Expressions that a set omits are NULL
+/// in its groups.
+/// </summary>
 internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOnlyList<AggregateCall> calls) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [input];
@@ -25,11 +28,11 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
         RowPacker? packer = RowPacker.For(seed);
         int[][] sets = [.. groups.Sets!];
 
-        // Each table finds its groups in a row of the values, which are computed once.
+        // The grouping expressions are evaluated once for each row, and each set's hash table picks its key from those values.
         GroupTable[] tables = Array.ConvertAll(sets, set => new GroupTable(
             Array.ConvertAll<int, BoundExpression>(set, at => new SlotValue(groups.Values[at].Type, TypeModifier.None, at))));
 
-        // The group of everything is there without rows, too.
+        // The empty grouping set has one group even if there are no rows.
         foreach (int number in Enumerable.Range(0, sets.Length).Where(number => sets[number].Length == 0))
             Begin(number, seed, []);
         await foreach (List<SqlValue[]> rows in Source.ReadAsync(run, seed).ConfigureAwait(false))

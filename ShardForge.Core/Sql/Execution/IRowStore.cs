@@ -3,16 +3,16 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>The store as one statement sees it: a snapshot with the own writes of its transaction.</summary>
+/// <summary>A statement's view of storage: a snapshot, overlaid with its transaction's own writes.</summary>
 internal interface IRowStore
 {
-    /// <summary>In the order of the keys; null: absent.</summary>
+    /// <summary>Returns the values in the order of the keys, with null for a key that does not exist.</summary>
     ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken);
 
-    /// <summary>The store from which the statement reads definitions.</summary>
+    /// <summary>Returns the store from which the statement reads the catalog.</summary>
     IRowStore ForCatalog() => this;
 
-    /// <summary>The same snapshot, for a reader that goes through a range to its end, and reads nothing else from it.</summary>
+    /// <summary>Returns the same snapshot for a reader that scans one range to its end and reads nothing else.</summary>
     IRowStore ForAllOf(PlacedRange range) => this;
 
     /// <summary>Reads a key that every statement reads.</summary>
@@ -21,19 +21,22 @@ internal interface IRowStore
 
     IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
 
-    /// <summary>The rows as they are now, whatever the transaction writes from now on; null: nobody can see that later.</summary>
+    /// <summary>Returns a view that does not see the transaction's later writes, or null if no later write could be seen anyway.</summary>
     IRowStore? Freeze() => null;
 
-    /// <summary>Runs a program over a range, in no order.</summary>
-    /// <returns>Null: only a scan will do.</returns>
+    /// <summary>Pushes a scan down to the shards. The results arrive in no particular order.</summary>
+    /// <returns>The results, or null if pushdown is not possible and the range must be scanned.</returns>
     IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) => null;
 
     /// <summary>Writes a key, or deletes it if the value is null. Until the commit, only this transaction sees that.</summary>
     void Put(byte[] key, byte[]? value);
 
-    /// <summary>The key of a row in a table that has none: never given twice, and mostly in ascending order.</summary>
+    /// <summary>Generates the hidden key for a row of a table without a primary key. Keys are unique and mostly ascending.</summary>
     Guid NextRowId();
 }
 
-/// <summary>The statement was planned with a catalog that has changed since. It begins again, and keeps its table locks (R44).</summary>
-internal sealed class StatementOutdatedException() : Exception("A definition has changed since the statement was planned.");
+/// <summary>
+/// Signals that the catalog changed after the statement was planned. The statement is planned and run again, and keeps its table locks
+/// (R44).
+/// </summary>
+internal sealed class StatementOutdatedException() : Exception("The schema has changed since the statement was planned.");

@@ -6,16 +6,16 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>What a column of an index must be equal to: one value, several, or those of an array.</summary>
-/// <remarks><paramref name="ArrayOfValues"/>: null: <paramref name="Values"/> are all.</remarks>
+/// <summary>An equality condition on an index column, with one value, a list of values or an array.</summary>
+/// <remarks>If <paramref name="ArrayOfValues"/> is not null, its elements count in addition to <paramref name="Values"/>.</remarks>
 internal sealed record KeyCondition(IReadOnlyList<BoundExpression> Values, BoundExpression? ArrayOfValues)
 {
-    /// <summary>IS NULL. Even a unique index may have many such entries.</summary>
+    /// <summary>The condition IS NULL. Even a unique index may have many matching entries.</summary>
     public static KeyCondition Null { get; } = new([], null) { IsNull = true };
 
     public bool IsNull { get; private init; }
 
-    /// <summary>NULL is equal to nothing.</summary>
+    /// <summary>Returns the values to look up. Except for IS NULL, NULLs are dropped, because they equal nothing.</summary>
     public List<SqlValue> Evaluate(SqlValue[] seed, StatementRun run)
     {
         if (IsNull)
@@ -30,22 +30,23 @@ internal sealed record KeyCondition(IReadOnlyList<BoundExpression> Values, Bound
     }
 }
 
-/// <summary>One side of a range of the first column that has no <see cref="KeyCondition"/>.</summary>
+/// <summary>A lower or upper bound on the first index column that has no <see cref="KeyCondition"/>.</summary>
 internal sealed record KeyBound(BoundExpression Value, bool IsInclusive);
 
-/// <summary>Which part of an index a scan reads. Conditions are computed from the row that the scan is given, so a join looks up with
-/// them.</summary>
+/// <summary>
+/// The part of an index that a scan reads. The conditions are evaluated on the scan's seed row, so a nested loop can supply outer values.
+/// </summary>
 internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> Conditions, KeyBound? Low, KeyBound? High)
 {
     [ThreadStatic]
     private static ArrayBufferWriter<byte>? s_prefix;
 
-    /// <summary>Every column is given: no range is left, but keys.</summary>
+    /// <summary>Whether every index column has an equality condition, so that the scan looks up complete keys.</summary>
     public bool IsExact => Conditions.Count == Index.Columns.Count && !HasNull;
 
     public bool HasNull { get; } = Conditions.Any(static condition => condition.IsNull);
 
-    /// <summary>Each condition has one value.</summary>
+    /// <summary>Whether each equality condition has exactly one value.</summary>
     public bool IsSingle
     {
         get
@@ -60,11 +61,13 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         }
     }
 
-    /// <summary>The one prefix of a range that <see cref="IsSingle"/>; it lives until the thread's next call.</summary>
-    /// <returns>False: a value is NULL, which is equal to nothing.</returns>
+    /// <summary>
+    /// Encodes the only key prefix of a range that <see cref="IsSingle"/>. The span is valid until this thread's next call.
+    /// </summary>
+    /// <returns>False if a value is NULL, so that no row matches.</returns>
     public bool TryEncodeSingle(KeyColumn[] columns, SqlValue[] seed, StatementRun run, out ReadOnlySpan<byte> prefix)
     {
-        // Taken away while it is in use: a function in a condition may run a query of its own.
+        // Take the buffer out of the thread-local while it is in use, because a function in a condition may run its own query.
         ArrayBufferWriter<byte> key = s_prefix ?? new();
         s_prefix = null;
         key.ResetWrittenCount();
@@ -75,7 +78,7 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         return count == Conditions.Count;
     }
 
-    /// <summary>The encoded columns that have conditions, in the order of the index, each combination once.</summary>
+    /// <summary>Encodes a key prefix for each distinct combination of the equality values, in index order.</summary>
     public List<byte[]> BuildPrefixes(TableStorage storage, SqlValue[] seed, StatementRun run)
     {
         KeyColumn[] columns = storage.KeyColumnsOf(Index);
@@ -106,8 +109,8 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         return [.. prefixes.Where((prefix, i) => i == 0 || !prefix.AsSpan().SequenceEqual(prefixes[i - 1]))];
     }
 
-    /// <returns>Null: a bound is NULL, so nothing is within.</returns>
-    /// <remarks><paramref name="prefix"/>: used before anything is evaluated.</remarks>
+    /// <summary>Applies the bounds to a key prefix. Returns null if the range is empty, as when a bound is NULL.</summary>
+    /// <remarks><paramref name="prefix"/> is copied before any bound is evaluated, so it may be the thread-local buffer.</remarks>
     public KeyRange? RangeOf(TableStorage storage, ReadOnlySpan<byte> prefix, SqlValue[] seed, StatementRun run)
     {
         KeyRange whole = storage.LayoutOf(Index).RangeOf(prefix);
@@ -129,7 +132,10 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         return start.Span.SequenceCompareTo(end.Span) < 0 ? KeyRange.Between(start, end) : null;
     }
 
-    /// <summary>A comparison is never true for NULL; where they are first, the filter leaves them out.</summary>
+    /// <summary>
+    /// Returns the end of an open range without the trailing NULLs, which satisfy no comparison. If NULLs sort first, the filter removes
+    /// them.
+    /// </summary>
     private static ReadOnlyMemory<byte> EndWithoutNulls(KeyColumn column, KeyRange whole) =>
         column.IsNullsFirst ? whole.End : Encode(whole.Start.Span, column, SqlValue.Null);
 

@@ -3,9 +3,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>What a correlated query has given for the outer values that it has met. Gives up where they seldom come again.</summary>
-/// <remarks><paramref name="places"/>: all that the query reads. Values that are equal and look different, as 1.0 and 1.00, count as
-/// different. <paramref name="queryCount"/>: so many queries share the room.</remarks>
+/// <summary>
+/// Caches a correlated subquery's results by outer values, like PostgreSQL's Memoize. The cache turns itself off if values seldom repeat.
+/// </summary>
+/// <remarks>
+/// <paramref name="places"/> are all the slots that the subquery reads. Values that are equal but distinguishable, such as 1.0 and 1.00,
+/// are different keys. <paramref name="queryCount"/> caches share the memory budget.
+/// </remarks>
 internal sealed class KnownResults(int[] places, int queryCount) : IEqualityComparer<SqlValue[]>
 {
     private const int BytesMax = 4 * 1024 * 1024, MissesBeforeJudging = 1_024, MissesPerHitMax = 16;
@@ -17,7 +21,7 @@ internal sealed class KnownResults(int[] places, int queryCount) : IEqualityComp
 
     private bool IsInVain => _missCount > MissesBeforeJudging + (MissesPerHitMax * _hitCount);
 
-    /// <returns>Null: the query has to run, and <see cref="Keep"/> follows.</returns>
+    /// <summary>Returns the cached result. On null, the caller runs the subquery and then calls <see cref="Keep"/>.</summary>
     public SqlValue? Find(SqlValue[] row)
     {
         if (IsInVain)

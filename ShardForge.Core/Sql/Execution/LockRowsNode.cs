@@ -6,18 +6,20 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>A table whose rows a query locks, with what its locking clause says.</summary>
+/// <summary>A table whose rows a query locks, with the lock mode and wait policy of its locking clause.</summary>
 internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockWait Wait);
 
-/// <summary>Locks rows that were read, in their order, and no more than its reader takes.</summary>
-/// <remarks>A lock that is taken in vain would hide a row from another session's SKIP LOCKED. So when rows turn out to be locked, the next
-/// candidates are only looked at, all in one request for each shard, and just the first free ones are locked.</remarks>
+/// <summary>Implements FOR UPDATE and FOR SHARE: locks input rows in order, and no more rows than the consumer takes.</summary>
+/// <remarks>
+/// An unnecessary lock would hide a row from another session's SKIP LOCKED. So once rows turn out to be locked, the next candidates are
+/// only probed, with one request for each shard, and only the first free rows are locked.
+/// </remarks>
 internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
     BoundExpression? offset = null) : PlanNode
 {
     private const int CandidatesMax = 4 * BatchRowsMax;
 
-    /// <summary>Its reader may stop at any row, as a cursor does.</summary>
+    /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
     public bool IsRowByRow { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
@@ -48,7 +50,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             int tried = rows.Count;
             rows = await LockAsync(rows, run).ConfigureAwait(false);
 
-            // The shard that answered has so many locks, and the others probably have as many.
+            // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
             long locks = (run.Transaction.Transaction.Rows.LocksSeen + 2L)
                 * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
             lookAhead = skips && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
@@ -71,7 +73,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     private static RowToLock RowOf(LockingClause clause, SqlValue[] row) => new(clause.Target.Table, row[clause.Target.KeySlot].Bytes,
         row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
 
-    /// <returns>The rows that are locked and still meet the query's conditions.</returns>
+    /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
     private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, StatementRun run)
     {
         // A row that is skipped for one table must not be locked in the next.

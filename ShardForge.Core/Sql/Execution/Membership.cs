@@ -6,13 +6,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>The rows of an uncorrelated query behind IN in a hash table, so that each outer row costs one probe.</summary>
-/// <remarks><paramref name="keys"/>: the outer sides of the equalities.</remarks>
+/// <summary>A hashed uncorrelated IN subquery, which costs one probe for each outer row.</summary>
+/// <remarks><paramref name="keys"/> are the outer operands of the equalities.</remarks>
 internal sealed class Membership(JoinTable table, BoundExpression[] keys) : IDisposable
 {
     private readonly SqlValue[] _key = new SqlValue[keys.Length];
 
-    /// <returns>Null: the comparison is of another kind.</returns>
+    /// <summary>Runs the subquery and hashes its rows. Returns null unless the comparison is ANY with hashable equalities.</summary>
     public static async ValueTask<Membership?> TryBuildAsync(Subquery query, SqlValue[] row, StatementRun run)
     {
         List<BoundExpression> parts = Conjunction.Split(query.Comparison!);
@@ -25,7 +25,7 @@ internal sealed class Membership(JoinTable table, BoundExpression[] keys) : IDis
             [.. parts.Select(static part => part.Operands[0])]);
     }
 
-    /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
+    /// <summary>Evaluates IN for an outer row. The result is NULL if no row matches but some comparison is NULL.</summary>
     public SqlValue Find(SqlValue[] row, StatementRun run)
     {
         bool isComplete = JoinTable.TryEvaluate(keys, row, run, _key);

@@ -4,7 +4,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>The rows of two steps that both come in one order, in that order. Reads no more of them than its own reader takes.</summary>
+/// <summary>Merges two inputs that are sorted in the same order. Reads only as much of them as the consumer needs.</summary>
 internal sealed class MergeAppendNode(PlanNode first, PlanNode second, IReadOnlyList<SortKey> order) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [first, second];
@@ -50,7 +50,7 @@ internal sealed class MergeAppendNode(PlanNode first, PlanNode second, IReadOnly
 
         public Queue<SqlValue[]> Rows { get; private set; } = [];
 
-        /// <returns>False: it has no more rows.</returns>
+        /// <summary>Fetches the next batch if no rows are buffered. Returns false at the end of the input.</summary>
         public async ValueTask<bool> FillAsync()
         {
             while (Rows.Count == 0 && !_hasEnded)

@@ -4,7 +4,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>GROUP BY of rows that come group after group. Gives the same rows as <see cref="AggregateNode"/>, each as soon as it is whole.
+/// <summary>
+/// Streaming aggregation of input that is sorted by the grouping keys. Returns the same rows as <see cref="AggregateNode"/>, each as soon
+/// as its group is complete.
 /// </summary>
 internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundExpression> keys, IReadOnlyList<AggregateCall> calls)
     : PlanNode

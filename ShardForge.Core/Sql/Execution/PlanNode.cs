@@ -7,16 +7,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>A step of a plan. Immutable: a plan is kept, and run by many at once.</summary>
-/// <remarks>A step is given a row, which has the parts of the steps around it, and gives rows that are copies of it with its own parts
-/// filled in. They come in batches, the first
-/// ones small, so that a reader that wants one row waits for one. A batch belongs to whoever gets it.</remarks>
+/// <summary>A plan operator. Operators are immutable, because plans are cached and executed concurrently.</summary>
+/// <remarks>
+/// An operator gets a seed row, whose slots hold the values of outer queries and joins. It returns copies of that row with its own slots
+/// filled in. Rows come in batches, and the first batches are small, so that a consumer that needs one row waits for only one. The consumer
+/// owns each batch that it receives.
+/// </remarks>
 internal abstract class PlanNode
 {
-    /// <summary>Rows in one batch.</summary>
+    /// <summary>The maximum number of rows in a batch.</summary>
     public const int BatchRowsMax = 1_024;
 
-    /// <summary>Ends a batch of large rows early.</summary>
+    /// <summary>The size in bytes at which a batch of large rows ends early.</summary>
     public const int BatchBytesMax = 1024 * 1024;
 
     private const int LevelsPerStack = 48;
@@ -25,7 +27,7 @@ internal abstract class PlanNode
 
     public abstract IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed);
 
-    /// <summary>The same for who uses the step: counted where somebody wants to know.</summary>
+    /// <summary>Runs the operator on behalf of its consumer, with stack protection and EXPLAIN ANALYZE measurement.</summary>
     public IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
         StackGuard.Check();
@@ -33,7 +35,7 @@ internal abstract class PlanNode
         return run.Profile is { } profile ? profile.MeasureAsync(this, rows) : rows;
     }
 
-    /// <summary>What the planner expects of one run; null: it has not said.</summary>
+    /// <summary>The planner's estimate for one execution, or null if it made none.</summary>
     public (double Rows, double Cost)? Estimate { get; private set; }
 
     public PlanNode Expect(double rows, double cost)
@@ -42,12 +44,12 @@ internal abstract class PlanNode
         return this;
     }
 
-    /// <summary>What EXPLAIN shows, without the steps below.</summary>
+    /// <summary>Returns the operator's line in EXPLAIN, without its inputs.</summary>
     public abstract string Describe();
 
     public virtual IReadOnlyList<PlanNode> Inputs => [];
 
-    /// <summary>Each once, although several may share one.</summary>
+    /// <summary>Returns this operator and all its descendants. A shared operator is returned once.</summary>
     public IEnumerable<PlanNode> AndAllBelow()
     {
         HashSet<PlanNode> seen = [this];
@@ -59,13 +61,15 @@ internal abstract class PlanNode
         }
     }
 
-    /// <summary>All that it computes of rows, apart from <see cref="Assignments"/>; null: it may look at any place.</summary>
+    /// <summary>
+    /// All expressions that the operator evaluates, except <see cref="Assignments"/>. Null means that it may read any slot.
+    /// </summary>
     public virtual IEnumerable<BoundExpression?>? Reads => null;
 
-    /// <summary>Values that matter only if their places are read.</summary>
+    /// <summary>The values that the operator stores in slots. Each is needed only if its slot is read.</summary>
     public virtual IEnumerable<(int Slot, BoundExpression Value)> Assignments => [];
 
-    /// <summary><paramref name="memory"/>: of whoever keeps the rows.</summary>
+    /// <summary>Reads all rows into a list, and charges them to <paramref name="memory"/>.</summary>
     public async ValueTask<List<SqlValue[]>> ReadAllAsync(StatementRun run, SqlValue[] seed, StatementMemory.Share memory)
     {
         List<SqlValue[]> all = [];
@@ -78,12 +82,14 @@ internal abstract class PlanNode
         return all;
     }
 
-    /// <summary>Its rows for somebody who relies on no order but one that the statement has asked for.</summary>
+    /// <summary>Reads the rows for a consumer that needs no order other than one that the statement specifies.</summary>
     public IAsyncEnumerable<List<SqlValue[]>> ReadInAnyOrderAsync(StatementRun run, SqlValue[] seed) =>
         ReadThroughAsync(CollectStage.Instance, run, seed);
 
-    /// <summary>What a stage makes of these rows. Steps take it down to where the rows are stored if they can, so that rows are made only
-    /// of what comes through. EXPLAIN ANALYZE has each step give its own rows.</summary>
+    /// <summary>
+    /// Reads the rows through a pipeline stage. Operators push the stage down towards storage where they can, so that only the rows that
+    /// pass it are materialized. Under EXPLAIN ANALYZE each operator produces its own rows instead.
+    /// </summary>
     public IAsyncEnumerable<List<SqlValue[]>> ReadThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
         StackGuard.Check();
@@ -95,16 +101,21 @@ internal abstract class PlanNode
     protected virtual IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         stage.ApplyAsync(RunAsync(run, seed), run);
 
-    /// <summary>The number of steps on the longest path down to a leaf.</summary>
+    /// <summary>The number of operators on the longest path down to a leaf.</summary>
     public int Height => field > 0 ? field
         : field = 1 + StackGuard.Descend(Inputs).Select(static input => input.Height).DefaultIfEmpty().Max();
 
-    /// <summary>Every path from the root to a leaf meets such a step at least once in <see cref="LevelsPerStack"/> levels.</summary>
+    /// <summary>
+    /// Whether the operator starts on an empty stack. Every path from the root to a leaf has such an operator at least every
+    /// <see cref="LevelsPerStack"/> levels.
+    /// </summary>
     private bool BeginsStack => Height >= LevelsPerStack
         && (_beginsStack ??= Inputs.Any(input => input.Height / LevelsPerStack < Height / LevelsPerStack));
 
-    /// <summary>Nested enumerators recurse when they are asked for a batch, when a waiting one resumes those above it, and when they are
-    /// disposed. No stack check sees that, so this enumerator goes through the thread pool in both directions.</summary>
+    /// <summary>
+    /// Runs an operator on an empty stack. Nested enumerators recurse when they fetch a batch, when an awaited input resumes its consumers,
+    /// and when they are disposed. No stack check covers that, so this enumerator goes through the thread pool in both directions.
+    /// </summary>
     private static async IAsyncEnumerable<List<SqlValue[]>> OnEmptyStackAsync(
         Func<IAsyncEnumerable<List<SqlValue[]>>> start, StatementRun run)
     {

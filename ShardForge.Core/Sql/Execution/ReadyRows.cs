@@ -2,7 +2,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Rows that are there already, as one batch. Read once.</summary>
+/// <summary>Presents a list of rows as an asynchronous stream of one batch, which can be read once.</summary>
 internal sealed class ReadyRows(List<SqlValue[]> rows) : IAsyncEnumerable<List<SqlValue[]>>, IAsyncEnumerator<List<SqlValue[]>>
 {
     private bool _isShown;

@@ -1,7 +1,8 @@
 namespace ShardForge.Sql.Execution;
 
-/// <summary>SQLSTATEs of what happens to data, definitions and transactions. Those of the language itself:
-/// <see cref="Language.SqlState"/>.</summary>
+/// <summary>
+/// The SQLSTATEs for errors in data, DDL and transactions. Those for errors in a statement's text are in <see cref="Language.SqlState"/>.
+/// </summary>
 internal static class RuntimeState
 {
     public const string SequenceLimit = "2200H";

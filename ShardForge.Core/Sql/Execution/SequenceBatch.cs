@@ -4,17 +4,20 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Announces the calls of <c>nextval</c> that a batch of rows is sure to make, so that one request fetches all their numbers.
+/// <summary>
+/// Announces the <c>nextval</c> calls that a batch of rows is certain to make, so that one request fetches all their values.
 /// </summary>
-/// <remarks>Nothing else may run or wait until it is disposed: the numbers would be older than their calls.</remarks>
+/// <remarks>
+/// Nothing else may run or wait until the batch is disposed. Otherwise the values would have been drawn noticeably before their calls.
+/// </remarks>
 internal readonly struct SequenceBatch : IDisposable
 {
     private readonly ISequences? _sequences;
 
-    /// <summary>Each of the <paramref name="rows"/> makes one call for each oid in <paramref name="calls"/>.</summary>
+    /// <summary>Starts a batch in which each of the <paramref name="rows"/> calls each sequence in <paramref name="calls"/> once.</summary>
     public SequenceBatch(StatementRun run, uint[] calls, int rows)
     {
-        // The steps of one row of a VALUES list are part of the list's batch.
+        // Batches do not nest: the calls of one VALUES row already belong to the list's batch.
         _sequences = (long)calls.Length * rows > 1 && run.Sequences is { IsInBatch: false } ? run.Sequences : null;
         foreach (uint sequence in calls)
             _sequences?.Expect(sequence, rows);
@@ -31,7 +34,9 @@ internal readonly struct SequenceBatch : IDisposable
     public void Dispose() => _sequences?.EndBatch();
 }
 
-/// <summary>A VALUES list whose only steps are <paramref name="calls"/> of <c>nextval</c>: all its rows are one batch.</summary>
+/// <summary>
+/// A VALUES list whose only plan steps are the <c>nextval</c> <paramref name="calls"/>. All its rows draw their values in one batch.
+/// </summary>
 internal sealed class NumberedValuesNode(PlanNode values, uint[] calls) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [values];

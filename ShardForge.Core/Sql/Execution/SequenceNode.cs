@@ -9,10 +9,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>One row with what a function of sequences gives. The first argument, if there is one, is the oid of the sequence.</summary>
+/// <summary>
+/// Calls a sequence function such as <c>nextval</c>, and returns one row with the result. The first argument, if any, is the sequence's
+/// OID.
+/// </summary>
 internal sealed class SequenceNode(string function, BoundExpression[] arguments, int slot) : PlanNode
 {
-    /// <summary>In the place of a function: the sequence is read as a table.</summary>
+    /// <summary>The pseudo function name for reading a sequence as a table.</summary>
     public const string State = "Sequence Scan";
 
     public int IsCalledSlot { get; init; }

@@ -5,7 +5,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>One row with what a function gives that has to wait.</summary>
+/// <summary>
+/// Calls a function that may wait, such as <c>pg_sleep</c> or <c>pg_advisory_lock</c>, and returns one row with the result.
+/// </summary>
 internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpression> arguments, int slot) : PlanNode
 {
     private static readonly SqlValue s_void = SqlValue.From("");

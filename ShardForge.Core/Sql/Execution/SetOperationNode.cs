@@ -6,8 +6,10 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Execution;
 
 /// <summary>INTERSECT and EXCEPT, with and without ALL.</summary>
-/// <remarks>Counts the rows of the right side in a hash table. Rows of either side whose key found no room there are sorted together,
-/// those of the right side first, and counted the same way one key at a time.</remarks>
+/// <remarks>
+/// Counts the right side's rows in a hash table. Rows of either side whose key does not fit there are sorted together, right side first,
+/// and counted in the same way one key at a time.
+/// </remarks>
 internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyList<BoundExpression> columns, bool isIntersect, bool isAll)
     : PlanNode
 {
@@ -43,7 +45,7 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
         foreach (List<SqlValue[]> rows in InBatches(ReadOverflow(overflow), run))
             yield return rows;
 
-        // The row's key if the table has it now; otherwise the row has gone to the overflow.
+        // Returns the row's key if it is in the hash table or fits there. Otherwise spills the row and returns null.
         SqlValue[]? Admit(SqlValue[] row, SqlValue[] stored)
         {
             SqlValue[] key = RowComparer.KeyOf(columns, row, run);
@@ -59,7 +61,7 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
         }
     }
 
-    /// <summary>Rows of the right side are stored empty.</summary>
+    /// <summary>Processes the spilled rows. Rows of the right side were spilled as a key with no values.</summary>
     private IEnumerable<SqlValue[]> ReadOverflow(KeyedRows overflow)
     {
         long count = 0;
@@ -74,7 +76,10 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
         }
     }
 
-    /// <summary>With ALL, each row on the right stands for one on the left. Without, the new count stops duplicates.</summary>
+    /// <summary>
+    /// Returns whether a left row is output, and updates its key's count. With ALL, each right row cancels or matches one left row. Without
+    /// ALL, the new count suppresses duplicates.
+    /// </summary>
     private bool IsWanted(ref long count)
     {
         bool isWanted = count > 0 == isIntersect;

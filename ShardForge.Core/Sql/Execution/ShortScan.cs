@@ -4,9 +4,10 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Reads a few rows of one index from the local storage engines, on the caller's thread.</summary>
+/// <summary>Reads a few rows of one index synchronously from the local storage engines.</summary>
 /// <remarks>Safe for concurrent use.</remarks>
-/// <param name="scan">It <see cref="TableScanNode.IsPureRange"/>, and is <see cref="TableScanNode.Showing"/> something.</param>
+/// <param name="scan">A scan for which <see cref="TableScanNode.IsPureRange"/> is true, as returned by
+/// <see cref="TableScanNode.Showing"/>.</param>
 internal sealed class ShortScan(TableScanNode scan)
 {
     private const int RowsMax = 256;
@@ -37,7 +38,7 @@ internal sealed class ShortScan(TableScanNode scan)
         return TryShow(batch, run, seed);
     }
 
-    // Without a limit one more than may come, to see whether there are more.
+    // Without a LIMIT, read one row more than the maximum, to detect that there are too many.
     private int? CountWanted(StatementRun run, SqlValue[] seed) =>
         scan.Wanted.Limit is null ? RowsMax + 1 : scan.CountWanted(run, seed) is > 0 and <= RowsMax and int wanted ? wanted : null;
 

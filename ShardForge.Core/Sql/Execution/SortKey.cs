@@ -10,7 +10,7 @@ internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool Is
 
     public static SortKey OfPlace(SqlType type, int place) => Ascending(new SlotValue(type, TypeModifier.None, place));
 
-    /// <summary>The same order, of a value that was computed into a place.</summary>
+    /// <summary>Returns the same sort order for a value that has been stored in a slot.</summary>
     public SortKey AtPlace(int place) => this with { Value = new SlotValue(Value.Type, TypeModifier.None, place) };
 
     public int Compare(SqlValue left, SqlValue right)

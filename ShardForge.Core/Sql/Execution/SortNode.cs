@@ -5,7 +5,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>ORDER BY. Under a LIMIT it holds only the rows that can still be among the first.</summary>
+/// <summary>
+/// Sorts rows for ORDER BY. Under a LIMIT it is a top-N sort, which keeps only the rows that can still be among the first.
+/// </summary>
 internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, BoundExpression? limit = null, BoundExpression? offset = null)
     : PlanNode
 {

@@ -5,9 +5,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Accounts for the rows that the statements and cursors of one session hold, in memory and in temporary files.</summary>
-/// <remarks>An operator that can spill does so once its <see cref="Share.IsFull"/>; any other fails with 53200 at the limit of the session
-/// or the node. Shares may be used by different threads, each by one at a time.</remarks>
+/// <summary>Accounts for the rows that one session's statements and cursors hold, in memory and in temporary files.</summary>
+/// <remarks>
+/// An operator that can spill does so once <see cref="Share.IsFull"/> is true. Any other operator fails with 53200 at the session's or the
+/// node's limit. Different shares may be used concurrently, but each by one thread at a time.
+/// </remarks>
 internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, SessionSettings? settings = null) : IDisposable
 {
     private const int RowOverheadBytes = 56;
@@ -21,10 +23,12 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
     private long _fileBytes;
     private bool _isDisposed;
 
-    /// <summary>What one operator may hold before it spills: <c>work_mem</c>, but no more than a quarter of the session's limit.</summary>
+    /// <summary>
+    /// The bytes that one operator may hold before it spills: <c>work_mem</c>, but at most a quarter of the session's limit.
+    /// </summary>
     public long WorkBytes => space is null ? long.MaxValue : Math.Min(WorkSettings.WorkBytesOf(settings), bytesMax / 4);
 
-    /// <summary>For one operator; what it holds counts until the share is disposed.</summary>
+    /// <summary>Opens a memory account for one operator. Its bytes count until the share is disposed.</summary>
     public Share Open() => new(this);
 
     public static long SizeOf(SqlValue[] row)
@@ -43,7 +47,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
         return file;
     }
 
-    /// <returns>The bytes in all files of the session.</returns>
+    /// <summary>Adjusts the size of the session's temporary files, and returns the new total in bytes.</summary>
     public long AddFileBytes(long bytes) => Interlocked.Add(ref _fileBytes, bytes);
 
     public void Forget(SpillFile file)
@@ -52,7 +56,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
             _files?.Remove(file);
     }
 
-    /// <summary>Gives back what results that nobody read to their end still hold.</summary>
+    /// <summary>Releases the memory and files still held by results that were not read to their end.</summary>
     public void Dispose()
     {
         SpillFile[] files;
@@ -67,7 +71,9 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
             file.Dispose();
     }
 
-    /// <summary>Operators spill early from here on, which leaves the rest to those that cannot.</summary>
+    /// <summary>
+    /// Whether three quarters of a limit are used. Operators then spill early, which leaves the rest to those that cannot spill.
+    /// </summary>
     private bool IsScarce => space is not null && (_bytes > bytesMax / 4 * 3 || space.Bytes > space.BytesMax / 4 * 3);
 
     private void Reserve(long bytes)
@@ -93,13 +99,13 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
         private long _reservedBytes;
         private long _workBytes;
 
-        /// <summary>The operator should move rows to a file.</summary>
+        /// <summary>Whether the operator should spill its rows to a file.</summary>
         public bool IsFull { get; private set; }
 
-        /// <exception cref="SqlException">53200.</exception>
+        /// <exception cref="SqlException">53200: the memory limit of the session or the node is exceeded.</exception>
         public void Add(SqlValue[] row) => Add(SizeOf(row));
 
-        /// <exception cref="SqlException">53200.</exception>
+        /// <exception cref="SqlException">53200: the memory limit of the session or the node is exceeded.</exception>
         public void Add(long bytes)
         {
             _bytes += bytes;
@@ -119,7 +125,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
                 Add(row);
         }
 
-        /// <summary>The rows are gone; the share can be filled again.</summary>
+        /// <summary>Releases all bytes. The share can be used again afterwards.</summary>
         public void Clear()
         {
             if (_reservedBytes > 0)

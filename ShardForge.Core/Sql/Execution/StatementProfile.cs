@@ -3,12 +3,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>What each step of one execution has given, and how long it took, with the steps below it: EXPLAIN ANALYZE.</summary>
+/// <summary>The measurements of EXPLAIN ANALYZE: the rows that each operator returned, and its time including its inputs.</summary>
 internal sealed class StatementProfile
 {
     private readonly Dictionary<PlanNode, Step> _steps = new(ReferenceEqualityComparer.Instance);
 
-    /// <remarks><see cref="FirstTicks"/>: until the first row came, over all loops.</remarks>
+    /// <summary>One operator's measurements. <see cref="FirstTicks"/> is the time to the first row, summed over all loops.</summary>
     internal sealed class Step
     {
         public long Loops { get; set; }
@@ -22,12 +22,12 @@ internal sealed class StatementProfile
         public double RowsPerLoop => Loops == 0 ? 0 : (double)Rows / Loops;
     }
 
-    /// <summary>Written to temporary files by all steps.</summary>
+    /// <summary>The bytes that all operators wrote to temporary files.</summary>
     public long SpilledBytes { get; private set; }
 
     public void AddSpilled(long bytes) => SpilledBytes += bytes;
 
-    /// <returns>Null: the step did not run.</returns>
+    /// <summary>Returns an operator's measurements, or null if it never ran.</summary>
     public Step? Find(PlanNode node) => _steps.GetValueOrDefault(node);
 
     private Step Get(PlanNode node)
@@ -37,7 +37,7 @@ internal sealed class StatementProfile
         return step;
     }
 
-    /// <summary>Of a step that was run for many rows at once.</summary>
+    /// <summary>Records an operator that was run for many outer rows in one batch.</summary>
     public void Add(PlanNode node, int loops, int rows)
     {
         Step step = Get(node);

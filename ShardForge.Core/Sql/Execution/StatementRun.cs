@@ -5,64 +5,71 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>One execution of a plan: what its steps share, apart from the plan itself, which others run at the same time.</summary>
+/// <summary>
+/// The state of one execution of a plan, shared by its operators. The plan itself has no such state, because it is executed concurrently.
+/// </summary>
 internal sealed class StatementRun : IAsyncDisposable
 {
     private Dictionary<object, object>? _results;
     private TurnClock _turn = new(unwatchedSteps: 64);
 
-    /// <summary>For what depends on nothing.</summary>
+    /// <summary>An execution state for evaluating constant expressions.</summary>
     public static StatementRun ForConstants { get; } =
         new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 0 };
 
-    /// <summary>For constants that are computed while a statement is planned: a long call gives up, and is left to the run.</summary>
+    /// <summary>An execution state for constant folding. A long-running call gives up, and is evaluated at run time instead.</summary>
     public static StatementRun ForPlanning { get; } =
         new() { Parameters = [], Context = EvaluationContext.Default, Store = null!, Width = 0, GivesUpLongCalls = true };
 
-    /// <summary>For what depends on the session, and not on rows.</summary>
+    /// <summary>Creates an execution state for expressions that depend on the session but read no tables.</summary>
     public static StatementRun For(EvaluationContext context) =>
         new() { Parameters = [], Context = context, Store = null!, Width = 0, Cancellation = context.GetCancellation() };
 
-    /// <summary>In the types that the plan has found for them.</summary>
+    /// <summary>The parameter values, converted to the types that the plan expects.</summary>
     public required SqlValue[] Parameters { get; init; }
 
-    /// <summary>It always carries the token of this run, because a cursor outlives the statement whose context it was given.</summary>
+    /// <summary>
+    /// The evaluation context. It always carries this run's cancellation token, because a cursor outlives the statement that supplied its
+    /// context.
+    /// </summary>
     public required EvaluationContext Context
     {
         get => field.GetCancellation() == Cancellation ? field : field = field.EndedBy(Cancellation);
         init;
     }
 
-    /// <summary>The context that functions are given.</summary>
+    /// <summary>The context that is passed to function bodies.</summary>
     public EvaluationContext CallContext => field ??= GivesUpLongCalls ? Context.EndedBy(new CancellationToken(canceled: true)) : Context;
 
-    /// <summary>A function that takes long ends with an <see cref="OperationCanceledException"/>.</summary>
+    /// <summary>Whether a long-running function is aborted with an <see cref="OperationCanceledException"/>.</summary>
     public bool GivesUpLongCalls { get; init; }
 
     public required IRowStore Store { get; init; }
 
     public ISequences? Sequences { get; init; }
 
-    /// <summary>Places of a row.</summary>
+    /// <summary>The number of slots in a row.</summary>
     public required int Width { get; init; }
 
-    /// <summary>32 bits of the transaction's id, which rows keep.</summary>
+    /// <summary>The 32 bits of the transaction id that rows store as <c>xmin</c>.</summary>
     public uint TransactionId { get; set; }
 
     public CancellationToken Cancellation { get; init; }
 
-    /// <summary>The statement calls a volatile function, which has to see each row's change before the next row is computed.</summary>
+    /// <summary>
+    /// Whether the statement calls a volatile function, which must see each row's change before the next row is computed.
+    /// </summary>
     public bool IsRowByRow { get; init; }
 
-    /// <summary>The view of a statement that writes or locks.</summary>
+    /// <summary>The store as a transaction's view. Valid only in a statement that writes or locks.</summary>
     public Session.StoreView View => (Session.StoreView)Store;
 
     public Session.TransactionStore Transaction => View.Owner;
 
-    /// <summary>Of EXPLAIN ANALYZE; null: nobody counts.</summary>
+    /// <summary>Collects measurements for EXPLAIN ANALYZE. Null in a normal execution.</summary>
     public StatementProfile? Profile { get; set; }
 
-    /// <summary>What its scans have read so far, in the units of <see cref="Plan.Costs.CostModel"/>.</summary>
+    /// <summary>The work that scans have done so far, in the units of <see cref="Plan.Costs.CostModel"/>.</summary>
     public double Work { get; set; }
 
     /// <summary>The source row that an insert is building or checking, so that COPY can name the line of an error.</summary>
@@ -74,7 +81,7 @@ internal sealed class StatementRun : IAsyncDisposable
         init;
     }
 
-    /// <summary>The same statement over another view of the store.</summary>
+    /// <summary>Returns a copy that reads through another view of the store.</summary>
     public StatementRun With(IRowStore store) => With(store, Context);
 
     public StatementRun With(EvaluationContext context) => With(Store, context);
@@ -94,10 +101,12 @@ internal sealed class StatementRun : IAsyncDisposable
         Profile = Profile,
     };
 
-    /// <summary>Foreign keys; null: they have nothing to say about what the statement does.</summary>
+    /// <summary>The queue of foreign key checks, or null if the statement needs none.</summary>
     public ReferenceQueue? References { get; init; }
 
-    /// <summary>Another statement that this one brings about.</summary>
+    /// <summary>
+    /// Creates the state for a statement that this statement triggers, such as a referential action. Both share one foreign key queue.
+    /// </summary>
     public StatementRun ForAnother(StatementPlan plan, SqlValue[] parameters) => new()
     {
         IsRowByRow = plan.CallsVolatileRoutine,
@@ -113,7 +122,9 @@ internal sealed class StatementRun : IAsyncDisposable
         Profile = Profile,
     };
 
-    /// <summary>A statement in the body of a routine that this one calls. Its foreign keys are checked at its own end.</summary>
+    /// <summary>
+    /// Creates the state for a statement in the body of a called routine. That statement's foreign keys are checked at its own end.
+    /// </summary>
     public StatementRun ForRoutine(StatementPlan plan, SqlValue[] parameters, EvaluationContext context) => new()
     {
         IsRowByRow = plan.CallsVolatileRoutine,
@@ -128,21 +139,24 @@ internal sealed class StatementRun : IAsyncDisposable
         References = References?.CreateInner(plan.Catalog),
     };
 
-    /// <summary>What a step has computed once and uses again, as the rows of an inner query that depends on nothing outside.</summary>
+    /// <summary>
+    /// Returns state that an operator cached for this execution, such as the result of an uncorrelated subquery, or null.
+    /// </summary>
     public T? FindResult<T>(object owner) where T : class => _results?.GetValueOrDefault(owner) as T;
 
     public void KeepResult(object owner, object result) => (_results ??= new(ReferenceEqualityComparer.Instance))[owner] = result;
 
-    /// <summary>Gives the thread up every few milliseconds of work, so that a statement that never waits holds neither its
-    /// caller nor the node.</summary>
-    /// <remarks><paramref name="rows"/>: the work since the last call; by default that of starting an operator.</remarks>
+    /// <summary>
+    /// Yields the thread after every few milliseconds of work, so that a statement that never waits blocks neither its caller nor the node.
+    /// </summary>
+    /// <remarks><paramref name="rows"/> is the work done since the last call. The default is the cost of starting an operator.</remarks>
     public PoolTurn YieldIfDue(int rows = 16)
     {
         Cancellation.ThrowIfCancellationRequested();
         return new PoolTurn(waits: _turn.IsOver(rows));
     }
 
-    /// <summary>Ends what was begun and not read to its end.</summary>
+    /// <summary>Disposes the cached state, including inputs that were not read to their end.</summary>
     public ValueTask DisposeAsync() => _results is null ? default : EndAllAsync(_results);
 
     private static async ValueTask EndAllAsync(Dictionary<object, object> results)
@@ -159,18 +173,20 @@ internal sealed class StatementRun : IAsyncDisposable
     }
 }
 
-/// <summary>Gives numbers that no rollback takes back.</summary>
+/// <summary>A session's access to sequences. Values that were drawn are never rolled back.</summary>
 internal interface ISequences
 {
     bool IsInBatch { get; }
 
-    /// <summary>Announces calls for the sequence with that oid, until <see cref="EndBatch"/>. See <see cref="SequenceBatch"/>.</summary>
+    /// <summary>Announces calls of the sequence with that OID, until <see cref="EndBatch"/>. See <see cref="SequenceBatch"/>.</summary>
     void Expect(uint sequence, long calls);
 
     void EndBatch();
 
     ValueTask<long> NextAsync(Catalog.Sequence sequence, CancellationToken cancellationToken);
 
-    /// <summary>What the session got last of the sequence, or of any; null: any.</summary>
+    /// <summary>
+    /// Returns the session's last value from a sequence (<c>currval</c>), or from any sequence if the argument is null (<c>lastval</c>).
+    /// </summary>
     long GetCurrent(Catalog.Sequence? sequence);
 }

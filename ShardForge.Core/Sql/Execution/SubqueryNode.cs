@@ -7,20 +7,23 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Computes the values of inner queries for each row. One that depends on nothing outside is run once, when the first row needs
-/// it.</summary>
+/// <summary>
+/// Evaluates subqueries for each input row, and stores the results in their slots. An uncorrelated subquery runs once, when the first row
+/// needs it.
+/// </summary>
 internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queries) : PlanNode
 {
     private const int RowsBeforeKeeping = 8;
 
-    // A reader that stops early must not have caused calls for rows that it never sees, as with a lock in WHERE under a LIMIT.
+    // A consumer that stops early must not cause calls for rows that it never sees, such as an advisory lock in WHERE under a LIMIT.
     private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node
         is SessionCallNode or Procedures.RoutineCallNode { IsVolatile: true });
     private readonly uint[] _nextValues = SequenceBatch.FindCalls(queries);
 
     public override IReadOnlyList<PlanNode> Inputs => [input, .. queries.Select(static query => query.Query.Node)];
 
-    // Of each query, those on which its value depends; null: it has to run for each row, or runs once anyway.
+    // For each subquery, the slots that its result depends on, which form its cache key. Null if it cannot be cached, or runs only once
+    // anyway.
     private int[]?[] Places => field ??= [.. queries.Select(static query => query is { Query.IsCorrelated: true, HasSideEffects: false }
         ? ReadPlaces.Find(query.Query.Node, query.Shown)?.ToArray() : null)];
 
@@ -35,7 +38,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         queries.Any(static query => query.HasSideEffects)
             ? base.RunThroughAsync(stage, run, seed) : stage.ApplyAsync(ComputeAsync(input.ReadInAnyOrderAsync(run, seed), run), run);
 
-    /// <summary>Computes subqueries for one row. Those that ran once for the statement keep their results.</summary>
+    /// <summary>Evaluates subqueries for one row. Uncorrelated subqueries that have already run reuse their results.</summary>
     public static async ValueTask ComputeAsync(IReadOnlyList<Subquery> queries, SqlValue[] row, StatementRun run)
     {
         foreach (Subquery query in queries)
@@ -88,7 +91,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
             return result;
         }
 
-        // The comparison of ANY and ALL has the outer value in it, so their rows are kept; of the others the value is.
+        // The result of ANY or ALL depends on the outer value, so the subquery's rows are cached. For other kinds, the value is cached.
         if (run.FindResult<object>(query.Query) is not { } kept)
         {
             kept = query.Comparison is null ? await ReduceAsync(query, node, row, run).ConfigureAwait(false)
@@ -136,7 +139,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         };
     }
 
-    /// <summary>Unknown where only a NULL stands in the way of an answer.</summary>
+    /// <summary>Evaluates ANY or ALL. The result is NULL if no row decides it and at least one comparison is NULL.</summary>
     private static async ValueTask<SqlValue> CompareAsync(Subquery query, PlanNode node, SqlValue[] outer, StatementRun run)
     {
         bool isAll = query.Kind == SubqueryKind.All;

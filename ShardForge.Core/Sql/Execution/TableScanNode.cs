@@ -11,18 +11,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
 
-/// <summary>Rows of a table: by their keys, by a range of the primary key, or by way of an index.</summary>
+/// <summary>Reads a table's rows by primary key, by a primary key range, or through a secondary index.</summary>
 /// <remarks><code>
-/// all columns of the key given    keys ─► rows, side by side
-/// a part of the key               range of rows
-/// an index                        range of entries ─► keys ─► rows, a batch at a time
-/// all rows, in any order          rows, made where the entries are
+/// the whole primary key       keys ─► rows, in parallel
+/// a primary key prefix        range of rows
+/// a secondary index           range of entries ─► keys ─► rows, a batch at a time
+/// all rows, in any order      pushed down to the shards
 /// </code></remarks>
 internal sealed class TableScanNode : PlanNode
 {
     private const int RowsKeptMax = 65_536;
 
-    // A filter that passes fewer than one of so many rows goes to the shards.
+    // A filter that passes fewer than one in this many rows is pushed down to the shards.
     private const int RareOneIn = 8;
 
     private readonly Table _table;
@@ -34,10 +34,10 @@ internal sealed class TableScanNode : PlanNode
     private bool _showsAsDecoded;
     private bool? _isCovered, _isFilterPure, _isFilterSteady, _isPureLookup;
 
-    /// <param name="table">Which one.</param>
-    /// <param name="names">Tells which columns are used, and where they go.</param>
-    /// <param name="range">What is read of it.</param>
-    /// <param name="filter">What the range does not see to.</param>
+    /// <param name="table">The table to read.</param>
+    /// <param name="names">The columns that are used, and their slots.</param>
+    /// <param name="range">The index, and the part of it to read.</param>
+    /// <param name="filter">The conditions that the range does not guarantee.</param>
     public TableScanNode(Table table, ScopeTable names, IndexRange range, IReadOnlyList<BoundExpression> filter)
     {
         _table = table;
@@ -48,10 +48,12 @@ internal sealed class TableScanNode : PlanNode
 
     public bool IsReverse { get; init; }
 
-    /// <summary>More rows than both together are not wanted: a shard need not send them. Null: all, and none to skip.</summary>
+    /// <summary>The pushed-down LIMIT and OFFSET, each null if absent. A shard need not send more rows than their sum.</summary>
     public (BoundExpression? Limit, BoundExpression? Offset) Wanted { get; init; }
 
-    /// <summary>The same scan for a LIMIT right above it; null: rows are left out here, so it says nothing about what is read.</summary>
+    /// <summary>
+    /// Returns a copy with a pushed-down LIMIT, or null if the scan has a filter, because the limit then does not bound the rows read.
+    /// </summary>
     public TableScanNode? WithLimit(BoundExpression? limit, BoundExpression? offset) => _filter.Length > 0 ? null
         : new TableScanNode(_table, _names, _range, _filter)
         {
@@ -62,10 +64,10 @@ internal sealed class TableScanNode : PlanNode
             Wanted = (limit, offset),
         };
 
-    /// <summary>The same scan for a reader that computes nothing but these pure expressions: other columns are not decoded.</summary>
+    /// <summary>Returns a copy that projects these pure expressions, and decodes only the columns that they and the filter need.</summary>
     public TableScanNode Showing(BoundExpression[] shown)
     {
-        // Where it shows plain columns, each once, they are decoded right into the row that is shown.
+        // If the outputs are distinct plain columns, they are decoded directly into the result row.
         int[] positions = Array.ConvertAll(Places, place => Array.FindIndex(shown, each => each is SlotValue slot && slot.Slot == place));
         bool isPlain = _filter.Length == 0 && _names.TransactionSlot < 0 && positions.Count(static at => at >= 0) == shown.Length;
         return new(_table, _names, _range, _filter)
@@ -79,7 +81,9 @@ internal sealed class TableScanNode : PlanNode
         };
     }
 
-    /// <summary>Null: all, or a number that has to be judged elsewhere.</summary>
+    /// <summary>
+    /// Returns the limit plus the offset. Returns null if there is no limit, or if the sum is out of range and left to the Limit operator.
+    /// </summary>
     public int? CountWanted(StatementRun run, SqlValue[] seed)
     {
         if (Wanted.Limit?.Evaluate(seed, run) is not { IsNull: false } limit)
@@ -88,10 +92,10 @@ internal sealed class TableScanNode : PlanNode
         return count >= 0 && count < int.MaxValue ? (int)count : null;
     }
 
-    /// <summary>The plan relies on the order of the index.</summary>
+    /// <summary>Whether the plan relies on the index order.</summary>
     public bool IsOrdered { get; init; }
 
-    /// <summary>For a change of the rows: where their keys and stored values go; -1: nobody asks.</summary>
+    /// <summary>The slot for each row's storage key, which locking or modifying the row needs, or -1 if it is not needed.</summary>
     public int KeySlot { get; init; } = -1;
 
     public int ValueSlot { get; init; } = -1;
@@ -115,14 +119,14 @@ internal sealed class TableScanNode : PlanNode
             : $"Key Range Scan{direction} on {name}";
     }
 
-    // Which columns are used is known once the whole statement is planned.
+    // Computed lazily, because the used columns are known only after the whole statement is planned.
     private int[] Places => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.FilledSlot)];
 
     private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Places) with { TransactionPlace = _names.TransactionSlot };
 
     private IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
 
-    // The entries of the index have all that is needed, so no row is read.
+    // An index-only scan: the index entries hold all needed columns, so no table row is read.
     private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Places);
 
     public bool HasFilter => _filter.Length > 0;
@@ -156,29 +160,35 @@ internal sealed class TableScanNode : PlanNode
         return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys ? new PlacedRange(keys, slots) : null;
     }
 
-    /// <summary>It reads one range, and computes nothing but <see cref="PureExpressions"/>.</summary>
+    /// <summary>Whether the scan reads a single range, and evaluates only <see cref="PureExpressions"/>.</summary>
     public bool IsPureRange => IsFilterPure && _range.IsSingle && PureExpressions.AreAll(_range.Conditions
         .SelectMany(static condition => condition.Values)
         .Concat(new[] { _range.Low?.Value, _range.High?.Value, Wanted.Limit, Wanted.Offset }.OfType<BoundExpression>()));
 
-    /// <summary>Of one that is <see cref="Showing"/> something: that of a stored row; null: it does not pass the filter.</summary>
+    /// <summary>
+    /// Returns the projected result row for a stored row, or null if the filter rejects it. Requires a scan from <see cref="Showing"/>.
+    /// </summary>
     public SqlValue[]? Show(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] seed, StatementRun run)
     {
         SqlValue[] row = _showsAsDecoded ? new SqlValue[_shown.Length] : seed;
         return !TryRead(key, value, row, run) ? null : _showsAsDecoded ? row : BoundExpression.EvaluateAll(_shown, row, run);
     }
 
-    /// <summary>Its entries name the rows that are read; null: they have all that is needed.</summary>
+    /// <summary>
+    /// The secondary index whose entries point to the rows to fetch, or null if the scanned entries hold everything needed.
+    /// </summary>
     public IndexLayout? Naming => _range.Index.IsPrimary || IsCovered ? null : Layout;
 
-    /// <summary>It has one entry at most.</summary>
+    /// <summary>Whether the scan looks up complete keys of a unique index, each of which has at most one entry.</summary>
     public bool IsUniqueLookup => _range.IsExact && _range.Index.IsUnique;
 
-    /// <summary>Of one that <see cref="IsPureRange"/> and is no look-up; null: nothing is within.</summary>
+    /// <summary>
+    /// Returns the key range of a scan that <see cref="IsPureRange"/> and is not a unique lookup, or null if the range is empty.
+    /// </summary>
     public PlacedRange? SingleRangeOf(StatementRun run, SqlValue[] seed) =>
         _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix) ? RangeOf(prefix, run, seed) : null;
 
-    /// <summary>A value of the primary key or of a unique index has one entry, in one shard.</summary>
+    /// <summary>Looks up complete keys of the primary key or a unique index. Each has at most one entry, in one shard.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)
     {
         for (int first = 0; first < values.Count; first += BatchRowsMax)
@@ -202,19 +212,19 @@ internal sealed class TableScanNode : PlanNode
         }
     }
 
-    /// <summary>Rows are found by their whole keys, so those for many outer rows can be asked for at once.</summary>
+    /// <summary>Whether the scan looks up complete primary keys, so that the lookups for many outer rows can be batched.</summary>
     public bool IsKeyLookup => _range.Index.IsPrimary && _range.IsExact;
 
-    /// <summary>It reads one row by its key, and computes nothing but <see cref="PureExpressions"/>.</summary>
+    /// <summary>Whether the scan reads one row by primary key, and evaluates only <see cref="PureExpressions"/>.</summary>
     public bool IsPureLookup => _isPureLookup ??= IsKeyLookup && IsFilterPure && _range.IsSingle
         && _range.Conditions.All(static condition => PureExpressions.AreAll(condition.Values));
 
-    /// <summary>Of a look-up of one row; null: a column is compared with NULL.</summary>
+    /// <summary>Returns the key for a single-row lookup, or null if a key column is compared with NULL.</summary>
     public byte[]? SingleKeyOf(StatementRun run, SqlValue[] seed) =>
         _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> columns) ? Layout.KeyOf(columns) : null;
 
-    /// <summary>Puts the columns of a stored row to their places.</summary>
-    /// <returns>Whether it passes the filter.</returns>
+    /// <summary>Decodes a stored row's columns into their slots.</summary>
+    /// <returns>Whether the row passes the filter.</returns>
     public bool TryRead(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] row, StatementRun run)
     {
         if (IsCovered)
@@ -224,11 +234,13 @@ internal sealed class TableScanNode : PlanNode
         return _filter.Length == 0 || FilterNode.Holds(_filter, row, run);
     }
 
-    /// <summary>Of a look-up: outer rows, which are taken over, with what each of them leads to. All are read side by side.</summary>
-    /// <remarks><paramref name="isOuter"/>: a row that leads to nothing stays.</remarks>
+    /// <summary>
+    /// A batched key lookup join: fetches the matches of all outer rows in parallel. The outer rows may be modified and returned.
+    /// </summary>
+    /// <remarks>If <paramref name="isOuter"/> is true, unmatched outer rows are returned too.</remarks>
     public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter)
     {
-        // Many outer rows lead to the same ones: they are kept for the next batches.
+        // Many outer rows look up the same keys, so fetched rows are cached for the following batches.
         Dictionary<byte[], StrongBox<byte[]?>>? known = run.FindResult<Dictionary<byte[], StrongBox<byte[]?>>>(this);
         if (known is null)
             run.KeepResult(this, known = new(ByteOrder.Instance));
@@ -252,7 +264,7 @@ internal sealed class TableScanNode : PlanNode
             asked[i].Value.Value = values[i];
         List<SqlValue[]> joined = new(seeds.Count);
         int foundCount = 0;
-        bool fillsSeeds = _range.IsSingle && !(isOuter && HasFilter);       // else they may be needed again
+        bool fillsSeeds = _range.IsSingle && !(isOuter && HasFilter);       // otherwise the seeds must stay intact
         for (int i = 0, next = 0; i < seeds.Count; i++)
         {
             int before = joined.Count;
@@ -293,7 +305,7 @@ internal sealed class TableScanNode : PlanNode
         }
     }
 
-    /// <summary>An entry is a row, or names one that is still to be read.</summary>
+    /// <summary>Adds the row if the entry holds everything needed, and otherwise adds the key of the row to fetch.</summary>
     private void AddEntry(
         List<SqlValue[]> rows, ref List<ReadOnlyMemory<byte>>? rowKeys, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
     {
@@ -309,7 +321,7 @@ internal sealed class TableScanNode : PlanNode
             rows.Add(row);
     }
 
-    /// <summary>A stored row as the step gives it on; null: it does not pass the filter.</summary>
+    /// <summary>Returns a copy of the seed with a stored row decoded into it, or null if the filter rejects the row.</summary>
     public SqlValue[]? RowOf(ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed) => Fill(Copy(seed), key, value, run);
 
     private SqlValue[]? Fill(SqlValue[] row, ReadOnlySpan<byte> key, byte[] value, StatementRun run)
@@ -368,11 +380,14 @@ internal sealed class TableScanNode : PlanNode
             yield return rows;
     }
 
-    // An index does not tell how large its rows are; the batch before does.
+    // Sizes the next batch from the previous batch, because index entries do not tell how large their rows are.
     private static int NextBatchRows(int batchRows, List<SqlValue[]> rows) =>
         (int)Math.Clamp(BatchBytesMax / (rows.Count == 0 ? 1 : StatementMemory.SizeOf(rows[^1])), 1, Math.Min(4 * batchRows, BatchRowsMax));
 
-    /// <summary>The entries behind a key that pass the filter; null: they have to be read here.</summary>
+    /// <summary>
+    /// Pushes the filter down for the rest of the range, after <paramref name="key"/>. Returns null if the entries must be filtered on this
+    /// node.
+    /// </summary>
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryFilterAtShards(
         PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
     {

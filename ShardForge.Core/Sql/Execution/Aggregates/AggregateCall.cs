@@ -6,14 +6,14 @@ using ShardForge.Sql.Types.Functions;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
-/// <summary>An aggregate as one query uses it.</summary>
+/// <summary>A bound aggregate call: the function, its arguments, and its DISTINCT, FILTER and ORDER BY clauses.</summary>
 internal sealed class AggregateCall
 {
     private bool? _isPlain, _collects;
 
     public required SqlFunction Function { get; init; }
 
-    /// <summary>Makes what collects the values of one group.</summary>
+    /// <summary>Creates the accumulator (transition state) for one group.</summary>
     public required Func<Accumulator> Create { get; init; }
 
     public required IReadOnlyList<BoundExpression> Arguments
@@ -30,28 +30,35 @@ internal sealed class AggregateCall
 
     public IReadOnlyList<SortKey> OrderBy { get; init; } = [];
 
-    /// <summary>Where the result goes.</summary>
+    /// <summary>The slot that receives the result.</summary>
     public required int Slot { get; init; }
 
-    /// <summary>It takes each row as it comes, with one argument at most, and keeps none.</summary>
+    /// <summary>
+    /// Whether the aggregate consumes each row immediately and retains none: it has no DISTINCT or ORDER BY, and at most one argument.
+    /// </summary>
     public bool IsPlain => _isPlain ??= !IsDistinct && OrderBy.Count == 0 && Arguments.Count <= 1 && !Collects;
 
-    /// <summary>Its accumulator keeps all values that it gets.</summary>
+    /// <summary>Whether the accumulator retains all its input values, as that of <c>array_agg</c> does.</summary>
     public bool Collects => _collects ??= Function.Name is "array_agg" or "string_agg" or "mode" or "percentile_cont" or "percentile_disc"
         or "json_agg" or "jsonb_agg" or "json_object_agg" or "jsonb_object_agg";
 
     public IEnumerable<BoundExpression?> Reads => [Filter, .. Arguments, .. OrderBy.Select(static key => key.Value)];
 
-    /// <summary>Whether the order of the rows makes no difference to the result. Sums of floats are rounded in their order.</summary>
+    /// <summary>
+    /// Whether the result is independent of the input order. Floating-point sums are not, because rounding depends on the order.
+    /// </summary>
     public bool IsOrderFree => OrderBy.Count > 0
         || (Function.Name is "count" or "min" or "max" or "bool_and" or "bool_or" or "every" or "bit_and" or "bit_or" or "bit_xor")
         || (Function.Name is "sum" or "avg" && Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
 
-    /// <summary>Of its state, where parts of the rows can be aggregated by themselves, on any thread; else null.</summary>
+    /// <summary>The type of the partial state if the aggregate supports partial aggregation on any thread, and null otherwise.</summary>
     public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreSteady(Arguments)
         && (Filter is null || PureExpressions.IsSteady(Filter)) ? (Create() as PartialAccumulator)?.PartialType : null;
 
-    /// <summary>Whether one accumulator can serve both. Each call with a volatile argument draws its own values.</summary>
+    /// <summary>
+    /// Returns whether one accumulator can serve both calls. Calls with volatile arguments never share, because each must draw its own
+    /// values.
+    /// </summary>
     public bool IsSame(AggregateCall other)
     {
         if (Reads.Any(static value => value is not null && IsVolatile(value)))

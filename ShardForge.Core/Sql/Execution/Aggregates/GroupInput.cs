@@ -4,12 +4,15 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
-/// <summary>What groups are made of: rows, or partial groups of them, in as much of their order as the aggregates need.</summary>
+/// <summary>
+/// Reads the input of an aggregation: partially aggregated rows if possible, and otherwise plain rows, in order only if an aggregate needs
+/// that.
+/// </summary>
 internal sealed class GroupInput(PlanNode input, IReadOnlyList<BoundExpression> keys, IReadOnlyList<AggregateCall> calls)
 {
     private readonly GroupStage? _parts = GroupStage.TryCreate(keys, calls);
 
-    /// <summary>How many values a partial group has behind those of a row.</summary>
+    /// <summary>The number of values that a partial group appends to the row.</summary>
     public int AddedWidth => _parts is null ? 0 : 2 * calls.Count;
 
     public IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed) =>

@@ -4,13 +4,16 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
-/// <summary>What the groups of one step hold, and the aggregates that hold more with every row.</summary>
+/// <summary>
+/// Accounts for the memory of one aggregation operator's groups, and buffers input for the aggregates whose state grows with each row.
+/// </summary>
 /// <remarks><code>
-/// order by    | group | keys | arguments |   sorted, in a file if need be, and added at the end
-/// distinct    | group | arguments |          a hash set; what has no room there is sorted, and added at the end
-/// array_agg and its kin                      counted: their results have to fit into the session's memory
+/// order by    | group | keys | arguments |   sorted, on disk if necessary, and accumulated at the end
+/// distinct    | group | arguments |          a hash set; entries that do not fit are sorted, and accumulated at the end
+/// array_agg and similar                      only counted: their results must fit in the session's memory
 /// </code>
-/// A group that is begun after <see cref="Settle"/> takes the place of all before it.</remarks>
+/// Starting a group after <see cref="Settle"/> discards all earlier groups.
+/// </remarks>
 internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDisposable
 {
     private readonly StatementMemory.Share _memory = run.Memory.Open();
@@ -18,10 +21,10 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
     private readonly List<Accumulator[]>? _groups = Array.TrueForAll(calls, static call => call.IsPlain) ? null : [];
     private bool _isSettled;
 
-    /// <summary>No more groups should be begun.</summary>
+    /// <summary>Whether the memory budget is used up, so that no more groups should be started.</summary>
     public bool IsFull => _memory.IsFull;
 
-    /// <returns>The number of the group.</returns>
+    /// <summary>Registers a new group, and returns its number.</summary>
     public int Begin(Accumulator[] accumulators)
     {
         if (_isSettled)
@@ -35,7 +38,7 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         return _groups?.Count - 1 ?? 0;
     }
 
-    /// <summary>Counts a group that stays in memory beside others.</summary>
+    /// <summary>Accounts for a group that stays in memory alongside the other groups.</summary>
     public void Count(SqlValue[] row) => _memory.Add(StatementMemory.SizeOf(row) + (Accumulator.Bytes * (2 + calls.Length)));
 
     public void Add(int number, int group, SqlValue[] row)
@@ -70,7 +73,7 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         }
     }
 
-    /// <summary>Gives the aggregates all that has waited.</summary>
+    /// <summary>Feeds all buffered entries to their accumulators.</summary>
     public void Settle()
     {
         for (int number = 0; number < calls.Length && !_isSettled; number++)
@@ -109,12 +112,12 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         _groups![(int)entry[0].Integer][number].Add(arguments, run.Context);
     }
 
-    /// <summary>The entries of one call.</summary>
+    /// <summary>The buffered entries of one aggregate call.</summary>
     private sealed class Waiting(AggregateCall call, StatementRun run) : IDisposable
     {
         private ExternalSorter? _sorter;
 
-        /// <summary>The one that is being made.</summary>
+        /// <summary>A scratch buffer for the entry being built.</summary>
         public SqlValue[] Entry { get; } = new SqlValue[1 + call.OrderBy.Count + call.Arguments.Count];
 
         public KeyTable Seen => field ??= new(Array.ConvertAll(Order, static key => key.Value));
@@ -123,7 +126,7 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
 
         public ExternalSorter Sorter => _sorter ??= new(run, Order);
 
-        // With DISTINCT by the arguments too, so that equal ones come together.
+        // With DISTINCT the arguments are sort keys too, so that duplicates are adjacent.
         private SortKey[] Order => field ??=
         [
             SortKey.OfPlace(SqlTypes.Int8, 0), .. call.OrderBy.Select(static (key, i) => key.AtPlace(1 + i)),

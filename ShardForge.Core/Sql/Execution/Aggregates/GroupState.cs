@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Functions;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
-/// <summary>One group while its rows come in. Its own row, which the results are put into, is the first of them or a copy.</summary>
+/// <summary>The accumulators of one group, and its output row, which is the group's first input row or a copy of that row.</summary>
 internal sealed class GroupState
 {
     private readonly SqlValue[] _row;
@@ -14,7 +14,7 @@ internal sealed class GroupState
     private readonly GroupMemory? _memory;
     private readonly int _number;
 
-    /// <summary><paramref name="memory"/>: may be null where all calls are plain.</summary>
+    /// <summary>Creates the accumulators. <paramref name="memory"/> may be null if all calls are plain aggregates.</summary>
     public GroupState(SqlValue[] row, AggregateCall[] calls, GroupMemory? memory)
     {
         (_row, _calls, _memory) = (row, calls, memory);
@@ -39,7 +39,7 @@ internal sealed class GroupState
         }
     }
 
-    /// <summary>Its row, and behind it count and value of each aggregate so far.</summary>
+    /// <summary>Returns the partial state: the group's row, followed by the count and value of each aggregate so far.</summary>
     public SqlValue[] ToPartial()
     {
         SqlValue[] partial = new SqlValue[_row.Length + (2 * _calls.Length)];
@@ -53,7 +53,7 @@ internal sealed class GroupState
         return partial;
     }
 
-    /// <summary>Takes a row of a width, or what <see cref="ToPartial"/> made of several.</summary>
+    /// <summary>Adds an input row of <paramref name="width"/> slots, or merges a partial state from <see cref="ToPartial"/>.</summary>
     public void AddOrMerge(SqlValue[] row, int width, StatementRun run)
     {
         if (row.Length == width || row[width].IsNull)
@@ -66,7 +66,9 @@ internal sealed class GroupState
             ((PartialAccumulator)_accumulators[i]).Merge(row[at].Integer, row[at + 1]);
     }
 
-    /// <summary>No group that is begun by now gets a row afterwards. <paramref name="packer"/>: has made its row, if one has.</summary>
+    /// <summary>
+    /// Returns the output row. No existing group may receive rows afterwards. Pass <paramref name="packer"/> if the group's row was packed.
+    /// </summary>
     public SqlValue[] Finish(RowPacker? packer = null)
     {
         _memory?.Settle();

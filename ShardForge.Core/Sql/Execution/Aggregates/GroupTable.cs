@@ -3,9 +3,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
-/// <summary>Groups by their keys.</summary>
-/// <remarks>Mostly there is no key, or one with few values that lie in its bits: a number, a day, a label. Once many rows have come,
-/// such a key leads to its group by its lowest bits alone.</remarks>
+/// <summary>The hash table of an aggregation, which maps grouping keys to groups.</summary>
+/// <remarks>
+/// Most queries have no key, or a single key with few values that are stored inline, such as a number, a date or an enum. After many rows,
+/// a small cache indexed by the key's lowest bits finds such groups without hashing.
+/// </remarks>
 internal sealed class GroupTable(BoundExpression[] keys)
 {
     private const int RecentCount = 256;
@@ -18,10 +20,10 @@ internal sealed class GroupTable(BoundExpression[] keys)
 
     public int Count => _groups.Count;
 
-    /// <summary>Of the last row whose group was not found.</summary>
+    /// <summary>The key of the last row whose group was not found.</summary>
     public SqlValue[] Key => _keys.Key;
 
-    /// <summary>As they were added.</summary>
+    /// <summary>The groups in insertion order.</summary>
     public IEnumerable<GroupState> InOrder => _groups;
 
     public GroupState? Find(SqlValue[] row, StatementRun run)

@@ -3,8 +3,10 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
-/// <summary><c>rank(3) within group (order by x)</c>: which place the given values would have among the rows.</summary>
-/// <remarks>Rows come sorted. Their arguments are the given values, then as many of the row.</remarks>
+/// <summary>
+/// A hypothetical-set aggregate such as <c>rank(3) within group (order by x)</c>: the rank that the given values would have among the rows.
+/// </summary>
+/// <remarks>Rows arrive sorted. Each call gets the hypothetical values, followed by the row's sort keys.</remarks>
 internal sealed class HypotheticalRank(string name, IReadOnlyList<SortKey> keys) : Accumulator
 {
     private readonly string _name = name;

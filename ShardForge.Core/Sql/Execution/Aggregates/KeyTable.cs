@@ -5,25 +5,25 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Execution.Aggregates;
 
-/// <summary>Numbers different keys in the order in which they come, by a chained hash table. NULLs are equal to each other.</summary>
-/// <remarks>All keys lie in one array: a search allocates nothing, and the collector has no object for each.</remarks>
+/// <summary>A chained hash table that numbers distinct keys in order of arrival. NULLs are equal to each other.</summary>
+/// <remarks>All keys are stored in one array, so a lookup allocates nothing and the garbage collector sees no object per key.</remarks>
 internal sealed class KeyTable(BoundExpression[] keys)
 {
-    // Up to so many keys, chains are kept to one entry at the price of more buckets.
+    // Up to SparseMax keys, extra buckets keep most chains at one entry.
     private const int SparseMax = 512, FirstCount = 2;
 
     private readonly TypeFormat[] _formats = Array.ConvertAll(keys, static key => key.Type.Format);
     private SqlValue[] _values = new SqlValue[FirstCount * keys.Length];
     private (int Hash, int Next)[] _links = new (int, int)[FirstCount];
-    private int[] _buckets = new int[8 * FirstCount];       // numbers plus one, as in Next: zero ends a chain
+    private int[] _buckets = new int[8 * FirstCount];       // key number + 1, like Next; zero ends a chain
     private int _hash;
 
     public int Count { get; private set; }
 
-    /// <summary>Of the row that was searched for last.</summary>
+    /// <summary>The key of the last lookup.</summary>
     public SqlValue[] Key { get; } = new SqlValue[keys.Length];
 
-    /// <returns>Null: its key was not added.</returns>
+    /// <summary>Evaluates the row's key and returns its number, or null if the key has not been added.</summary>
     public int? Find(SqlValue[] row, StatementRun run)
     {
         for (int i = 0; i < keys.Length; i++)
@@ -31,7 +31,7 @@ internal sealed class KeyTable(BoundExpression[] keys)
         return FindKey();
     }
 
-    /// <summary>The same of what is in <see cref="Key"/>.</summary>
+    /// <summary>Returns the number of the key in <see cref="Key"/>, or null if it has not been added.</summary>
     public int? FindKey()
     {
         SqlValue[] key = Key;
@@ -52,7 +52,7 @@ internal sealed class KeyTable(BoundExpression[] keys)
         return null;
     }
 
-    /// <summary>Gives <see cref="Key"/> the next number.</summary>
+    /// <summary>Adds <see cref="Key"/> under the next number.</summary>
     public void Add()
     {
         if (Count == _links.Length)

@@ -7,15 +7,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>A row has got new values in a deferrable unique constraint.</summary>
+/// <summary>A pending check: a row has new values in the columns of a deferrable unique constraint.</summary>
 internal readonly record struct KeyEvent(Table Table, TableIndex Index, SqlValue[] Row);
 
-/// <summary>Checks deferrable unique constraints, whose indexes can hold a value twice.</summary>
-/// <remarks>A transaction that brings a value locks a key that stands for the value, so a second one waits for it at its check. The check
-/// counts the entries of the value, and the commit validates that range.</remarks>
+/// <summary>Checks deferrable unique constraints, whose indexes can temporarily hold duplicates.</summary>
+/// <remarks>
+/// A transaction that writes a value locks a guard key for that value, so a second writer of the value waits at its check. The check counts
+/// the value's index entries, and the commit validates that range.
+/// </remarks>
 internal static class DeferredKeys
 {
-    /// <summary>Locks the values of new rows: at once where that is possible, and by waiting if they are about to be checked.</summary>
+    /// <summary>
+    /// Locks the guard keys of new values. Callers skip blocked keys for a deferred check, and wait for them when the check is due.
+    /// </summary>
     public static async ValueTask LockAsync(IEnumerable<KeyEvent> events, LockWait wait, StatementRun run)
     {
         foreach (KeyEvent[] some in events.Where(each => !IsExempt(each) && run.Transaction.Rows.LocksRowsOf(each.Table))
@@ -50,7 +54,7 @@ internal static class DeferredKeys
 
     private static bool IsExempt(KeyEvent each) => IsExempt(each.Table.Storage.LayoutOf(each.Index), each.Row);
 
-    /// <summary>Of an index that was just filled.</summary>
+    /// <summary>Checks a newly built index for duplicates.</summary>
     public static async ValueTask CheckAllAsync(
         Table table, TableIndex index, RowSnapshot snapshot, EvaluationContext evaluation, CancellationToken cancellationToken)
     {

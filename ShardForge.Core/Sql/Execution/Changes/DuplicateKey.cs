@@ -5,7 +5,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>The errors of unique indexes, as PostgreSQL words them.</summary>
+/// <summary>Creates unique violation errors (23505) with PostgreSQL's wording.</summary>
 internal static class DuplicateKey
 {
     public static SqlException OfNewRow(Table table, TableIndex index, SqlValue[] row, EvaluationContext context) =>

@@ -3,8 +3,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>The rows that an UPDATE or a DELETE is about to change. Each counts once, whatever it was joined with.</summary>
-/// <remarks><paramref name="recheck"/> is null if the rows are locked already, as those of MERGE are.</remarks>
+/// <summary>
+/// Finds and locks the target rows of an UPDATE or DELETE. Each row is returned once, however many rows it was joined with.
+/// </summary>
+/// <remarks><paramref name="recheck"/> is null if the rows are already locked, as in MERGE.</remarks>
 internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck? recheck)
 {
     public PlanNode Source => source;
@@ -18,7 +20,9 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
 
     public bool AreLocked => recheck is null;
 
-    /// <summary>All rows are found before the first is changed, unless a volatile function has to see each change before the next row.
+    /// <summary>
+    /// Reads the target rows. All are found before the first is changed, unless a volatile function must see each change before the next
+    /// row.
     /// </summary>
     public async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
@@ -46,11 +50,13 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
             yield return [row];
     }
 
-    /// <summary>A row whose newer version has failed the conditions may meet them with another row that it was joined with.</summary>
+    /// <summary>
+    /// Returns whether a row was skipped because its newer version failed the recheck. It may still qualify with another join partner.
+    /// </summary>
     private bool WasPassed(SqlValue[] row, StatementRun run) => recheck is not null && run.Transaction.Rows.LocksRowsOf(target.Table)
         && !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
 
-    /// <summary>Finds the row of a lookup by the primary key, or null. Without a snapshot, it also locks the row.</summary>
+    /// <summary>Finds the row of a primary-key lookup, or returns null. Without a snapshot, this also locks the row.</summary>
     public ValueTask<SqlValue[]?> FindOneAsync(RowLockLevel level, bool hasSnapshot, StatementRun run, SqlValue[] seed) =>
         hasSnapshot ? ReadOneAsync(run, seed) : LockOneAsync(level, run, seed);
 
@@ -80,7 +86,9 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
 
     public SqlValue[] ColumnsOf(SqlValue[] row) => target.Table.Storage.Read(KeyOf(row), row[target.ValueSlot].Bytes);
 
-    /// <summary>Locks the first rows, one for each level. A row that has changed and still meets the conditions shows its new version.
+    /// <summary>
+    /// Locks the first rows, one for each entry of <paramref name="levels"/>. A row that has changed and still qualifies is replaced by its
+    /// new version.
     /// </summary>
     public async ValueTask<RowState[]> LockAsync(List<SqlValue[]> rows, List<RowLockLevel> levels, StatementRun run)
     {
@@ -88,12 +96,12 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
         for (int i = 0; i < wanted.Length; i++)
             wanted[i] = new RowToLock(target.Table, KeyOf(rows[i]), rows[i][target.ValueSlot].Bytes, levels[i]);
 
-        // In the order of their keys, so that two statements that change the same rows do not wait for each other in a cycle.
+        // Lock in key order, so that two statements that change the same rows do not deadlock.
         int[] places = [.. Enumerable.Range(0, wanted.Length)];
         if (wanted.Length > 1)
             Array.Sort(wanted, places, Comparer<RowToLock>.Create(static (left, right) => ByteOrder.Instance.Compare(left.Key, right.Key)));
 
-        // A cursor means the row that it has read, and not a later one with the same key.
+        // WHERE CURRENT OF means the row that the cursor read, and not a later row with the same key.
         Timestamp? since = Cursor is not null && run.Context.Server!.Session.Cursors.Get(Cursor) is { LocksRows: false } cursor
             ? cursor.ReadAt : null;
         LockedRow[] locked = await RowVersions.LockAsync(wanted, run, since).ConfigureAwait(false);

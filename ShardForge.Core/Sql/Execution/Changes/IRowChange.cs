@@ -3,17 +3,17 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>A step that changes rows of a table, and needs no batches where that is one row at most.</summary>
+/// <summary>An INSERT, UPDATE or DELETE operator, which can skip batching when it changes at most one row.</summary>
 internal interface IRowChange
 {
     Table Table { get; }
 
     bool IsOfOneRow { get; }
 
-    /// <summary>Whether a change of one row reads nothing but the keys that it locks, so that it can do without a snapshot.</summary>
+    /// <summary>Whether a single-row change reads only the keys that it locks, and so needs no snapshot.</summary>
     bool ReadsOnlyItsKeys { get; }
 
-    /// <summary>Runs a step that <see cref="IsOfOneRow"/>.</summary>
-    /// <returns>The row that the step gives on, or null if none was changed.</returns>
+    /// <summary>Runs the change. Requires <see cref="IsOfOneRow"/>.</summary>
+    /// <returns>The row for RETURNING, or null if no row was changed.</returns>
     ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot);
 }

@@ -9,30 +9,32 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>INSERT: writes the rows that it gets, and gives them on for RETURNING.</summary>
+/// <summary>The INSERT operator: writes its input rows, and passes them on for RETURNING.</summary>
 internal sealed class InsertNode : PlanNode, IRowChange
 {
     public required PlanNode Source { get; init; }
 
     public required Table Table { get; init; }
 
-    /// <summary>Of each column, for a row of the source; null: the next number of its sequence, or a hidden key.</summary>
+    /// <summary>For each column, the expression over a source row. Null means the next sequence value, or a generated hidden key.</summary>
     public required BoundExpression?[] Values { get; init; }
 
-    /// <summary>Of each column that has one.</summary>
+    /// <summary>For each column, its sequence, or null if it has none.</summary>
     public required Sequence?[] Sequences { get; init; }
 
     public required RowRules Rules { get; init; }
 
     public required StepChecks? Checks { get; init; }
 
-    /// <summary>Null: a row that is in the way is an error.</summary>
+    /// <summary>The ON CONFLICT clause, or null if a duplicate key is an error.</summary>
     public ConflictAction? OnConflict { get; init; }
 
-    /// <summary>The source neither writes nor locks, so it can be read from a frozen view while rows are inserted.</summary>
+    /// <summary>
+    /// Whether the source neither writes nor locks, so that it can be streamed from a frozen view while rows are inserted.
+    /// </summary>
     public bool SourceOnlyReads { get; init; }
 
-    /// <summary>It runs for each batch of a COPY, and nothing reads the table in between.</summary>
+    /// <summary>Whether the operator runs once for each batch of a COPY, with nothing reading the table in between.</summary>
     public bool IsOfCopy { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [Source];
@@ -41,7 +43,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null && NextValues.Length == 0;
 
-    // The sequences that each row calls.
+    // The OIDs of the sequences from which every row draws a value.
     private uint[] NextValues => field ??= [.. Sequences.Where((sequence, i) => sequence is not null && Values[i] is null)
         .Select(static sequence => SystemCatalog.CatalogObjects.OidOf(sequence!.Id))];
 
@@ -55,7 +57,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         Checks is null && OnConflict is null && TableLoad.Find(run.Transaction, Table) is { } load
             ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
 
-    /// <summary>Any number of rows, a batch at a time, into a table that only this transaction knows.</summary>
+    /// <summary>Bulk loads any number of rows, a batch at a time, into a table that only this transaction can see.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LoadAsync(TableLoad load, StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();
@@ -94,7 +96,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private async IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
     {
-        // The source may be the same table, so all of it is read first. A statement that goes row by row has a frozen view instead.
+        // The source may read the target table, so all of it is read before the first write. A row-by-row statement uses a frozen view
+        // instead.
         using StatementMemory.Share memory = run.Memory.Open();
         IAsyncEnumerable<List<SqlValue[]>> source = run.IsRowByRow ? Source.ReadAsync(run, seed)
             : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
@@ -132,7 +135,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         }
         catch (SqlException error)
         {
-            // The rows before this one are waited for, and may fail, first.
+            // Defer the error: as in PostgreSQL, the earlier rows must be written first, and they may wait or fail.
             failure = ExceptionDispatchInfo.Capture(error);
         }
 
@@ -152,7 +155,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         return BuildAsync(new SqlValue[Values.Length], first: 0, source, run);
     }
 
-    // Most rows wait for nothing, here and in their writes, and are spared the state machines.
+    // Not async, because most rows never wait, and so avoid the cost of a state machine.
     private ValueTask<SqlValue[]> BuildAsync(SqlValue[] row, int first, SqlValue[] source, StatementRun run)
     {
         for (int i = first; i < row.Length; i++)

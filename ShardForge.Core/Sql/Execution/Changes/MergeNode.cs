@@ -5,9 +5,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>MERGE: gives each joined row to the first branch that fits, and only then writes, so all conditions see one state.</summary>
-/// <remarks>A matched row that has changed when it is locked is given to the branches again. If it is gone, or no longer meets the join's
-/// condition, it counts as not matched, as in PostgreSQL.</remarks>
+/// <summary>
+/// The MERGE operator. Assigns each joined row to the first WHEN branch that applies, and writes only afterwards, so that all conditions
+/// see the same state.
+/// </summary>
+/// <remarks>
+/// If a matched row has changed by the time it is locked, its branch is chosen again. If the row was deleted or no longer satisfies the
+/// join condition, it counts as not matched, as in PostgreSQL.
+/// </remarks>
 internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck recheck, IReadOnlyList<MergeStep> steps) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [source];
@@ -35,7 +40,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
             };
         }
 
-        // Deletes and updates free unique values that inserts may take.
+        // Run deletes and updates first, because they free unique values that inserts may need.
         foreach (MergeStep step in steps.Where(static step => step.Change is not null)
             .OrderBy(static step => step.Change switch { DeleteNode => 0, UpdateNode => 1, _ => 2 }))
         {
@@ -62,7 +67,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         return chosen;
     }
 
-    /// <returns>The rows whose branches have to be chosen again.</returns>
+    /// <summary>Locks the matched target rows, and returns the rows whose branches must be chosen again.</summary>
     private async ValueTask<HashSet<SqlValue[]>> LockAsync(List<(SqlValue[] Row, MergeStep Step)> matched, StatementRun run)
     {
         HashSet<SqlValue[]> reopened = [];

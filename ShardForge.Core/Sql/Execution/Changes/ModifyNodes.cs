@@ -6,9 +6,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>UPDATE: changes the rows that it gets, each once, and gives them on as they are now.</summary>
-/// <remarks>As in PostgreSQL, the new row is computed and checked before the old one is locked, because the lock's mode depends on
-/// whether a key changes. If the row has changed meanwhile, the new row is computed again.</remarks>
+/// <summary>The UPDATE operator: updates each target row once, and passes on the new rows for RETURNING.</summary>
+/// <remarks>
+/// As in PostgreSQL, the new row is computed and checked before the old row is locked, because the lock mode depends on whether a key
+/// changes. If the old row has changed in the meantime, the new row is computed again.
+/// </remarks>
 internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, IRowChange
 {
     private static readonly RowLockLevel s_keepingKeys = new(RowLockMode.NoKeyUpdate, Writes: true);
@@ -47,7 +49,7 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
         }
         catch (SqlException error)
         {
-            // The rows before this one are waited for, and may fail, first.
+            // Defer the error: as in PostgreSQL, the earlier rows must be updated first, and they may wait or fail.
             failure = ExceptionDispatchInfo.Capture(error);
         }
 
@@ -87,7 +89,7 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
         update.KeepsUniqueKeys || RowVersions.KeepsKeys(Table, row.Old, row.New) ? s_keepingKeys : DeleteNode.Level;
 }
 
-/// <summary>DELETE: takes away the rows that it gets, and gives them on as they were.</summary>
+/// <summary>The DELETE operator: deletes the target rows, and passes on their old values for RETURNING.</summary>
 internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
 {
     public static RowLockLevel Level => new(RowLockMode.Update, Writes: true);

@@ -7,8 +7,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>One row with the next number for a serial or identity column, where only some rows of a statement ask for its
-/// default.</summary>
+/// <summary>
+/// Returns one row with the next value for a serial or identity column. Used when the column's default must run as a plan step, as when
+/// only some rows use DEFAULT.
+/// </summary>
 internal sealed class NextValueNode(Sequence sequence, bool needsPrivilege, int slot) : PlanNode
 {
     public static SlotValue Bind(PlanContext plan, Column column, Scope scope)

@@ -5,13 +5,15 @@ using ShardForge.Sql.Session.SchemaChanges;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>Keeps a unique index unique while it waits to be rebuilt (<see cref="IndexLayout.IsOutdated"/>).</summary>
-/// <remarks>An old entry for <c>upper('µ')</c> has another key than a new one, so a look-up misses it. The table is scanned instead.
-/// That is skipped during a rolling upgrade, which can last long, and in which the older nodes miss the new entries anyway. The rebuild
-/// reports a duplicate from that time.</remarks>
+/// <summary>Enforces a unique index that is waiting to be rebuilt (<see cref="IndexLayout.IsOutdated"/>).</summary>
+/// <remarks>
+/// An old entry for <c>upper('µ')</c> has a different key than a new entry, so a lookup misses it, and the table is scanned instead. The
+/// scan is skipped during a rolling upgrade, which can take long, and in which older nodes miss the new entries anyway. The rebuild reports
+/// any duplicate from that period.
+/// </remarks>
 internal static class OutdatedEntries
 {
-    /// <summary>Fills in the values that the keys would have if the indexes were rebuilt.</summary>
+    /// <summary>Corrects the lookup results to what they would be if the indexes had been rebuilt.</summary>
     public static async ValueTask CompleteAsync(Table table, List<KeyToLock> keys, RowLockResult[] results, StatementRun run)
     {
         if (run.Context.Server?.Session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks) != true)

@@ -8,16 +8,18 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>A key to lock, with the table that it belongs to and what to do if another transaction has it.</summary>
+/// <summary>A key to lock, with its table and the wait policy for when another transaction holds the lock.</summary>
 internal readonly record struct KeyToLock(Table Table, RowLockWish Wish, LockWait Wait = LockWait.Wait);
 
-/// <summary>Locks keys for the statements of one transaction, in the order in which they are given (R52).</summary>
-/// <remarks>All keys are tried at once, with one request for each shard. If one is blocked, those after it are released again before the
-/// wait begins. So a statement holds what it would hold in PostgreSQL, which locks one row after the other, and it is in no deadlock that
-/// it would not be in there.</remarks>
+/// <summary>Takes row locks for the statements of one transaction, in the order in which the keys are given (R52).</summary>
+/// <remarks>
+/// All keys are tried at once, with one request for each shard. If a key is blocked, the keys after it are released before the wait begins.
+/// A waiting statement therefore holds the same locks as in PostgreSQL, which locks one row at a time, and has no deadlocks that PostgreSQL
+/// would not have.
+/// </remarks>
 internal sealed class RowLocker(TransactionStore store)
 {
-    // Most waits for a busy row end within the first, and are spared the timers and the entry in the wait-for graph.
+    // Most lock waits end within the short first wait, and so avoid the timers and the entry in the wait-for graph.
     private static readonly TimeSpan s_firstWait = TimeSpan.FromMilliseconds(10), s_laterWait = TimeSpan.FromMilliseconds(500);
 
     public RowTraces Traces { get; set; }
@@ -37,13 +39,14 @@ internal sealed class RowLocker(TransactionStore store)
         return (FindOwn(key) ?? result).Value;
     }
 
-    /// <summary>Locks keys and reads their newest values. What the transaction has written itself is not read from the shards.</summary>
-    /// <param name="keys">In the order in which they are waited for.</param>
-    /// <param name="snapshot">When the caller read the keys, or <see cref="Timestamp.Max"/> if it has not.</param>
-    /// <param name="knowsValues">Values that have not changed since the snapshot are not wanted.</param>
-    /// <param name="stopsAtDuplicate">Nothing is waited for after a key that is present. The rest stays postponed.</param>
-    /// <param name="cancellationToken">Ends a wait.</param>
-    /// <exception cref="SqlException">55P03 for NOWAIT or after <c>lock_timeout</c>; 40P01.</exception>
+    /// <summary>Locks keys and reads their newest values. Keys that the transaction has written are answered from its own writes.</summary>
+    /// <param name="keys">The keys, in the order in which to wait for them.</param>
+    /// <param name="snapshot">The timestamp at which the caller read the keys, or <see cref="Timestamp.Max"/> if it has not read
+    /// them.</param>
+    /// <param name="knowsValues">True to omit values that have not changed since the snapshot.</param>
+    /// <param name="stopsAtDuplicate">True to stop waiting after a key that exists. The remaining keys are reported as postponed.</param>
+    /// <param name="cancellationToken">Cancels a wait.</param>
+    /// <exception cref="SqlException">55P03 for NOWAIT or after <c>lock_timeout</c>; 40P01 for a deadlock.</exception>
     public async ValueTask<RowLockResult[]> LockAsync(
         IReadOnlyList<KeyToLock> keys, Timestamp snapshot, bool knowsValues, bool stopsAtDuplicate, CancellationToken cancellationToken)
     {
@@ -66,12 +69,12 @@ internal sealed class RowLocker(TransactionStore store)
         return results;
     }
 
-    /// <summary>Tells which keys are free, with one request for each shard. It locks none.</summary>
+    /// <summary>Reports which keys could be locked without waiting, using one request for each shard. Takes no locks.</summary>
     public async ValueTask<bool[]> PeekAsync(IReadOnlyList<KeyToLock> keys, CancellationToken cancellationToken) => Array.ConvertAll(
         await Locks.PeekAsync([.. keys.Select(static key => key.Wish)], cancellationToken).ConfigureAwait(false),
         static result => !result.IsBlocked);
 
-    /// <summary>Raises the locks of rows that the transaction has locked already, as when an update turns out to change a key.</summary>
+    /// <summary>Upgrades the locks on rows that the transaction has already locked, as when an update turns out to change a key.</summary>
     public async ValueTask StrengthenAsync(
         Table table, IEnumerable<(byte[] Key, RowLockLevel Level)> rows, CancellationToken cancellationToken)
     {
@@ -81,7 +84,10 @@ internal sealed class RowLocker(TransactionStore store)
             await LockAsync(weaker, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>A row that was locked for a change is not changed after all. It stays locked, and no longer holds up an INSERT.</summary>
+    /// <summary>
+    /// Records that a row locked for writing will not be written after all. The row stays locked, but no longer blocks an INSERT of its
+    /// key.
+    /// </summary>
     public void KeepLockOnly(byte[] key)
     {
         if (Locks.Find(key) is { Level.Writes: true } claim && !store.Transaction.Writes.Contains(key))
@@ -91,7 +97,7 @@ internal sealed class RowLocker(TransactionStore store)
     private RowLockResult? FindOwn(byte[] key) => !store.Transaction.Writes.TryGet(key, out byte[]? own) ? null
         : new RowLockResult(own is null ? RowLockOutcome.Absent : RowLockOutcome.Present, own);
 
-    /// <returns>The places of the keys that need a request for a lock.</returns>
+    /// <summary>Fills in the results that need no lock request, and returns the indexes of the keys that do need one.</summary>
     private async ValueTask<List<int>> AnswerWithoutLocksAsync(
         IReadOnlyList<KeyToLock> keys, RowLockResult[] results, bool knowsValues, CancellationToken cancellationToken)
     {
@@ -104,7 +110,7 @@ internal sealed class RowLocker(TransactionStore store)
                 (table, locks) = (keys[i].Table, LocksRowsOf(keys[i].Table));
             RowLockWish wish = keys[i].Wish;
 
-            // Nobody else sees a row that the transaction has inserted, so its lock need not be raised.
+            // No other transaction sees a row that this transaction has inserted, so its lock needs no upgrade.
             if (FindOwn(wish.Key) is { } own && Locks.Find(wish.Key).Level is var held
                 && (held.Mode == RowLockMode.None || held.Covers(wish.Level)))
             {
@@ -119,7 +125,7 @@ internal sealed class RowLocker(TransactionStore store)
                 (unread ??= new(keys.Count)).Add(i);
         }
 
-        // These are validated from the statement's moment when they are written.
+        // These keys are read without a lock. If they are written, the commit validates them against the statement's snapshot.
         byte[]?[] values = unread is null ? [] : await store
             .GetManyAsync(unread.ConvertAll(i => (ReadOnlyMemory<byte>)keys[i].Wish.Key), cancellationToken).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
@@ -127,7 +133,10 @@ internal sealed class RowLocker(TransactionStore store)
         return open;
     }
 
-    /// <returns>The position in <paramref name="open"/> of the first key that is blocked and not skipped, or -1.</returns>
+    /// <summary>
+    /// Tries all open keys without waiting. Returns the position in <paramref name="open"/> of the first key that is blocked and not
+    /// skipped, or -1.
+    /// </summary>
     private async ValueTask<int> TryLockAsync(IReadOnlyList<KeyToLock> keys, List<int> open, RowLockResult[] results, Timestamp snapshot,
         bool knowsValues, CancellationToken cancellationToken)
     {
@@ -166,7 +175,7 @@ internal sealed class RowLocker(TransactionStore store)
             SessionWait wait = new(WaitKind.Row) { Table = new TableLock(key.Table.Id, TableLockMode.None), RowKey = key.Wish.Key };
             await store.Session!.Waits.RunAsync(wait, async cancellation =>
             {
-                // A blocked answer says which version the statement is waiting for.
+                // A blocked result carries the timestamp of the version that the statement is waiting for.
                 while (result.IsBlocked)
                     result = await Locks.WaitAsync(key.Wish, result.Written, knowsValue, s_laterWait, cancellation).ConfigureAwait(false);
             }, cancellationToken).ConfigureAwait(false);

@@ -5,10 +5,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>A table whose rows a statement locks, and the places of the statement's row that it fills.</summary>
+/// <summary>
+/// A table whose rows a statement locks, and the slots that its columns, key and stored value occupy in the statement's row.
+/// </summary>
 internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, int ValueSlot)
 {
-    /// <summary>Puts another version of the stored row in the place of the one that was read.</summary>
+    /// <summary>Replaces the version that was read with another version of the stored row.</summary>
     public void Show(byte[] key, byte[] value, SqlValue[] row)
     {
         SqlValue[] columns = Table.Storage.Read(key, value);
@@ -25,14 +27,18 @@ internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, i
 }
 
 /// <summary>Conditions that depend on a locked row, with their subqueries.</summary>
-/// <remarks>If they are those of an outer join, <paramref name="NullableSide"/> has the tables that become NULL when they fail.</remarks>
+/// <remarks>
+/// For the conditions of an outer join, <paramref name="NullableSide"/> has the tables that are null-extended if the recheck fails.
+/// </remarks>
 internal sealed record RecheckStep(
     IReadOnlyList<Subquery> Queries, IReadOnlyList<BoundExpression> Conditions, IReadOnlyList<ScopeTable>? NullableSide = null);
 
 /// <summary>Checks a statement's conditions again for a row that was changed while the statement waited for it (R45).</summary>
-/// <remarks>This is PostgreSQL's EvalPlanQual. <c>update t set n = n + 1 where n &lt; 10</c> reads n = 5 and waits while another
-/// transaction commits n = 6. The condition still holds, so it writes 7. The row stays joined to the same other rows, and subqueries read
-/// the statement's snapshot. <paramref name="later"/> are the subqueries that compute values for a row that has passed.</remarks>
+/// <remarks>
+/// This is PostgreSQL's EvalPlanQual. <c>update t set n = n + 1 where n &lt; 10</c> reads n = 5 and waits while another transaction commits
+/// n = 6. The condition still holds, so it writes 7. The row stays joined to the same other rows, and subqueries read the statement's
+/// snapshot. <paramref name="later"/> are the subqueries that compute values for a row that has passed.
+/// </remarks>
 internal sealed class RowRecheck(IReadOnlyList<RecheckStep> steps, IReadOnlyList<Subquery> later)
 {
     public async ValueTask<bool> HoldsAsync(SqlValue[] row, StatementRun run)

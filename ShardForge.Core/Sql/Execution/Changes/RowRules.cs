@@ -6,12 +6,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>What every new row of a table gets and must hold: generated columns, NOT NULL and CHECK.</summary>
-/// <remarks><paramref name="names"/>: where the conditions look for the columns.</remarks>
+/// <summary>Computes a new row's generated columns, and enforces its NOT NULL and CHECK constraints.</summary>
+/// <remarks><paramref name="names"/> gives the slots from which the expressions read the columns.</remarks>
 internal sealed class RowRules(Table table, ScopeTable names, IReadOnlyList<(CheckRule Rule, BoundExpression Condition)> checks,
     IReadOnlyList<(int Ordinal, BoundExpression Value)> generated)
 {
-    /// <summary>Computes generated columns from the others. <paramref name="shown"/>: gets all values.</summary>
+    /// <summary>
+    /// Computes the generated columns. The other columns are first copied into <paramref name="shown"/>, the statement's row.
+    /// </summary>
     public void Generate(SqlValue[] values, SqlValue[] shown, StatementRun run)
     {
         if (generated.Count == 0)
@@ -21,7 +23,7 @@ internal sealed class RowRules(Table table, ScopeTable names, IReadOnlyList<(Che
             values[ordinal] = value.Evaluate(shown, run);
     }
 
-    /// <summary>Puts the values of a table's row to the places that expressions read them from.</summary>
+    /// <summary>Copies a table row's values into the slots that expressions read.</summary>
     public void Show(SqlValue[] values, SqlValue[] target)
     {
         for (int i = 0; i < values.Length; i++)
@@ -37,8 +39,11 @@ internal sealed class RowRules(Table table, ScopeTable names, IReadOnlyList<(Che
             target[slot] = SqlValue.From((long)transaction);
     }
 
-    /// <summary><paramref name="shown"/>: has the values where <see cref="Show"/> puts them, and gets the new row's <c>xmin</c>.</summary>
-    /// <exception cref="SqlException">23502 or 23514.</exception>
+    /// <summary>
+    /// Checks the constraints. <paramref name="shown"/> must have been filled by <see cref="Show"/>, and receives the new row's
+    /// <c>xmin</c>.
+    /// </summary>
+    /// <exception cref="SqlException">23502 for a NOT NULL violation, or 23514 for a CHECK violation.</exception>
     public void Check(SqlValue[] values, SqlValue[] shown, StatementRun run)
     {
         ShowTransaction(run.TransactionId, shown);

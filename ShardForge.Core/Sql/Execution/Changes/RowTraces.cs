@@ -4,12 +4,16 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>Writes the <see cref="RowTrace"/>s of one transaction (R61). It is a value, so a savepoint keeps a copy.</summary>
-/// <remarks>A trace leads from the key that a row had before the transaction to the one that it has at the end, however often the row
-/// moves in between. <paramref name="Origins"/> has the first key of each row that has moved, by its present key.</remarks>
+/// <summary>
+/// Writes the <see cref="RowTrace"/>s of one transaction (R61). The struct is immutable, so a savepoint just keeps a copy.
+/// </summary>
+/// <remarks>
+/// A trace leads from the primary key that a row had before the transaction to its final key, however often the row moves in between.
+/// <paramref name="Origins"/> maps the current key of each moved row to its original key.
+/// </remarks>
 internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? Origins)
 {
-    /// <summary>Comes before a row gives up its key. <paramref name="to"/> is its new key, or null if it is deleted.</summary>
+    /// <summary>Call before a row gives up its key. <paramref name="to"/> is the new key, or null if the row is deleted.</summary>
     public RowTraces Leave(ClientTransaction transaction, byte[] from, byte[]? to)
     {
         byte[]? origin = Origins?.GetValueOrDefault(from);
@@ -21,7 +25,10 @@ internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? O
         return new RowTraces(to is null ? origins : origins.SetItem(to, origin));
     }
 
-    /// <summary>Comes before a row takes a key. If the transaction has deleted another row there, no tombstone will tell of that.</summary>
+    /// <summary>
+    /// Call before a row takes a key. If the transaction deleted another row at that key, the new row replaces the tombstone, so a trace
+    /// must record the delete.
+    /// </summary>
     public static void Enter(ClientTransaction transaction, byte[] key)
     {
         if (transaction.Writes.Contains(key) && !transaction.Writes.Contains(RowTrace.KeyOf(key)))

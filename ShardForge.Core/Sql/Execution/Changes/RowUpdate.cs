@@ -5,19 +5,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>SET and WHERE of an update, for one row that was found.</summary>
-/// <remarks><paramref name="Values"/>: of each column; null: it stays.</remarks>
+/// <summary>Computes the new version of one row for UPDATE or ON CONFLICT DO UPDATE.</summary>
+/// <remarks><paramref name="Values"/> has the assigned expression for each column, or null for a column that is not assigned.</remarks>
 internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRules Rules, StepChecks? Checks, BoundExpression? Condition)
 {
     private bool? _keepsUniqueKeys, _assignsKey;
 
-    /// <summary>Inner queries and calls that <see cref="ComputeIfMeantAsync"/> runs for its row; null: there are none.</summary>
+    /// <summary>The subqueries and calls that <see cref="ComputeIfMeantAsync"/> runs for each row, or null if there are none.</summary>
     public PlanNode? Steps { get; init; }
 
-    /// <summary>It cannot change the key of a row, nor an entry of a unique index.</summary>
+    /// <summary>Whether the update can change neither the primary key nor any unique index entry.</summary>
     public bool KeepsUniqueKeys => _keepsUniqueKeys ??= Table.Indexes.Where(static index => index.IsUnique).All(Keeps);
 
-    /// <summary>Whether the columns of an index stay as they are, whatever the row.</summary>
+    /// <summary>Returns whether the update leaves an index's entries unchanged for every row.</summary>
     private bool Keeps(TableIndex index) =>
         index is { Condition: null, Included.Count: 0 }
         && index.Columns.All(column => column.Expression is null && KeepsColumn(column.ColumnId));
@@ -25,7 +25,7 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
     private bool KeepsColumn(int id) =>
         Table.Columns.Zip(Values).Any(each => each.First.Id == id && each is (First: { Generated: null }, Second: null));
 
-    /// <summary>Whether it assigns a column that a foreign key could refer to.</summary>
+    /// <summary>Whether the update assigns a column that a foreign key could reference.</summary>
     public bool AssignsKey => _assignsKey ??=
         Table.Indexes.Any(index => index.IsKey && !index.Columns.All(column => KeepsColumn(column.ColumnId)));
 
@@ -38,7 +38,8 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
             ? await ComputeAsync(old, shown, run).ConfigureAwait(false) : null;
     }
 
-    /// <summary>Computes the new row and checks it. <paramref name="shown"/> is what expressions read, and shows the new row afterwards.
+    /// <summary>
+    /// Computes and checks the new row. Expressions read <paramref name="shown"/>, which holds the new values afterwards.
     /// </summary>
     public async ValueTask<SqlValue[]> ComputeAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
     {
@@ -58,10 +59,11 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
     }
 }
 
-/// <summary>ON CONFLICT.</summary>
-/// <remarks><paramref name="Indexes"/>: which ones are meant; null: all.
-/// <paramref name="Excluded"/>: the row that could not be inserted, under its name.
-/// <paramref name="Update"/>: null: DO NOTHING.</remarks>
+/// <summary>A bound ON CONFLICT clause.</summary>
+/// <remarks>
+/// <paramref name="Indexes"/> are the arbiter indexes, or null for all unique indexes. <paramref name="Excluded"/> gives the slots of the
+/// EXCLUDED row. <paramref name="Update"/> is null for DO NOTHING.
+/// </remarks>
 internal sealed record ConflictAction(IReadOnlyList<TableIndex>? Indexes, ScopeTable? Excluded, RowUpdate? Update)
 {
     public bool IsMeant(TableIndex index) => Indexes is null || Indexes.Contains(index);

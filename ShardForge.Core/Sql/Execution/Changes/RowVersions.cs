@@ -7,12 +7,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>A row that a statement has read. <paramref name="Value"/> is null if it knows only that the row is there.</summary>
+/// <summary>
+/// A row that a statement has read and wants to lock. <paramref name="Value"/> is null if the statement knows only that the row exists.
+/// </summary>
 internal readonly record struct RowToLock(Table Table, byte[] Key, byte[]? Value, RowLockLevel Level, LockWait Wait = LockWait.Wait);
 
 internal enum RowState
 {
-    /// <summary>The row is locked, and the statement goes on with what it has read.</summary>
+    /// <summary>The row is locked, and the version that the statement read is still valid.</summary>
     Unchanged,
 
     /// <summary>The row is locked, and the statement has to check the newer version.</summary>
@@ -22,15 +24,15 @@ internal enum RowState
     Gone,
 }
 
-/// <summary>The newest version of a row, which may have another key than the one that was read.</summary>
+/// <summary>The newest version of a locked row. Its key differs from the key that was read if the primary key was updated.</summary>
 internal readonly record struct LockedRow(RowState State, byte[] Key, byte[]? Value = null, Timestamp Written = default);
 
-/// <summary>Locks rows that a statement has read, and finds out what has become of each since (R45).</summary>
+/// <summary>Locks rows that a statement has read, and finds out whether each was updated or deleted in the meantime (R45).</summary>
 internal static class RowVersions
 {
-    /// <exception cref="TransactionConflictException">A row has changed since the snapshot of REPEATABLE READ.</exception>
-    /// <exception cref="SqlException">27000: a function that the statement has called has changed a row that it is about to change.
-    /// </exception>
+    /// <exception cref="TransactionConflictException">A row has changed since a REPEATABLE READ or SERIALIZABLE snapshot.</exception>
+    /// <exception cref="SqlException">27000: a function called by the statement has modified a row that the statement is about to
+    /// modify.</exception>
     public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, StatementRun run, Timestamp? since = null)
     {
         KeyToLock[] keys = new KeyToLock[rows.Count];
@@ -61,7 +63,7 @@ internal static class RowVersions
     public static TransactionConflictException Conflict() =>
         new("A row has changed since the transaction's snapshot. Nothing was written.");
 
-    /// <summary>Something that a SERIALIZABLE transaction has read was changed.</summary>
+    /// <summary>Creates the serialization failure for a SERIALIZABLE transaction whose reads were changed by another transaction.</summary>
     public static SqlException ReadConflict(TransactionConflictException cause) => new(RuntimeState.SerializationFailure,
         "could not serialize access due to read/write dependencies among transactions", innerException: cause)
     {
@@ -71,7 +73,8 @@ internal static class RowVersions
     public static SqlException ChangedByFunction() =>
         new("27000", "tuple to be modified was already modified by an operation triggered by the current command");
 
-    /// <summary>Whether an update leaves alone all columns that a foreign key could refer to, so that KEY SHARE does not hold it up.
+    /// <summary>
+    /// Returns whether an update leaves every column that a foreign key could reference unchanged, so that KEY SHARE does not block it.
     /// </summary>
     public static bool KeepsKeys(Table table, SqlValue[] old, SqlValue[] row) => table.Indexes.All(index => !index.IsKey
         || table.Storage.LayoutOf(index) is var layout && layout.ColumnsOf(old).AsSpan().SequenceEqual(layout.ColumnsOf(row)));
@@ -98,7 +101,7 @@ internal static class RowVersions
             return unchanged;
         }
 
-        // The action of a foreign key reads the rows of now, but must not change one that the transaction's snapshot does not have.
+        // A referential action reads the latest rows, but must not modify a row that is newer than the transaction's snapshot.
         if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && result.Written > store.Snapshot)))
             throw Conflict();
         return !result.IsPresent ? gone : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;

@@ -2,11 +2,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>The checks of a table that call functions which run statements. <paramref name="steps"/> makes those calls for one
-/// row.</summary>
+/// <summary>
+/// A table's CHECK constraints when they call functions that run statements. <paramref name="steps"/> makes those calls for one row.
+/// </summary>
 internal sealed class StepChecks(PlanNode steps, RowRules rules)
 {
-    /// <summary>Comes before the row is written, so the functions do not see it.</summary>
+    /// <summary>Checks a row. Runs before the row is written, so the functions do not see it.</summary>
     public async ValueTask CheckAsync(SqlValue[] values, SqlValue[] shown, StatementRun run)
     {
         await foreach (List<SqlValue[]> rows in steps.ReadAsync(run, shown).ConfigureAwait(false))

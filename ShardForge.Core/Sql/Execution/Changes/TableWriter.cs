@@ -7,15 +7,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>A row that an update replaces. <paramref name="Key"/> is that of the old one.</summary>
+/// <summary>The old and new values of an updated row. <paramref name="Key"/> is the old row's key.</summary>
 internal readonly record struct ChangedRow(byte[] Key, SqlValue[] Old, SqlValue[] New);
 
 /// <summary>A row that is about to be inserted. <paramref name="Shown"/> is the statement's row, which expressions read.</summary>
 internal readonly record struct NewRow(byte[] Key, SqlValue[] Values, SqlValue[] Shown);
 
-/// <summary>Writes one batch of rows of a table, with their index entries. Every change of a row that others can see goes through here.
+/// <summary>
+/// Writes one batch of a table's rows, with their index entries. Every row change that other transactions can see goes through this class.
 /// </summary>
-/// <remarks>The caller has locked the rows that it updates or deletes. The keys that rows take or give up are locked here.</remarks>
+/// <remarks>
+/// The caller must have locked the rows that it updates or deletes. This class locks the unique keys that rows take or give up.
+/// </remarks>
 internal sealed class TableWriter
 {
     private readonly Table _table;
@@ -35,10 +38,10 @@ internal sealed class TableWriter
 
     private TableStorage Storage => _table.Storage;
 
-    /// <exception cref="SqlException">23505.</exception>
+    /// <exception cref="SqlException">23505: a row violates a unique constraint.</exception>
     public async ValueTask InsertAsync(List<NewRow> rows)
     {
-        // The locks stop at a duplicate. If that turns out to be given up, the rest is locked anew.
+        // Locking stops at a duplicate key. If its holder turns out to give that key up, the remaining rows are locked again.
         for (int next = 0; next < rows.Count;)
         {
             await Keys.LockAsync(rows.Skip(next).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values))
@@ -93,8 +96,8 @@ internal sealed class TableWriter
         }
     }
 
-    /// <summary>Entries that stay as they are are left alone.</summary>
-    /// <exception cref="SqlException">23505.</exception>
+    /// <summary>Updates rows. Index entries that do not change are not rewritten.</summary>
+    /// <exception cref="SqlException">23505: a row violates a unique constraint.</exception>
     public async ValueTask UpdateAsync(List<ChangedRow> rows, bool keepsUniqueKeys)
     {
         if (!keepsUniqueKeys)

@@ -7,14 +7,17 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>A row that is in the way of another: it has the same value in a unique index. <paramref name="Key"/> is where that value is.
+/// <summary>
+/// An existing row with the same value as a new row in a unique index. <paramref name="Key"/> is the key of the conflicting entry.
 /// </summary>
 internal readonly record struct RowConflict(TableIndex Index, byte[] Key, byte[] RowKey);
 
-/// <summary>What the primary key and the unique indexes of a table hold for one batch of rows that are about to be written.</summary>
-/// <remarks>Rows are never written blindly (R46). Their keys are locked and read first, many at a time, and kept up to date with what the
-/// batch itself writes. So each row is checked against those before it, as in PostgreSQL. A row's own key always comes before its entries,
-/// and those come in the order of the indexes.</remarks>
+/// <summary>Enforces the primary key and the unique indexes for one batch of rows that is about to be written.</summary>
+/// <remarks>
+/// Rows are never written blindly (R46). Their keys are first locked and read in bulk, and the results are updated with the batch's own
+/// writes. Each row is therefore checked against the rows before it, as in PostgreSQL. A row's own key is always locked before its index
+/// entries, which follow in the order of the indexes.
+/// </remarks>
 internal sealed class UniqueKeys(Table table, StatementRun run)
 {
     private readonly Dictionary<byte[], RowLockResult> _known = new(KeyComparer.Instance);
@@ -40,7 +43,7 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
     public KeyToLock Wish(byte[] key, RowLockKeep keep, LockWait wait = LockWait.Wait) =>
         new(table, new RowLockWish(key, RowLockLevel.Writer, keep), wait);
 
-    /// <summary>The keys that a new row takes. A hidden key is never given twice, so it needs no lock.</summary>
+    /// <summary>Returns the unique keys that a new row takes. A hidden primary key is never generated twice, so it needs no lock.</summary>
     public IEnumerable<byte[]> KeysOfNew(byte[] key, SqlValue[] row)
     {
         if (!table.PrimaryKey.IsHidden)
@@ -53,7 +56,8 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
     }
 
     /// <summary>
-    /// The keys that a row takes and those that it gives up. Whoever wants a value that is given up waits for the outcome.
+    /// Returns the unique keys that a changed row takes or gives up. A key that is given up is locked too, so that another writer of that
+    /// value waits for the outcome.
     /// </summary>
     public IEnumerable<KeyToLock> KeysOfChange(byte[] oldKey, SqlValue[] old, SqlValue[]? row)
     {
@@ -71,13 +75,13 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
         }
     }
 
-    /// <summary>Locks and reads keys. One that is blocked and skipped, or that comes after a duplicate, stays unknown.</summary>
+    /// <summary>Locks and reads keys. A key stays unknown if it is blocked and skipped, or if it comes after a duplicate.</summary>
     public async ValueTask<RowLockResult[]> LockAsync(IEnumerable<KeyToLock> wanted, bool stopsAtDuplicate)
     {
         List<KeyToLock> keys = [.. wanted];
         if (keys.Count > 1)
         {
-            // A key that one row takes and another gives up is wanted in any case.
+            // If one row takes a key that another row gives up, the lock must be kept whether or not the key exists.
             Dictionary<byte[], int> places = new(keys.Count, KeyComparer.Instance);
             for (int i = 0; i < keys.Count; i++)
             {
@@ -102,7 +106,10 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
         return results;
     }
 
-    /// <summary>A key that was given up after the snapshot still has its row there, and one key cannot show two rows.</summary>
+    /// <summary>
+    /// Fails with a conflict if a key was freed after the snapshot. The snapshot still has the old row there, and one key cannot show two
+    /// rows.
+    /// </summary>
     private async ValueTask RequireFreeInSnapshotAsync(List<KeyToLock> keys, RowLockResult[] results)
     {
         Timestamp snapshot = run.Transaction.Snapshot;
@@ -115,11 +122,11 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
         }
     }
 
-    /// <summary>Looks among the keys that are known.</summary>
-    /// <param name="key">Of the row.</param>
-    /// <param name="row">To be written.</param>
-    /// <param name="ownKey">Of the row in whose place it comes; null: it is new.</param>
-    /// <param name="among">The indexes to look in; null: all unique ones.</param>
+    /// <summary>Looks for a duplicate among the keys that have been read.</summary>
+    /// <param name="key">The primary key of the row.</param>
+    /// <param name="row">The row to be written.</param>
+    /// <param name="ownKey">The key of the row that it replaces, or null for an insert.</param>
+    /// <param name="among">The indexes to check, or null for all unique indexes.</param>
     public RowConflict? FindConflict(byte[] key, SqlValue[] row, byte[]? ownKey, IReadOnlyList<TableIndex>? among = null)
     {
         if (among?.Contains(table.PrimaryKey) != false && !IsSame(key, ownKey) && _known.GetValueOrDefault(key).IsPresent)
@@ -132,7 +139,8 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
                 continue;
             }
 
-            // An entry with a NULL has the primary key in its key: it is there because that row is, and is no duplicate itself.
+            // The key of an entry with a NULL includes the primary key. Such an entry only repeats a primary key conflict, and is not a
+            // duplicate itself.
             if (!index.IsNullsNotDistinct && HasNull(index, row))
                 continue;
             byte[] other = Storage.RowKeyOf(index, entry.Key, value);
@@ -143,8 +151,10 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
         return null;
     }
 
-    /// <summary>Fails, unless the row that is in the way is being changed and gives its value up in the end.</summary>
-    /// <exception cref="SqlException">23505.</exception>
+    /// <summary>
+    /// Raises a unique violation, unless a concurrent transaction is changing the conflicting row and ends up freeing the value.
+    /// </summary>
+    /// <exception cref="SqlException">23505: the value is still taken.</exception>
     public async ValueTask RequireGivenUpAsync(RowConflict conflict, SqlValue[] row)
     {
         if (!conflict.Index.IsPrimary)
@@ -156,7 +166,8 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
                 return;
         }
 
-        // A serializable transaction that has seen the key free would not have met a duplicate in any serial order.
+        // If a serializable transaction has read the key as absent, no serial order would give it a duplicate. Report a serialization
+        // failure instead.
         Session.TransactionStore store = run.Transaction;
         if (store.Level == SqlIsolationLevel.Serializable && _known[conflict.Key].Written > store.Snapshot
             && store.Transaction.HasReadKey(conflict.Key))

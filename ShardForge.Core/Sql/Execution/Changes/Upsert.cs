@@ -7,15 +7,17 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>Writes the rows of one INSERT … ON CONFLICT.</summary>
-/// <remarks>It works in rounds. A round tries to lock the keys of all remaining rows and the rows that are in their way, writes as many
-/// rows as it can, and releases what it has not used. Only then does it wait for the first key that was blocked. So an upsert never holds
-/// an index entry while it waits for a row, which a DELETE locks in the other order.</remarks>
+/// <summary>Writes the rows of one INSERT … ON CONFLICT (an upsert).</summary>
+/// <remarks>
+/// The work is done in rounds. A round tries to lock the keys of all remaining rows and the rows that they conflict with, writes as many
+/// rows as it can, and releases the locks that it did not use. Only then does it wait for the first blocked key. An upsert therefore never
+/// holds an index entry while it waits for a row, which could deadlock with a DELETE that locks in the other order.
+/// </remarks>
 internal sealed class Upsert(Table table, ConflictAction action, RowRules rules, StatementRun run)
 {
     private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
 
-    // The keys that the round has asked for, with what the transaction had of each before.
+    // The keys that this round has requested, with the transaction's previous claim on each.
     private readonly Dictionary<byte[], KeyClaim> _asked = new(ByteOrder.Instance);
     private readonly TableWriter _writer = new(table, run);
 
@@ -23,7 +25,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
 
     private TransactionRowLocks Locks => run.Transaction.Transaction.Rows;
 
-    /// <returns>The statement's rows of those that were inserted or updated.</returns>
+    /// <summary>Writes a batch, and returns the statement's rows for those that were inserted or updated.</summary>
     public async ValueTask<List<SqlValue[]>> WriteAsync(List<NewRow> rows)
     {
         List<SqlValue[]> written = new(rows.Count);
@@ -45,7 +47,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
 
     private async ValueTask TryLockAsync(List<NewRow> rows)
     {
-        // A row that is updated if its primary key is taken needs one request either way.
+        // If a primary key conflict leads to an update, one lock request serves both the insert and the update.
         bool isUpdatedByKey = action.Update is not null && action.IsMeant(table.PrimaryKey);
         Keys.Forget();
         await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)
@@ -64,13 +66,15 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
         return Keys.LockAsync(keys, stopsAtDuplicate: false);
     }
 
-    /// <summary>DO NOTHING leaves the row that is in the way unlocked. It only waits for a transaction that is changing it.</summary>
+    /// <summary>
+    /// Returns the lock request for a conflicting row. DO NOTHING takes no lock, and only waits for a transaction that is changing the row.
+    /// </summary>
     private KeyToLock RowWish(byte[] key, RowLockKeep keep, LockWait wait) => action.Update is not { } update
         ? Keys.Wish(key, RowLockKeep.Never, wait)
         : new KeyToLock(table, new RowLockWish(
             key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
 
-    /// <returns>The key to wait for before the row is tried again, or null if the row is done.</returns>
+    /// <summary>Tries to write one row. Returns the key to wait for before trying again, or null if the row is done.</summary>
     private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
     {
         run.InsertedRow = row.Shown;
@@ -98,7 +102,9 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
         return null;
     }
 
-    /// <summary>The indexes are looked at in their order, so a key that is being changed is waited for before a later duplicate counts.
+    /// <summary>
+    /// Returns whether all keys before the conflicting key are known. Indexes are checked in order, so an earlier blocked key must be
+    /// waited for before a later duplicate counts.
     /// </summary>
     private bool AreKnownBefore(RowConflict conflict, NewRow row) =>
         Keys.KeysOfNew(row.Key, row.Values).TakeWhile(key => !UniqueKeys.IsSame(key, conflict.Key)).All(Keys.IsKnown);
@@ -110,7 +116,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
         if (!Keys.IsKnown(key) || (action.Update is not null && run.Transaction.Rows.LocksRowsOf(table) && !Locks.Find(key).Level.Writes))
             return wish;
 
-        // The entry was read without a lock, so the row may have given its value up since.
+        // The index entry was read without a lock, so the row may have given up that value since.
         RowLockResult found = Keys[key];
         SqlValue[]? old = found.Value is null ? null : table.Storage.Read(key, found.Value);
         if (old is null || (!conflict.Index.IsPrimary && !UniqueKeys.IsSame(Keys.EntryOf(conflict.Index, old)?.Key, conflict.Key)))
@@ -119,7 +125,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
             return Keys[conflict.Key] is { Value: not null } entry && Timestamp.Later(entry.Written, found.Written) <= run.View.ReadAt
                 && UniqueKeys.IsSame(table.Storage.RowKeyOf(conflict.Index, conflict.Key, entry.Value), key)
                 ? throw new CorruptionException(
-                    $"table {table.Schema}.{table.Name}", 0, "an entry of a unique index names a row that is not there.")
+                    $"table {table.Schema}.{table.Name}", 0, "a unique index entry points to a row that does not exist.")
                 : Keys.Wish(conflict.Key, RowLockKeep.Never);
         }
 
@@ -135,7 +141,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
             };
         }
 
-        // The row stays locked even if the condition leaves it as it is.
+        // The row stays locked even if the WHERE condition prevents the update.
         _asked.Remove(key);
         action.ShowExcluded(row.Values, row.Shown);
         rules.Show(old, row.Shown);

@@ -4,7 +4,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
 
-/// <summary>WITH CHECK OPTION: fails the statement at a new row that the view would not show.</summary>
+/// <summary>Enforces WITH CHECK OPTION: fails the statement if a new row would not be visible in the view.</summary>
 internal sealed class ViewCheckNode(PlanNode input, BoundExpression condition, string view) : PlanNode
 {
     private const string Violation = "44000";

@@ -2,8 +2,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.CommonTables;
 
-/// <summary>A statement with others in its WITH that change rows. All of them see the tables as they were, and each runs to its end,
-/// whether somebody reads its rows or not.</summary>
+/// <summary>
+/// The root of a statement with data-modifying CTEs. All parts see the tables as they were before the statement, and each CTE runs to
+/// completion whether or not its rows are read.
+/// </summary>
 internal sealed class ChangesNode(PlanNode main, IReadOnlyList<PlanNode> changes) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [main, .. changes];

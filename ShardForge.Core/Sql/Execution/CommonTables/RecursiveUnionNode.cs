@@ -3,10 +3,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.CommonTables;
 
-/// <summary>WITH RECURSIVE: the first query once, then the second one again and again, each time over the rows that came last, until none
-/// come.</summary>
-/// <remarks><paramref name="working"/>: through which the second query reads those rows.
-/// <paramref name="isAll"/>: UNION ALL; else a row that was there already neither comes nor leads on, so a circle has an end.</remarks>
+/// <summary>
+/// Evaluates a recursive CTE. Runs the non-recursive term once, and then the recursive term over the previous iteration's rows until it
+/// returns none.
+/// </summary>
+/// <remarks>
+/// The recursive term reads those rows through <paramref name="working"/>. Unless <paramref name="isAll"/> is true (UNION ALL), duplicate
+/// rows are discarded, so a cycle terminates.
+/// </remarks>
 internal sealed class RecursiveUnionNode(
     PlanNode first, PlanNode next, WorkingRowsNode working, IReadOnlyList<BoundExpression> columns, bool isAll) : PlanNode
 {
@@ -44,7 +48,7 @@ internal sealed class RecursiveUnionNode(
     }
 }
 
-/// <summary>The rows that the step before has found, for the query that goes on from them.</summary>
+/// <summary>Scans the working table: the rows of a recursive CTE's previous iteration, or the rows of a MERGE branch.</summary>
 internal sealed class WorkingRowsNode(string name) : PlanNode
 {
     public override string Describe() => $"WorkTable Scan on {name}";

@@ -5,14 +5,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.CommonTables;
 
-/// <summary>Rows of a query that several parts of a statement use. They are computed once, and only as far as somebody reads them: so a
-/// recursion without an end is good enough for a LIMIT.</summary>
+/// <summary>
+/// A materialized CTE, which several parts of a statement can read. Its rows are computed once and on demand, so an infinite recursion
+/// works under a LIMIT.
+/// </summary>
 internal sealed class SharedRowsNode(PlanNode input, string name) : PlanNode
 {
-    /// <summary>It gives the same rows each time. So a sole reader streams them, and they are kept only if it comes back.</summary>
+    /// <summary>
+    /// Whether the query returns the same rows each time. A single reader then streams the rows, and they are materialized only if it reads
+    /// them again.
+    /// </summary>
     public bool MayRunAgain { get; init; }
 
-    /// <summary>Counted while the statement is planned.</summary>
+    /// <summary>The number of references to the CTE, counted during planning.</summary>
     public int ReaderCount { get; set; }
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
@@ -27,11 +32,11 @@ internal sealed class SharedRowsNode(PlanNode input, string name) : PlanNode
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         Share(run, seed) is { } shared ? stage.ApplyAsync(shared.ReadAsync(), run) : input.ReadThroughAsync(stage, run, seed);
 
-    /// <summary>What another reader need not pay for in this execution.</summary>
+    /// <summary>Returns the cost that this execution has already paid for the rows, and that another reader would not pay again.</summary>
     public double CostPaid(StatementRun run) =>
         run.FindResult<SharedRows>(this) is { IsBegun: true } && input.Estimate is var (rows, cost) ? Math.Max(cost - rows, 0) : 0;
 
-    /// <returns>Null: the reader streams the rows.</returns>
+    /// <summary>Returns the materialized rows, or null if the reader should stream from the input.</summary>
     private SharedRows? Share(StatementRun run, SqlValue[] seed)
     {
         if (run.FindResult<SharedRows>(this) is { } known)
@@ -41,7 +46,7 @@ internal sealed class SharedRowsNode(PlanNode input, string name) : PlanNode
         return MayRunAgain && ReaderCount == 1 ? null : shared;
     }
 
-    /// <summary>What was read so far, and where it goes on.</summary>
+    /// <summary>The rows materialized so far, and the open input that produces the rest.</summary>
     private sealed class SharedRows(PlanNode input, StatementRun run, SqlValue[] seed) : IAsyncDisposable
     {
         private readonly RowBuffer _rows = new(run);

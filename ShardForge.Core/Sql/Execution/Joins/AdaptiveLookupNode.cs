@@ -5,11 +5,15 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>Finds the rows that belong to an outer row: directly at first, and in a hash table once that would have been cheaper.</summary>
-/// <remarks>This is the ski-rental rule: the table is built when the direct way has cost as much as reading <paramref name="all"/> once,
-/// which is <paramref name="buildCost"/>. That is expected after <paramref name="directRunsMax"/> runs, and may show sooner. So neither a
-/// correlated subquery nor a nested loop with a wrong estimate takes quadratic time. <paramref name="all"/> depends on no outer row, so its
-/// table serves until the statement ends.</remarks>
+/// <summary>
+/// Finds the matches of an outer row: by running the inner plan at first, and from a hash table once that would have been cheaper.
+/// </summary>
+/// <remarks>
+/// This is the ski-rental rule. The hash table is built when the direct lookups have cost as much as reading <paramref name="all"/> once,
+/// which is <paramref name="buildCost"/>, and at the latest after <paramref name="directRunsMax"/> lookups. So neither a correlated
+/// subquery nor a nested loop with a wrong estimate takes quadratic time. <paramref name="all"/> is uncorrelated, so the hash table is kept
+/// until the statement ends.
+/// </remarks>
 internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, double buildCost, JoinSide all, BoundExpression[] keys,
     IReadOnlyList<BoundExpression> conditions) : PlanNode
 {
@@ -19,7 +23,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
 
     private SharedRowsNode[] Shared => field ??= [.. all.Node.AndAllBelow().OfType<SharedRowsNode>()];
 
-    /// <summary>Its readers ask only whether there is a row.</summary>
+    /// <summary>Whether the consumers only test for the existence of a row.</summary>
     private bool IgnoresOrder { get; init; }
 
     public AdaptiveLookupNode WithDirect(PlanNode other, bool ignoresOrder) =>
@@ -34,7 +38,10 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         stage.ApplyAsync(FindAsync(run, seed, isInAnyOrder: true), run);
 
-    /// <summary>A run without a wait. False: there is no table yet, or it may have more than a batch of rows for one key.</summary>
+    /// <summary>
+    /// Probes the hash table synchronously. Returns false if the table is not built, has spilled, or may hold more than a batch of rows for
+    /// one key.
+    /// </summary>
     public bool TryAddMatches(StatementRun run, SqlValue[] seed, bool isInAnyOrder, List<SqlValue[]> rows)
     {
         State state = StateOf(run, isInAnyOrder || IgnoresOrder);
@@ -48,7 +55,10 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         return true;
     }
 
-    /// <returns>Null: <paramref name="row"/> has met the conditions and was added. Else it serves for the next entry.</returns>
+    /// <summary>
+    /// Adds the joined row if it satisfies the conditions, and returns null. Otherwise returns <paramref name="row"/>, to be reused for the
+    /// next entry.
+    /// </summary>
     private SqlValue[]? AddMatch(List<SqlValue[]> rows, JoinTable table, SqlValue[] entry, SqlValue[] row, StatementRun run)
     {
         run.Work++;
@@ -59,7 +69,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         return null;
     }
 
-    // A table in another order would not do for a reader who expects that of the direct way.
+    // Ordered and unordered consumers get separate states, because an ordered consumer expects the order of the direct plan.
     private State StateOf(StatementRun run, bool isInAnyOrder)
     {
         object owner = isInAnyOrder ? _unordered : this;
@@ -97,7 +107,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         if (table.Count == 0 || !JoinTable.TryEvaluate(keys, seed, run, key))
             yield break;
 
-        // Batches start small: EXISTS and LIMIT stop after the first.
+        // Batches start small, because EXISTS and LIMIT may stop after the first row.
         int batchRows = 1;
         List<SqlValue[]> rows = [];
         SqlValue[]? spare = null;

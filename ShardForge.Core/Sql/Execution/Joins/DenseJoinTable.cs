@@ -4,12 +4,16 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>The rows of a <see cref="JoinTable"/> whose key is one integer, unique and with few gaps, as ids mostly are.</summary>
-/// <remarks>The key is the place: no hash, no chain and no comparison. A scan's rows pass through the processor's cache meanwhile, so a
-/// search touches as little as it can: a bit, and eight bytes for each number that is not the key itself. Immutable.</remarks>
+/// <summary>
+/// An immutable, directly indexed copy of a <see cref="JoinTable"/> whose key is a single unique integer with few gaps, as ids usually are.
+/// </summary>
+/// <remarks>
+/// The key is the array index, so there is no hash, chain or comparison. The scanned rows compete for the CPU cache, so a probe touches as
+/// little memory as possible: one bit, plus eight bytes for each numeric column other than the key.
+/// </remarks>
 internal sealed class DenseJoinTable
 {
-    // Larger ones do not fit into the processor's cache either way, and would need memory that counts.
+    // A larger table would not fit in the CPU cache anyway, and its memory would have to be accounted for.
     private const int ValuesMax = 256 * 1024, PlacesPerRowMax = 8, WordKeys = 64;
 
     private readonly long _lowest;
@@ -33,8 +37,8 @@ internal sealed class DenseJoinTable
         _columns = [.. places.Select((place, i) => Column.Of(place, rows, 1 + i))];
     }
 
-    /// <summary><paramref name="table"/>: in memory, not empty, and without rows whose key is NULL.</summary>
-    /// <returns>Null: its keys are not of this kind.</returns>
+    /// <summary>Builds the dense table. <paramref name="table"/> must be in memory, not empty, and without NULL keys.</summary>
+    /// <returns>The dense table, or null if the keys are not unique, dense integers.</returns>
     public static DenseJoinTable? TryCreate(JoinTable table, JoinSide side)
     {
         if (side.Keys is not [{ Type.Format: IntegerFormat }] || (long)table.Count * (side.Places.Length + 1) > ValuesMax)
@@ -53,7 +57,7 @@ internal sealed class DenseJoinTable
         return new DenseJoinTable(lowest, byKey, side.Places);
     }
 
-    /// <summary>Puts the values of the row with a key into their places. False: there is none.</summary>
+    /// <summary>Copies the values of the row with a key into their slots. Returns false if there is no such row.</summary>
     public bool TryCopyTo(SqlValue key, SqlValue[] row)
     {
         ulong at = unchecked((ulong)(key.Integer - _lowest)), bit = 1UL << (int)(at % WordKeys);
@@ -72,7 +76,10 @@ internal sealed class DenseJoinTable
         return true;
     }
 
-    /// <summary>Its values; or their bits, where all have one reference; or neither, where those are the keys.</summary>
+    /// <summary>
+    /// One column, in the most compact of three forms: whole values; only their inline bits, if all share one reference; or nothing, if
+    /// those bits equal the keys.
+    /// </summary>
     private readonly record struct Column(int Place, SqlValue[]? Values, long[]? Bits, object? Reference)
     {
         public static Column Of(int place, List<SqlValue[]> entries, int at)

@@ -6,27 +6,29 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>Reads one side into a table by its keys, and probes it with each row of the other side.</summary>
-/// <remarks>Without keys every row meets every other: a nested loop over a side that is read once. When the table is on disk, the probing
-/// rows are sorted by hash first, so that it is read sequentially.</remarks>
+/// <summary>A hash join: reads the build side into a hash table, and probes it with each row of the other side.</summary>
+/// <remarks>
+/// Without keys every pair of rows is tested, which is a nested loop over a materialized side. If the hash table has spilled to disk, the
+/// probe rows are sorted by hash first, so that the file is read sequentially.
+/// </remarks>
 internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinSide build, IReadOnlyList<BoundExpression> conditions)
     : PlanNode
 {
     private bool? _isSteady;
 
-    /// <summary>Of a probing row.</summary>
+    /// <summary>The key expressions of the probe side.</summary>
     public BoundExpression[] Keys => keys;
 
-    /// <summary>What else must hold for two rows to match.</summary>
+    /// <summary>The residual join conditions, which are checked after the keys match.</summary>
     public IReadOnlyList<BoundExpression> Conditions => conditions;
 
-    /// <summary>A probing row without a match stays, with NULLs for the other side.</summary>
+    /// <summary>Whether unmatched probe rows are returned, with NULLs for the build side.</summary>
     public bool KeepsProbe { get; init; }
 
-    /// <summary>The same for rows of the table. They come last.</summary>
+    /// <summary>Whether unmatched build rows are returned, with NULLs for the probe side. They come last.</summary>
     public bool KeepsBuild { get; init; }
 
-    /// <summary>The plan relies on the order of the probing rows.</summary>
+    /// <summary>Whether the plan relies on the order of the probe rows.</summary>
     public bool KeepsOrder { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [probe, build.Node];

@@ -3,9 +3,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>The entries of a <see cref="JoinTable"/> on disk, sorted by hash, with the range of hashes of each block in memory.</summary>
-/// <remarks>A search reads one small block, and searches in hash order read the file once. Unlike partitions, this needs no special
-/// case for a key with more rows than fit into memory. <paramref name="width"/>: of an entry.</remarks>
+/// <summary>
+/// A spilled <see cref="JoinTable"/>: the entries are on disk, sorted by hash, and each block's hash range is kept in memory.
+/// </summary>
+/// <remarks>
+/// A probe reads one small block, and probes in hash order read the file once. Unlike hash partitioning, this needs no special case for a
+/// key whose rows do not fit in memory. <paramref name="width"/> is the number of values in an entry.
+/// </remarks>
 internal sealed class HashOrderedFile(StatementRun run, int width) : IDisposable
 {
     private const int BlockBytes = 2 * 1024;
@@ -21,7 +25,7 @@ internal sealed class HashOrderedFile(StatementRun run, int width) : IDisposable
 
     public void Add(SqlValue[] entry) => _sorter!.Add(entry);
 
-    /// <summary>Comes after the last <see cref="Add"/>.</summary>
+    /// <summary>Sorts the entries and writes the file. Call once, after the last <see cref="Add"/>.</summary>
     public void Seal()
     {
         using ExternalSorter sorter = _sorter!;

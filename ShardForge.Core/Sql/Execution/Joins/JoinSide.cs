@@ -3,15 +3,15 @@ using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>The input of a join that is read into a table.</summary>
-/// <remarks><paramref name="Tables"/>: tell which places of its rows are its own.</remarks>
+/// <summary>The inner or build side of a join, with its join keys.</summary>
+/// <remarks><paramref name="Tables"/> determines which slots of the rows belong to this side.</remarks>
 internal sealed record JoinSide(PlanNode Node, BoundExpression[] Keys, IReadOnlyList<ScopeTable> Tables)
 {
     private bool? _isSteady;
 
     public bool IsSteady => _isSteady ??= PureExpressions.AreSteady(Keys);
 
-    /// <summary>Known only once the whole statement is planned.</summary>
+    /// <summary>The slots that this side fills. They are known only after the whole statement is planned.</summary>
     public int[] Places => field ??=
         [.. Tables.SelectMany(static table => table.Columns).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
 }

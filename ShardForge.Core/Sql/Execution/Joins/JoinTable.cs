@@ -8,15 +8,16 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>Rows by their join keys. Rows with one key are found in the order in which they were added.</summary>
+/// <summary>The hash table of a join. Rows with the same key are found in insertion order.</summary>
 /// <remarks><code>
 /// entry   | keys | the side's own values | hash, number |
 /// </code>
-/// In memory it is a chained hash table, which any number of threads may read. If the entries exceed <c>work_mem</c>, all of them move to
-/// a <see cref="HashOrderedFile"/>, which has one reader at a time.</remarks>
+/// In memory the table is chained, and any number of threads may read it. If the entries exceed <c>work_mem</c>, they all spill to a
+/// <see cref="HashOrderedFile"/>, which allows one reader at a time.
+/// </remarks>
 internal sealed class JoinTable : IDisposable
 {
-    // Up to so many entries, more buckets spare most searches a step along a chain that the processor cannot foresee.
+    // Up to this many entries, extra buckets save most probes a step along a chain, which the CPU would mispredict.
     private const int SparseMax = 65_536;
 
     private readonly TypeFormat[] _formats;
@@ -40,16 +41,19 @@ internal sealed class JoinTable : IDisposable
 
     public bool IsInMemory => _file is null;
 
-    /// <summary>A row had a NULL in its key. No search finds such a row.</summary>
+    /// <summary>Whether some row had a NULL in its key. No probe matches such a row.</summary>
     public bool HasNullKey { get; private set; }
 
     public IEnumerable<SqlValue[]> Entries => _file?.ReadAll() ?? _entries;
 
-    /// <summary>No search of a table in memory finds more entries.</summary>
+    /// <summary>An upper bound on the matches of one probe, valid while the table is in memory.</summary>
     public int MatchesMax { get; private set; } = 1;
 
-    /// <remarks><paramref name="keepsNullKeys"/>: rows that can match nothing are among the <see cref="Entries"/>, too.
-    /// <paramref name="keepsOrder"/>: rows are added in the order in which the side gives them to an ordinary reader.</remarks>
+    /// <summary>Reads one side of a join into a new hash table.</summary>
+    /// <remarks>
+    /// With <paramref name="keepsNullKeys"/>, rows with NULL keys are kept in <see cref="Entries"/> although they match nothing. With
+    /// <paramref name="keepsOrder"/>, rows are inserted in the input's normal order.
+    /// </remarks>
     public static async ValueTask<JoinTable> BuildAsync(
         JoinSide side, bool keepsNullKeys, bool keepsOrder, StatementRun run, SqlValue[] seed)
     {
@@ -74,7 +78,7 @@ internal sealed class JoinTable : IDisposable
         }
     }
 
-    /// <returns>False: a part of the key is NULL.</returns>
+    /// <summary>Evaluates a row's join key. Returns false if any part of the key is NULL.</summary>
     public static bool TryEvaluate(BoundExpression[] keys, SqlValue[] row, StatementRun run, Span<SqlValue> key)
     {
         bool isComplete = true;
@@ -120,7 +124,7 @@ internal sealed class JoinTable : IDisposable
         _file?.Seal();
         _buckets = new int[BitOperations.RoundUpToPowerOf2((uint)_entries.Count + 1) * (_entries.Count < SparseMax ? 4 : 1)];
         _links = new (int, int, SqlValue[])[_entries.Count];
-        int[] counts = new int[_entries.Count];     // of each entry and the later ones with its hash
+        int[] counts = new int[_entries.Count];     // the entries with the same hash, from each entry on
         for (int i = _entries.Count - 1; i >= 0; i--)
         {
             int hash = HashOf(_entries[i]);
@@ -140,7 +144,7 @@ internal sealed class JoinTable : IDisposable
 
     public static int HashOf(SqlValue[] entry) => (int)(entry[^1].Integer >> 32);
 
-    /// <summary>From 0 up to <see cref="Count"/>.</summary>
+    /// <summary>Returns an entry's zero-based insertion number, which is less than <see cref="Count"/>.</summary>
     public static int NumberOf(SqlValue[] entry) => (int)entry[^1].Integer;
 
     public int Hash(ReadOnlySpan<SqlValue> key)
@@ -151,10 +155,12 @@ internal sealed class JoinTable : IDisposable
         return (int)(hash >> 32);
     }
 
-    /// <summary><paramref name="key"/>: without NULLs, and unchanged while the matches are read.</summary>
+    /// <summary>
+    /// Returns the entries with a key. <paramref name="key"/> must contain no NULL, and must not change while the matches are read.
+    /// </summary>
     public Matches Find(SqlValue[] key) => new(this, key);
 
-    /// <summary>Puts the values of an entry into their places of a row.</summary>
+    /// <summary>Copies an entry's values into their slots of a row.</summary>
     public void CopyTo(SqlValue[] entry, SqlValue[] row)
     {
         for (int i = 0; i < _places.Length; i++)
@@ -178,7 +184,7 @@ internal sealed class JoinTable : IDisposable
         _memory.Dispose();
     }
 
-    /// <summary>Makes entries of rows. Their last value is NULL if a part of the key is.</summary>
+    /// <summary>Converts rows to hash table entries. An entry's last value is NULL if its key contains a NULL.</summary>
     private sealed record EntryStage(BoundExpression[] Keys, int[] Places) : RowStage
     {
         public override RowSink Begin(StatementRun run) => new Sink(Keys, Places, run);
@@ -196,7 +202,7 @@ internal sealed class JoinTable : IDisposable
         }
     }
 
-    /// <summary>The entries with one key. Allocates nothing while the table is in memory.</summary>
+    /// <summary>Enumerates the entries with one key. Allocates nothing while the table is in memory.</summary>
     internal struct Matches
     {
         private readonly JoinTable _table;

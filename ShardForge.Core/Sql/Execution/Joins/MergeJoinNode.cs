@@ -5,8 +5,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>Joins two inputs that both come in ascending order of one key, NULLs last. Holds only the right rows of one key.</summary>
-/// <remarks><paramref name="isOuter"/>: a left row without a match stays.</remarks>
+/// <summary>
+/// A merge join of two inputs that are sorted by one key, ascending with NULLs last. Buffers only the right rows of the current key.
+/// </summary>
+/// <remarks>If <paramref name="isOuter"/> is true, unmatched left rows are returned too.</remarks>
 internal sealed class MergeJoinNode(PlanNode left, BoundExpression leftKey, JoinSide right, IReadOnlyList<BoundExpression> conditions,
     bool isOuter) : PlanNode
 {
@@ -72,7 +74,7 @@ internal sealed class MergeJoinNode(PlanNode left, BoundExpression leftKey, Join
         private SqlValue _key;
         private RowBuffer? _group;
 
-        /// <summary>The rows with a key that is not below the last one asked for; null: none.</summary>
+        /// <summary>Advances to a key and returns its rows, or null if there are none. Keys must be requested in ascending order.</summary>
         public async ValueTask<RowBuffer?> SeekAsync(SqlValue key)
         {
             if (order.Compare(_key, key) == 0)

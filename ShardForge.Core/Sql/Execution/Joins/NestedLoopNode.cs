@@ -4,11 +4,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Joins;
 
-/// <summary>For each row of the left side, the right side is run: with an index that is a look-up, and LATERAL needs no more.</summary>
-/// <remarks><paramref name="isOuter"/>: a left row to which nothing belongs stays, with NULLs on the right.</remarks>
+/// <summary>
+/// A nested loop join: runs the right side for each left row, with that row as its seed. This also implements index lookups and LATERAL.
+/// </summary>
+/// <remarks>If <paramref name="isOuter"/> is true, unmatched left rows are returned with NULLs on the right.</remarks>
 internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter) : PlanNode
 {
-    /// <summary>The left side gives one row at most, so the right side's rows are those of the whole.</summary>
+    /// <summary>Whether the left side returns at most one row, so that the join's rows are simply those of the right side.</summary>
     public bool RunsOnce { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [left, right];
@@ -40,7 +42,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
             foreach (SqlValue[] row in rows)
             {
                 await run.YieldIfDue();
-                int? before = joined.Count;     // null: rows have left since
+                int? before = joined.Count;     // null once a batch with matches has been returned
                 AdaptiveLookupNode? lookup = right as AdaptiveLookupNode;
                 if (lookup?.TryAddMatches(run, row, isInAnyOrder, joined) != true)
                 {

@@ -8,21 +8,23 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>Expressions, types and values of a program as bytes. Parameters and columns of outer rows travel as constants.</summary>
+/// <summary>
+/// Serializes the expressions, types and values of a pushed-down scan. Parameters and columns of outer rows are sent as constants.
+/// </summary>
 /// <remarks><code>
-/// expression   | type | modifier 4 | operands | kind 1 | what the kind has |
-/// type         oid 4, of a built-in one          value   0, or 1 and its bytes as in a row (StoredValue)
+/// expression   | type | modifier 4 | operands | kind 1 | payload of the kind |
+/// type         oid 4, of a built-in type         value   0 for NULL, or 1 and its bytes as in a row (StoredValue)
 /// function     | name | oids of its declared arguments |
 /// </code></remarks>
-/// <param name="target">Gets the bytes.</param>
-/// <param name="filled">Not null at the places that the other node fills.</param>
-/// <param name="seed">Has the other places.</param>
-/// <param name="run">Has the parameters.</param>
+/// <param name="target">Receives the bytes.</param>
+/// <param name="filled">The type of each slot that the remote node fills, and null for the other slots.</param>
+/// <param name="seed">Supplies the values of the other slots.</param>
+/// <param name="run">Supplies the parameters.</param>
 internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[] filled, SqlValue[] seed, StatementRun run)
 {
     private readonly ArrayBufferWriter<byte> _value = new();
 
-    // They travel.
+    // These numbers are part of the wire format.
     private enum Kind : byte
     {
         None = 0,
@@ -40,7 +42,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
         Membership = 12,
     }
 
-    /// <summary>False: something was met that has no form here, and the bytes are of no use.</summary>
+    /// <summary>Whether everything written so far could be serialized. If not, the bytes must be discarded.</summary>
     public bool IsWhole { get; private set; } = true;
 
     private ShardWriter Writer => new(target);
@@ -116,7 +118,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
         _ => Kind.None,
     };
 
-    // ---- back
+    // ---- deserialization
 
     public static SqlType ReadType(ref ShardReader reader) =>
         SqlTypes.TryGet((uint)reader.Int32(), out SqlType? type) ? type : throw Unknown("type");
@@ -168,5 +170,5 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     private static IEnumerable<SqlFunction> Named(string name) =>
         FunctionCatalog.BuiltIn.GetFunctions(name).Concat(FunctionCatalog.BuiltIn.GetOperators(name));
 
-    private static InvalidDataException Unknown(string what) => new($"A program has a kind of {what} that this build does not know.");
+    private static InvalidDataException Unknown(string what) => new($"A pushed-down scan uses an unknown {what}.");
 }

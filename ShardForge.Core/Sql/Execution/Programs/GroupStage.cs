@@ -5,20 +5,24 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>Aggregates the rows of a page. Each group becomes a partial row: its first row, then count and value of each aggregate.</summary>
-/// <remarks>Where there are too many groups for that to pay, the rows of the others are given as they are.</remarks>
+/// <summary>
+/// Partial aggregation of one page. Each group becomes a partial row: its first row, followed by the count and value of each aggregate.
+/// </summary>
+/// <remarks>Once a page has too many groups, rows of further groups are passed on unaggregated.</remarks>
 internal sealed record GroupStage(BoundExpression[] Keys, AggregateCall[] Calls) : RowStage
 {
     private const int GroupsMax = 1_024;
 
-    // A page has met too many groups, so the next ones do not try. A hint: pages may hear of it late.
+    // Set when a page had too many groups, so that later pages do not aggregate. Only a hint: other threads may see it late.
     private bool _isInVain;
 
-    /// <returns>Null: it takes more than steady expressions, or an aggregate cannot be computed in parts.</returns>
+    /// <summary>
+    /// Returns null if a key is not stable within the statement, or if an aggregate does not support partial aggregation.
+    /// </summary>
     public static GroupStage? TryCreate(IReadOnlyList<BoundExpression> keys, IReadOnlyList<AggregateCall> calls) =>
         PureExpressions.AreSteady(keys) && calls.All(static call => call.PartialType is not null) ? new([.. keys], [.. calls]) : null;
 
-    /// <summary>A plan keeps one that never runs, and each execution has its own.</summary>
+    /// <summary>Returns a copy with its own state for one execution. The instance in the plan never runs.</summary>
     public GroupStage Fresh() => new(Keys, Calls);
 
     public override IEnumerable<SqlType> AddedTypes => Calls.SelectMany(static call => new[] { SqlTypes.Int8, call.PartialType! });

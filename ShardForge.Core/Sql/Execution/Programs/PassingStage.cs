@@ -5,7 +5,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>A stage that keeps nothing: it hands its rows on to the next one, in their order.</summary>
+/// <summary>A stateless pipeline stage, which passes its rows on to the next stage in order.</summary>
 internal abstract record PassingStage(RowStage Next) : RowStage
 {
     public override bool Reduces => Next.Reduces;
@@ -30,7 +30,7 @@ internal abstract record PassingStage(RowStage Next) : RowStage
     }
 }
 
-/// <summary>Hands on the rows for which conditions hold.</summary>
+/// <summary>Passes on the rows that satisfy the conditions.</summary>
 internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, RowStage Next) : PassingStage(Next)
 {
     public override RowSink Begin(StatementRun run) => new Sink(Conditions, BeginNext(run), run);
@@ -45,7 +45,9 @@ internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, Ro
     }
 }
 
-/// <summary>Computes values of a row, and puts them into places of a copy of <paramref name="Seed"/>; null: of the row itself.</summary>
+/// <summary>
+/// Evaluates expressions and stores them in slots of a copy of <paramref name="Seed"/>, or of the input row if that is null.
+/// </summary>
 internal sealed record ProjectStage(BoundExpression[] Values, int[] Slots, SqlValue[]? Seed, RowStage Next) : PassingStage(Next)
 {
     public override IEnumerable<BoundExpression> Demands =>

@@ -5,11 +5,11 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>Looks each row up in the table of a hash join, which is in memory, and hands on the pairs.</summary>
-/// <remarks><paramref name="Seed"/>: has the NULLs for a row of an outer join that finds nothing.</remarks>
+/// <summary>The probe phase of an in-memory hash join as a pipeline stage: looks each row up, and passes on the joined rows.</summary>
+/// <remarks><paramref name="Seed"/> supplies the NULLs for an unmatched row of an outer join.</remarks>
 internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide Build, SqlValue[] Seed, RowStage Next) : PassingStage(Next)
 {
-    // They are sent for each page.
+    // Limited, because the build keys are sent to remote nodes with each page request.
     private const int DemandedKeysMax = 4_096;
 
     private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
@@ -21,7 +21,7 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
 
     public override RowSink Begin(StatementRun run) => new Sink(this, BeginNext(run), run);
 
-    // key = any (those of the table)
+    // Builds the runtime filter "key = any (the build side's keys)".
     private ArrayComparisonValue? TryDemand(BoundExpression key, int at)
     {
         SqlType type = Build.Keys[at].Type;

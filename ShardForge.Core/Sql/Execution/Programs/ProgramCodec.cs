@@ -11,27 +11,33 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>A <see cref="RowProgram"/> and its rows as bytes, for a leader on another node.</summary>
+/// <summary>
+/// Serializes a pushed-down scan (<see cref="RowProgram"/>) for a shard leader on another node, and the rows that come back.
+/// </summary>
 /// <remarks><code>
-/// program   | version 1 | time zone | width | prefix bytes | key fields | stored fields | place of xmin | filter | stage |
-///   key field      | type | descending 1 | NULLs first 1 | place |
-///   stored field   | id | type | place | missing value |
+/// program   | version 1 | time zone | width | prefix bytes | key fields | stored fields | slot of xmin | filter | stage |
+///   key field      | type | descending 1 | NULLs first 1 | slot |
+///   stored field   | id | type | slot | missing value |
 ///   stage          0: entries   1: rows   2: top | count | (expression, descending 1, NULLs first 1) … |
 ///                  3: groups | keys | (function, arguments, filter as a list) … |
-/// rows      each | is partial 1 | the values of the places that the program fills |
+/// rows      each | is partial 1 | the values of the slots that the program fills |
 /// </code>
-/// Numbers have 4 bytes, lists begin with their count; types, values and expressions: <see cref="ExpressionCodec"/>. A node that does not
-/// know the version, a type or a function sends entries instead. Versions of the format: 1 (this one).</remarks>
+/// A number after a field is its size in bytes. Other numbers have 4 bytes, and lists begin with their count. For types, values and
+/// expressions see <see cref="ExpressionCodec"/>. A node that does not know the version, a type or a function returns raw entries instead.
+/// The current format version is 2.
+/// </remarks>
 internal static class ProgramCodec
 {
-    // Version 1 took case mapping and time zones from the host. A node declines a program of another version, and sends rows instead.
+    // Version 1 took case mapping and time zones from the host. A node declines any other version than its own, and returns raw entries.
     private const byte Version = 2, Entries = 0, Rows = 1, Top = 2, Groups = 3;
     private const int WidthMax = 65_536;
 
-    // It is sent for each page: with a list of values that is longer than this, the entries are the shorter way.
+    // The program is sent with each page request. Beyond this size, as with a long IN list, fetching the raw entries is cheaper.
     private const int BytesMax = 256 * 1024;
 
-    /// <summary>The program with the given stage; null: a part of it is known to this node alone.</summary>
+    /// <summary>
+    /// Serializes the program with the given stage. Returns null if it is too large, or if some part cannot run on another node.
+    /// </summary>
     public static byte[]? TryEncode(RowProgram program, RowStage? stage)
     {
         ArrayBufferWriter<byte> bytes = new();
@@ -93,7 +99,7 @@ internal static class ProgramCodec
         return stage is null or CollectStage or TopStage or GroupStage;
     }
 
-    /// <returns>Null: this build cannot run it.</returns>
+    /// <summary>Deserializes a program from another node. Returns null if this build cannot run it.</summary>
     public static IScanProgram? TryDecode(byte[] bytes, CancellationToken cancellationToken)
     {
         try
@@ -154,7 +160,7 @@ internal static class ProgramCodec
                     calls[i] = ReadCall(ref reader);
                 return new GroupStage(keys, calls);
             default:
-                throw new InvalidDataException("A stage that this build does not know.");
+                throw new InvalidDataException("A pushed-down scan uses an unknown stage.");
         }
     }
 
@@ -170,12 +176,12 @@ internal static class ProgramCodec
             Filter = ExpressionCodec.ReadAll(ref reader).FirstOrDefault(),
             Slot = -1,
         };
-        return call.PartialType is not null ? call : throw new InvalidDataException($"This build computes {function} in no parts.");
+        return call.PartialType is not null ? call : throw new InvalidDataException($"This build has no partial aggregation for {function}.");
     }
 
     // ---- rows
 
-    /// <summary>Writes the rows that it gets, and keeps none.</summary>
+    /// <summary>A sink that serializes its rows for the requesting node, and keeps none.</summary>
     internal sealed class Answer : RowSink
     {
         private readonly ArrayBufferWriter<byte> _bytes = new();
@@ -205,7 +211,9 @@ internal static class ProgramCodec
         public byte[] ToArray() => _bytes.WrittenSpan.ToArray();
     }
 
-    /// <summary>The rows of an <see cref="Answer"/>. Their arrays are used again, as those that a <see cref="RowSink"/> gets.</summary>
+    /// <summary>
+    /// Deserializes the rows of an <see cref="Answer"/>. The row arrays are reused, like those passed to a <see cref="RowSink"/>.
+    /// </summary>
     public static IEnumerable<SqlValue[]> DecodeRows(RowProgram program, RowStage? stage, byte[] bytes)
     {
         SqlType?[] types = ResultTypesOf(program, stage);
@@ -229,7 +237,7 @@ internal static class ProgramCodec
     private static SqlType?[] ResultTypesOf(RowProgram program, RowStage? stage) =>
         stage is null ? [SqlTypes.Bytea, SqlTypes.Bytea] : [.. TypesOf(program), .. stage.AddedTypes];
 
-    // Of the places that the decoder fills.
+    // Returns the type of each slot that the decoder fills, and null for the other slots.
     private static SqlType?[] TypesOf(RowProgram program)
     {
         SqlType?[] types = new SqlType?[program.Seed.Length];

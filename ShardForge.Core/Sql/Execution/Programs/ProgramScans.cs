@@ -4,16 +4,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>Scans of a table's rows that hand a <see cref="RowProgram"/> to the shards once the range has proved to be large.</summary>
-/// <remarks>A small range costs no threads, and its rows come in the order of their keys, where people expect them.</remarks>
+/// <summary>
+/// Table scans that switch to pushdown, sending a <see cref="RowProgram"/> to the shards, once the range has proved to be large.
+/// </summary>
+/// <remarks>A small range therefore needs no extra threads, and its rows come in key order, as users tend to expect.</remarks>
 internal static class ProgramScans
 {
-    /// <summary>Rows that are read in their order first.</summary>
+    /// <summary>The number of rows that are read in key order before pushdown starts.</summary>
     public const int FirstRows = 1_024;
 
     private static readonly ScanOptions s_first = new() { Limit = FirstRows }, s_all = new();
 
-    /// <summary>What the program's stage makes of a range.</summary>
+    /// <summary>Scans a range, and returns the output of the program's stage.</summary>
     public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(RowProgram program, PlacedRange range)
     {
         StatementRun run = program.Run;
@@ -54,7 +56,7 @@ internal static class ProgramScans
         }
     }
 
-    /// <summary>The entries that a program without a stage has let pass, in the order of their keys.</summary>
+    /// <summary>Merges the entries that pass a filter-only program back into key order.</summary>
     public static async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> InKeyOrderAsync(IAsyncEnumerable<IScanResult> results)
     {
         PriorityQueue<byte[], byte[]> waiting = new(ByteOrder.Instance);

@@ -7,27 +7,30 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>What a scan does with the entries of a table at the leaders of their shards.</summary>
+/// <summary>A pushed-down scan: the decoding, filtering and reduction that run on the shard leaders, next to the data.</summary>
 /// <remarks><code>
-/// entry ─► RowDecoder ─► filter ─► RowStage: CollectStage, TopStage, GroupStage, before them any PassingStage ─► rows
+/// entry ─► RowDecoder ─► filter ─► any PassingStages ─► CollectStage, TopStage or GroupStage ─► rows
 /// </code>
-/// One row is used again for all entries of a page. <see cref="ProgramCodec"/> sends a program to other nodes.</remarks>
-/// <param name="Decoder">Which columns are read, and where they go.</param>
-/// <param name="Filter">Steady, see <see cref="PureExpressions"/>.</param>
-/// <param name="Stage">Null: the result has the entries that pass the filter, each as a row of its key and its value.</param>
-/// <param name="Seed">What each row begins as.</param>
-/// <param name="Run">The statement.</param>
+/// One row array is reused for all entries of a page. <see cref="ProgramCodec"/> serializes a program for other nodes.
+/// </remarks>
+/// <param name="Decoder">The columns to read, and their slots.</param>
+/// <param name="Filter">The conditions, which must be stable within the statement; see <see cref="PureExpressions"/>.</param>
+/// <param name="Stage">The pipeline. If null, each entry that passes the filter is returned as a row of its key and value.</param>
+/// <param name="Seed">The initial contents of each row.</param>
+/// <param name="Run">The statement's execution state.</param>
 internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, RowStage? Stage, SqlValue[] Seed, StatementRun Run)
     : IScanProgram
 {
-    /// <summary>It came from another node, to which an error is not told: that node gets the entries and meets it itself.</summary>
+    /// <summary>
+    /// Whether the program came from another node. Errors are not sent back: that node gets the raw entries, and raises the error itself.
+    /// </summary>
     public bool IsGuest { get; init; }
 
     public byte[]? Encoded => Travelling.Bytes;
 
     public bool ReadsKeys => Stage is null || Decoder.Key.Length > 0;
 
-    // A stage that cannot travel runs here, on the rows that the other node's filter has passed.
+    // A stage that cannot be serialized runs on this node, over the rows that passed the filter on the remote node.
     private Traveller Travelling => field ??= ProgramCodec.TryEncode(this, Stage) is { } whole ? new(whole, Stage)
         : new(Stage is null ? null : TryEncodeFilter([.. Filter, .. Demands]) ?? TryEncodeFilter(Filter), CollectStage.Instance);
 
@@ -47,10 +50,10 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
         };
     }
 
-    /// <summary>The same for many rows: the parts of the filter that are equal for all of them are computed now.</summary>
+    /// <summary>Returns a copy in which the parts of the filter that do not depend on the row have been evaluated.</summary>
     public RowProgram WithConstants() => new(Decoder, Array.ConvertAll(Filter, Fold), Stage, Seed, Run);
 
-    // The columns that the filter reads, and those that are decoded only for rows that have passed it.
+    // Splits the decoder into the columns that the filter reads, and the columns that are decoded only for rows that pass it.
     private Halves SplitDecoder()
     {
         if (Filter.Length == 0)
@@ -80,7 +83,7 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
         }
         catch (SqlException)
         {
-            return expression;      // a row meets the error, if one comes so far
+            return expression;      // the error is raised if a row gets this far
         }
     }
 
@@ -99,7 +102,7 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
         private readonly CancellationToken _cancellation = program.Run.Cancellation;
         private readonly bool _givesEntries = program.Stage is null;
 
-        /// <summary>Entries that were read into it on this node.</summary>
+        /// <summary>The number of entries that were read into the page on this node.</summary>
         public int Count { get; private set; }
 
         public bool IsFull => _sink.IsFull;
@@ -109,7 +112,7 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
         public IEnumerable<List<SqlValue[]>>? Received { private get; init; }
 
-        /// <summary>Read once.</summary>
+        /// <summary>Returns the page's result rows. May be called only once.</summary>
         public IEnumerable<List<SqlValue[]>> Finish() => (Received ?? [_sink.Finish()]).Where(static rows => rows.Count > 0);
 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
@@ -132,7 +135,7 @@ internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, 
 
     private sealed class GuestPage : IScanResult
     {
-        // Well within the time that the sender waits for one answer, however slow the expressions are.
+        // Ends a page well before the requester's timeout, however slow the expressions are.
         private static readonly TimeSpan s_timeMax = TimeSpan.FromMilliseconds(200);
         private readonly ProgramCodec.Answer _answer;
         private readonly Page _page;

@@ -3,42 +3,53 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>Work on rows that can be done where they are read: on any thread, a page at a time, in any order of the pages. Immutable;
-/// its expressions are steady, see <see cref="PureExpressions"/>.</summary>
+/// <summary>
+/// A pipeline stage: row processing that can be pushed down into a scan. A stage runs on any thread, one page at a time, with pages in any
+/// order. Stages are immutable, and their expressions are stable within the statement; see <see cref="PureExpressions"/>.
+/// </summary>
 internal abstract record RowStage
 {
-    /// <summary>Of a stage that holds a few rows however many it gets: only its time counts.</summary>
+    /// <summary>The fan-out limit for a stage that holds only a few rows whatever its input, so that only running time matters.</summary>
     protected const int FanOutOfFewMax = 65_536;
 
-    /// <summary>What the sink of a stage that <see cref="Reduces"/> may hold of rows and keys. No limit of the statement sees it.</summary>
+    /// <summary>
+    /// The most bytes of rows and keys that the sink of a stage that <see cref="Reduces"/> may hold. Statement memory limits do not count
+    /// them.
+    /// </summary>
     protected const int HeldBytesMax = 4 * PlanNode.BatchBytesMax;
 
-    // A query without an end has to give rows all the same.
+    // A reducing sink is flushed after this many rows, so that a query with infinite input still returns rows.
     private const int ReducedRowsMax = 16_384;
 
-    /// <summary>Types of the values that it may put behind the places of a row.</summary>
+    /// <summary>The types of the values that the stage may append to a row.</summary>
     public virtual IEnumerable<SqlType> AddedTypes => [];
 
-    /// <summary>It only spares its reader work, who takes rows that it has not seen just as well.</summary>
+    /// <summary>Whether the stage is only an optimization, so that its consumer also accepts rows that bypassed the stage.</summary>
     public virtual bool IsOptional => false;
 
-    /// <summary>It gives less than it gets, and so the less the more rows a sink sees.</summary>
+    /// <summary>Whether the stage returns fewer rows than it gets, and reduces more the more rows one sink sees.</summary>
     public virtual bool Reduces => false;
 
-    /// <summary>How many rows it may get for one that is read: a sink cannot stop between them. A join that would give it more makes its
-    /// rows a batch at a time instead.</summary>
+    /// <summary>
+    /// The most rows that the stage accepts for each scanned row, because a sink cannot pause between them. A join with a larger fan-out
+    /// produces batches instead of becoming a stage.
+    /// </summary>
     public virtual int FanOutMax => 4_096;
 
-    /// <summary>Conditions that cannot fail, and without which a row comes to nothing here: another node need not send it.</summary>
+    /// <summary>
+    /// Conditions that cannot fail, and that a row must satisfy to affect this stage's output. A remote node need not send other rows.
+    /// </summary>
     public virtual IEnumerable<BoundExpression> Demands => [];
 
     public abstract RowSink Begin(StatementRun run);
 
-    /// <summary>Runs it on the reader's thread over rows that are there already, and may change them.</summary>
+    /// <summary>Runs the stage on the consumer's thread over rows that are already materialized. The stage may modify those rows.</summary>
     public IAsyncEnumerable<List<SqlValue[]>> ApplyAsync(IAsyncEnumerable<List<SqlValue[]>> batches, StatementRun run) =>
         IsOptional ? batches : FeedAsync(batches, run);
 
-    /// <summary>The same; each row is done with before the next one is asked for.</summary>
+    /// <summary>
+    /// Runs the stage synchronously. Each row is fully processed before the next is requested, so the source may reuse its array.
+    /// </summary>
     public IEnumerable<List<SqlValue[]>> Apply(IEnumerable<SqlValue[]> rows, StatementRun run)
     {
         RowSink sink = Begin(run);
@@ -77,19 +88,19 @@ internal abstract record RowStage
     }
 }
 
-/// <summary>A stage at work on one page.</summary>
+/// <summary>The state of a pipeline stage while it processes one page.</summary>
 internal abstract class RowSink
 {
-    /// <summary>What it has to give is about a batch: the page should end.</summary>
+    /// <summary>Whether the sink holds about a batch of output, so that the page should end.</summary>
     public abstract bool IsFull { get; }
 
-    /// <summary><paramref name="row"/>: used again for the next call, so a sink copies what it keeps.</summary>
+    /// <summary>Processes a row. The caller reuses <paramref name="row"/>, so a sink must copy whatever it keeps.</summary>
     public abstract void Add(SqlValue[] row);
 
     public abstract List<SqlValue[]> Finish();
 }
 
-/// <summary>Gives every row.</summary>
+/// <summary>The final stage that returns every row unchanged.</summary>
 internal sealed record CollectStage : RowStage
 {
     public static CollectStage Instance { get; } = new();

@@ -3,10 +3,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;
 
-/// <summary>Gives the first rows of a page in a sort order: no other can be among the first of all. Of equal rows the earlier stay.</summary>
+/// <summary>
+/// Top-N pushdown: returns the first rows of a page in sort order, since no other row of the page can be among the first overall. Ties go
+/// to the earlier rows.
+/// </summary>
 internal sealed record TopStage(IReadOnlyList<SortKey> Keys, int Count) : RowStage
 {
-    /// <summary>With more, a page would keep most of its rows.</summary>
+    /// <summary>The largest N that is pushed down. With a larger N, a page would keep most of its rows.</summary>
     public const int CountMax = 2_048;
 
     public override bool IsOptional => true;
@@ -30,7 +33,7 @@ internal sealed record TopStage(IReadOnlyList<SortKey> Keys, int Count) : RowSta
 
         public override bool IsFull => _bytes >= HeldBytesMax;
 
-        // The last of the order is on top.
+        // A max-heap: the row that sorts last is on top.
         private PriorityQueue<Kept, Kept> Best => field ??= new(this);
 
         public override void Add(SqlValue[] row)

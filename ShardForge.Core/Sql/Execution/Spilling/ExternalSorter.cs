@@ -3,9 +3,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>A stable sort of any number of rows: sorted runs go to a file whenever <c>work_mem</c> is full, and are merged.</summary>
-/// <remarks>With a bound, only the first rows are wanted. The buffer is cut back to them whenever it has doubled, and a row that sorts
-/// behind the last one kept is dropped after one comparison. Computed keys are appended to their row, so each is evaluated once.</remarks>
+/// <summary>
+/// A stable external merge sort. Whenever <c>work_mem</c> is full, a sorted run is written to a temporary file, and the runs are merged at
+/// the end.
+/// </summary>
+/// <remarks>
+/// With a bound, only the first rows are needed (top-N). The buffer is cut back to the bound whenever it has doubled, and a row that sorts
+/// after the last kept row is dropped after one comparison. Computed keys are appended to their row, so each is evaluated once.
+/// </remarks>
 internal sealed class ExternalSorter : IDisposable
 {
     private const int RunsMergedMax = 64;
@@ -24,7 +29,7 @@ internal sealed class ExternalSorter : IDisposable
     private SqlValue[]? _lastWanted;
     private long _rowBytesMax;
 
-    /// <summary><paramref name="keys"/>: at least one.</summary>
+    /// <summary>Creates a sorter. <paramref name="keys"/> must not be empty.</summary>
     public ExternalSorter(StatementRun run, IReadOnlyList<SortKey> keys, long bound = long.MaxValue)
     {
         _run = run;
@@ -37,7 +42,7 @@ internal sealed class ExternalSorter : IDisposable
         _memory = run.Memory.Open();
     }
 
-    /// <summary>Takes the row over.</summary>
+    /// <summary>Adds a row, and takes ownership of its array.</summary>
     public void Add(SqlValue[] row)
     {
         if (_computedCount > 0)
@@ -103,7 +108,7 @@ internal sealed class ExternalSorter : IDisposable
         return (start, file.Length);
     }
 
-    /// <summary>The rows in order. Called once, after the last <see cref="Add"/>.</summary>
+    /// <summary>Returns the sorted rows. Call once, after the last <see cref="Add"/>.</summary>
     public IEnumerable<SqlValue[]> Read()
     {
         IEnumerable<SqlValue[]> rows = _file is null ? ReadBuffer() : ReadRuns();
@@ -132,7 +137,7 @@ internal sealed class ExternalSorter : IDisposable
         return Merge(_file!, _runs);
     }
 
-    /// <summary>Runs are in the order in which their rows came, so their position breaks ties.</summary>
+    /// <summary>Merges sorted runs. Runs are in arrival order, so breaking ties by run number keeps the sort stable.</summary>
     private IEnumerable<SqlValue[]> Merge(SpillFile file, IReadOnlyList<(long Start, long End)> runs)
     {
         PriorityQueue<IEnumerator<SqlValue[]>, Head> heads = new(Comparer<Head>.Create(
@@ -158,6 +163,6 @@ internal sealed class ExternalSorter : IDisposable
         _memory.Dispose();
     }
 
-    /// <summary>The next row of the run with a number.</summary>
+    /// <summary>The next row of a run, and that run's number.</summary>
     private readonly record struct Head(SqlValue[] Row, int Number);
 }

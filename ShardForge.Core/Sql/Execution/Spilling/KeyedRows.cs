@@ -2,17 +2,17 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>Brings rows with equal keys together when a hash table has no room for their keys.</summary>
-/// <remarks><paramref name="types"/>: of the keys. Rows with one key keep the order in which they were added.</remarks>
+/// <summary>Groups rows by key through an external sort, for keys that do not fit in a hash table.</summary>
+/// <remarks><paramref name="types"/> are the key types. Rows with the same key stay in insertion order.</remarks>
 internal sealed class KeyedRows(StatementRun run, IReadOnlyList<SqlType> types) : IDisposable
 {
     private readonly RowComparer _comparer = new(types);
     private readonly ExternalSorter _sorter = new(run, [.. types.Select(SortKey.OfPlace)]);
 
-    /// <summary>Copies both.</summary>
+    /// <summary>Adds a copy of the key and the row.</summary>
     public void Add(ReadOnlySpan<SqlValue> key, ReadOnlySpan<SqlValue> row) => _sorter.Add([.. key, .. row]);
 
-    /// <summary><c>IsFirst</c>: the row before had another key.</summary>
+    /// <summary>Returns the rows in key order. <c>IsFirst</c> marks the first row of each key.</summary>
     public IEnumerable<(SqlValue[] Row, bool IsFirst)> Read()
     {
         SqlValue[]? last = null;

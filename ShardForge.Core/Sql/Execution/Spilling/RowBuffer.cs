@@ -2,7 +2,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>Batches of rows that are read again, also while more are added. What exceeds <c>work_mem</c> is kept in a file.</summary>
+/// <summary>
+/// Buffers batches of rows so that they can be read repeatedly, even while more are added. Rows beyond <c>work_mem</c> spill to a temporary
+/// file.
+/// </summary>
 internal sealed class RowBuffer(StatementRun run) : IDisposable
 {
     private readonly StatementMemory.Share _memory = run.Memory.Open();
@@ -30,8 +33,11 @@ internal sealed class RowBuffer(StatementRun run) : IDisposable
         run.Profile?.AddSpilled(_file.Length - start);
     }
 
-    /// <summary>The next batch of a reader. <paramref name="position"/>: 0 at first. Readers share the rows, not the list.</summary>
-    /// <returns>Null: the reader has seen everything that was added so far.</returns>
+    /// <summary>
+    /// Returns a reader's next batch and advances <paramref name="position"/>, which starts at 0. Readers share the rows, but each gets its
+    /// own list.
+    /// </summary>
+    /// <returns>The batch, or null if the reader has seen everything added so far.</returns>
     public List<SqlValue[]>? Read(ref long position)
     {
         run.Cancellation.ThrowIfCancellationRequested();

@@ -3,20 +3,25 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>Shortens rows for a step that keeps many: a large statement has hundreds of places, and a step fills few.</summary>
-/// <remarks>A packed row has the places in which any row so far has differed from <paramref name="seed"/>, in the order in which they were
-/// noticed. One thread at a time.</remarks>
+/// <summary>
+/// Compacts rows for an operator that holds many of them. A large statement has hundreds of slots, but one operator's input fills only a
+/// few.
+/// </summary>
+/// <remarks>
+/// A packed row has only the slots in which some row so far has differed from <paramref name="seed"/>, in the order in which they were
+/// first seen to differ. Not thread-safe.
+/// </remarks>
 internal sealed class RowPacker(SqlValue[] seed)
 {
-    // Narrower rows gain less than the two copies cost.
+    // For narrower rows, packing and unpacking cost more than they save.
     private const int WidthMin = 24;
 
     private readonly List<int> _kept = [], _others = [.. Enumerable.Range(0, seed.Length)];
 
-    /// <returns>Null: rows are better kept as they are.</returns>
+    /// <summary>Returns a packer, or null if the rows are too narrow to be worth packing.</summary>
     public static RowPacker? For(SqlValue[] seed) => seed.Length < WidthMin ? null : new([.. seed]);
 
-    /// <summary><paramref name="room"/>: places at its begin that are left to the caller.</summary>
+    /// <summary>Packs a row, leaving the first <paramref name="room"/> elements free for the caller.</summary>
     public SqlValue[] Pack(SqlValue[] row, int room = 0)
     {
         for (int i = _others.Count - 1; i >= 0; i--)

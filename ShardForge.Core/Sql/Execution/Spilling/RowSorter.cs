@@ -5,10 +5,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>A stable sort in memory, which can be cancelled while it works.</summary>
-/// <remarks>Rows are sorted by the <see cref="SortPrefix"/> of their first key, without a look at them. Rows with equal prefixes are
-/// sorted among themselves: by the next key if they agree in this one, by a later part of a text, or else by comparisons.
-/// <paramref name="places"/>: of the keys in a row.</remarks>
+/// <summary>A stable, cancellable in-memory sort.</summary>
+/// <remarks>
+/// Rows are first sorted by the <see cref="SortPrefix"/> of their first key, without touching the rows. Each group with equal prefixes is
+/// then sorted again: by the next key if this key is equal, by a later part of a text, or else by full comparisons.
+/// <paramref name="places"/> gives the position of each key in a row.
+/// </remarks>
 internal sealed class RowSorter(SortKey[] keys, Index[] places, CancellationToken cancellationToken)
 {
     private const int ComparedRowsMax = 8, CountedRowsMin = 512, PartsOfKeyMax = 8;
@@ -16,7 +18,7 @@ internal sealed class RowSorter(SortKey[] keys, Index[] places, CancellationToke
     private SqlValue[][] _rows = [];
     private Item[] _spare = [];
 
-    /// <summary>Rows that are in order already cost one pass.</summary>
+    /// <summary>Sorts the list in place. Rows that are already sorted cost one pass.</summary>
     public void Sort(List<SqlValue[]> rows)
     {
         int ordered = 1;
@@ -43,7 +45,7 @@ internal sealed class RowSorter(SortKey[] keys, Index[] places, CancellationToke
         return order;
     }
 
-    // The items are in the order of their numbers, and equal in the keys before this one.
+    // On entry the items are in their original order, and equal in all earlier keys.
     private void Sort(Span<Item> items, int key, int part)
     {
         StackGuard.Check();
@@ -80,7 +82,7 @@ internal sealed class RowSorter(SortKey[] keys, Index[] places, CancellationToke
         return _rows[item.Number][places[key]];
     }
 
-    /// <returns>The bits in which they differ.</returns>
+    /// <summary>Computes the items' prefixes for a key, and returns a mask of the bits in which they differ.</summary>
     private ulong SetPrefixes(Span<Item> items, int key)
     {
         SortPrefix prefixes = new(keys[key]);
@@ -108,7 +110,7 @@ internal sealed class RowSorter(SortKey[] keys, Index[] places, CancellationToke
         return true;
     }
 
-    // A radix sort, from the lowest byte on.
+    // A radix sort, least significant byte first.
     private void SortByCounting(Span<Item> items, ulong differing)
     {
         if (_spare.Length < items.Length)

@@ -5,7 +5,10 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>Makes numbers of the values of a sort key: a value with a lower number comes earlier. Equal numbers say nothing.</summary>
+/// <summary>
+/// Computes abbreviated keys: 64-bit numbers such that a value with a lower number sorts earlier. Equal numbers imply nothing about the
+/// order.
+/// </summary>
 internal struct SortPrefix(SortKey key)
 {
     private const ulong SignBit = 1UL << 63;
@@ -13,10 +16,10 @@ internal struct SortPrefix(SortKey key)
     private readonly TypeFormat _format = key.Value.Type.Format;
     private readonly bool _isInteger = StoredValue.IsInteger(key.Value.Type) || key.Value.Type.Format is EnumFormat;
 
-    // What all texts begin with; null: none was noticed.
+    // The common prefix of all texts seen so far, or null before the first text.
     private ReadOnlyMemory<char>? _common;
 
-    /// <summary>It is worth being shown more of the values first.</summary>
+    /// <summary>Whether noticing more values is still useful, because the texts may have a common prefix to skip.</summary>
     public readonly bool MaySkip => _format is TextFormat && _common is not { IsEmpty: true };
 
     public void Notice(SqlValue value)
@@ -40,7 +43,7 @@ internal struct SortPrefix(SortKey key)
     private readonly ReadOnlyMemory<char> TextOf(SqlValue value) =>
         _format is PaddedTextFormat ? value.Text.AsMemory().TrimEnd(' ') : value.Text.AsMemory();
 
-    // Characters that need more than a byte are all alike here, and so is what follows them.
+    // All characters above one byte map to the same byte, and the rest of the text after such a character is ignored.
     private static ulong OfText(ReadOnlySpan<char> text)
     {
         ulong prefix = 0;

@@ -7,13 +7,16 @@ using ShardForge.Sql.Types.Ranges;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>Writes rows to bytes and reads them back, without knowing their types. Only the instance that wrote can read.</summary>
+/// <summary>
+/// Serializes rows for temporary files without knowing their types. Only the instance that wrote the bytes can read them.
+/// </summary>
 /// <remarks><code>
 /// row     | count | value … |                                                       numbers are zigzag varints
 /// value   | tag | inline bits, unless NULL | payload by tag |
 /// </code>
-/// Objects that many values share (the mark of an integer, a numeric's scale, an element type) stay in memory and are written as their
-/// number in a table.</remarks>
+/// Objects that many values share, such as a numeric's scale or an array's element type, stay in a table in memory and are written as an
+/// index into it.
+/// </remarks>
 internal sealed class SpillCodec(StatementMemory.Share memory)
 {
     private const int SharedObjectBytes = 128;
@@ -129,7 +132,7 @@ internal sealed class SpillCodec(StatementMemory.Share memory)
             output.Advance(Varint.Write(output.GetSpan(Varint.Bytes64Max), (ulong)((number << 1) ^ (number >> 63))));
     }
 
-    /// <summary>The checksum of the bytes has been verified.</summary>
+    /// <summary>Reads one row and advances the span. The caller must have verified the checksum.</summary>
     public SqlValue[] ReadRow(ref ReadOnlySpan<byte> rest)
     {
         SqlValue[] row = new SqlValue[ReadNumber(ref rest)];

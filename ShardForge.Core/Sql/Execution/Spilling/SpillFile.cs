@@ -6,13 +6,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Spilling;
 
-/// <summary>A temporary file of rows, appended and read in blocks. It is never flushed, and is deleted when it is disposed.</summary>
+/// <summary>A temporary file of rows, appended and read in blocks. The file is never fsynced, and is deleted on disposal.</summary>
 /// <remarks><code>
 /// block   | length of the rows 4 | CRC-32C of the rows 4 | rows, see SpillCodec |        little-endian
 /// </code></remarks>
 internal sealed class SpillFile : IDisposable
 {
-    /// <summary>For files that are read from front to back.</summary>
+    /// <summary>The block size for files that are read sequentially.</summary>
     public const int SequentialBlockBytes = 16 * 1024;
 
     private const int HeaderBytes = 8;
@@ -53,8 +53,9 @@ internal sealed class SpillFile : IDisposable
             EndBlock();
     }
 
-    /// <summary>Makes all appended rows readable.</summary>
-    /// <exception cref="SqlException">53100, 53200, 53400 or 58030.</exception>
+    /// <summary>Writes the pending block, which makes all appended rows readable.</summary>
+    /// <exception cref="SqlException">53100 (disk full), 53200 (out of memory), 53400 (<c>temp_file_limit</c>) or 58030 (I/O
+    /// error).</exception>
     public void EndBlock()
     {
         if (IsAtBlockStart)
@@ -90,13 +91,13 @@ internal sealed class SpillFile : IDisposable
         _roomUpTo = Length + RoomCheckBytes;
     }
 
-    /// <summary>Reads the block at <paramref name="offset"/>, and moves that to the next one.</summary>
+    /// <summary>Reads the block at <paramref name="offset"/>, and advances the offset to the next block.</summary>
     public List<SqlValue[]> ReadBlock(ref long offset)
     {
         ReadOnlySpan<byte> header = Read(offset, HeaderBytes);
         (int length, uint crc) = (BinaryPrimitives.ReadInt32LittleEndian(header), BinaryPrimitives.ReadUInt32LittleEndian(header[4..]));
         if (length <= 0 || length > Length - offset - HeaderBytes)
-            throw new CorruptionException(_file!.Path, offset, $"a block claims {length} bytes.");
+            throw new CorruptionException(_file!.Path, offset, $"a block has an invalid length of {length} bytes.");
         ReadOnlySpan<byte> rest = Read(offset + HeaderBytes, length);
         if (Crc32C.Compute(rest) != crc)
             throw new CorruptionException(_file!.Path, offset, "the checksum of a block does not match.");
@@ -154,7 +155,7 @@ internal sealed class SpillFile : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // The statement's result does not depend on it, and the folder is emptied when the node opens.
+            // Ignored: the statement's result is not affected, and the folder is emptied when the node next opens.
         }
     }
 }

@@ -12,7 +12,9 @@ internal static class WorkSettings
 
     public static long FileBytesMaxOf(SessionSettings? settings) => Parse(settings?.Find("temp_file_limit")) ?? long.MaxValue;
 
-    /// <returns>Null: not set, or negative.</returns>
+    /// <summary>
+    /// Parses a size such as <c>64MB</c>, where the default unit is kB. Returns null if the setting is missing or negative.
+    /// </summary>
     private static long? Parse(string? text)
     {
         ReadOnlySpan<char> number = text.AsSpan().TrimEnd("kMGTB ");

@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Execution.Spilling;
 /// The folder is emptied when the node opens, so a crash leaves nothing to recover.</remarks>
 internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
 {
-    // The file system of a test cluster keeps a deleted file open until its folder is flushed: a power cut could bring it back.
+    // A test cluster's file system retains a deleted file until its folder is fsynced, because a simulated power cut could bring it back.
     private const int FilesBetweenFlushes = 128;
 
     private long _bytes;
@@ -20,15 +20,15 @@ internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
 
     public long BytesMax => bytesMax;
 
-    /// <summary>The node has no data directory, so its files count as memory.</summary>
+    /// <summary>Whether the node has no data directory, so that temporary files count as memory.</summary>
     public required bool IsInMemory { get; init; }
 
-    /// <summary>Whether that many bytes can be written without taking the room that the node needs for its data.</summary>
+    /// <summary>Tells whether a number of bytes can be written without using the disk space that the node needs for its data.</summary>
     public required Func<long, bool> HasRoomFor { get; init; }
 
     public long Bytes => Volatile.Read(ref _bytes);
 
-    /// <returns>The bytes in use afterwards.</returns>
+    /// <summary>Adjusts the memory in use, and returns the new total in bytes.</summary>
     public long Add(long bytes) => Interlocked.Add(ref _bytes, bytes);
 
     public IFile CreateFile()

@@ -3,19 +3,20 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Windows;
 
-/// <summary>An aggregate over a frame that moves on through a partition. However wide the frame, a row is added twice at most.</summary>
+/// <summary>An aggregate over a sliding window frame. Each row is accumulated at most twice, however wide the frame is.</summary>
 /// <remarks><code>
 /// rows      first ........ middle ........ end
-///           └─ a tail ────┘└─ the newest ─┘          a tail for each row before the middle: from that row up to the middle
+///           └─ a tail ────┘└─ the newest ─┘          each row before the middle has a tail: the aggregate from that row to the middle
 /// </code>
-/// When the first row passes the middle, the middle moves to the end and the tails are made anew, from the back. A narrow frame, and one
-/// of an aggregate without <see cref="Accumulator.CanAppend"/>, is added up again when its first row moves.
-/// <paramref name="add"/>: gives an accumulator a row, by its number.</remarks>
+/// When the frame's start passes the middle, the middle moves to the frame's end and the tails are rebuilt backwards. A narrow frame, or an
+/// aggregate without <see cref="Accumulator.CanAppend"/>, is recomputed whenever the start moves. <paramref name="add"/> feeds the row with
+/// a given index to an accumulator.
+/// </remarks>
 internal sealed class FrameAggregate(Func<Accumulator> create, Action<Accumulator, int> add)
 {
     private const int NarrowRowsMax = 8;
 
-    // The shortest first.
+    // Ordered from the shortest tail to the longest.
     private readonly List<Accumulator> _tails = [];
     private Accumulator _newest = create();
     private int _first, _middle, _end;

@@ -5,18 +5,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Windows;
 
-/// <summary>Finds the frame of each row of a partition: from where to where, and what is left out in between.</summary>
+/// <summary>Computes the window frame of each row in a partition: its start, its end, and the rows that EXCLUDE removes.</summary>
 internal sealed class FrameReader(WindowCall call, PeerGroups peers, StatementRun run)
 {
     private readonly Frame _frame = call.Frame;
 
-    /// <summary>Of a RANGE with an offset: the values of the one column that orders the rows.</summary>
+    /// <summary>The values of the single ORDER BY column for RANGE with an offset, and null for other frames.</summary>
     private readonly SqlValue[]? _values = call.Frame.Range is null
         ? null : [.. peers.Rows.Select(row => call.OrderBy[0].Value.Evaluate(row, run))];
 
     public bool HasExclusion => _frame.Exclusion != FrameExclusion.None;
 
-    /// <summary><paramref name="row"/>: one inside of the frame of <paramref name="index"/>.</summary>
+    /// <summary>Returns whether EXCLUDE removes <paramref name="row"/> from the frame of the row at <paramref name="index"/>.</summary>
     public bool IsExcluded(int index, int row) => _frame.Exclusion switch
     {
         FrameExclusion.CurrentRow => row == index,
@@ -68,7 +68,9 @@ internal sealed class FrameReader(WindowCall call, PeerGroups peers, StatementRu
         return isStart ? peers.FirstOfGroup(group) : peers.FirstOfGroup(group + 1);
     }
 
-    /// <summary>The first row at the bound, or the one behind the last. NULLs are near each other only.</summary>
+    /// <summary>
+    /// Binary-searches a RANGE bound. Returns the frame's first row, or the row after its last. A NULL is in range only of other NULLs.
+    /// </summary>
     private int FindValue(int index, RangeOffset range, SqlValue distance, bool isPreceding, bool isStart)
     {
         if (_values![index].IsNull)

@@ -2,12 +2,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Windows;
 
-/// <summary>The rows of a partition in the order of its window. Those that sort alike are peers: without ORDER BY, all of them.</summary>
+/// <summary>
+/// Divides a sorted partition into peer groups, which are rows with equal sort keys. Without ORDER BY, all rows are peers.
+/// </summary>
 internal sealed class PeerGroups
 {
     private readonly int[] _groups;
 
-    /// <summary>Where each group begins, and the end of the last one.</summary>
+    /// <summary>The index of each group's first row, followed by the row count.</summary>
     private readonly List<int> _firsts = [];
 
     public PeerGroups(IReadOnlyList<SortKey> order, List<SqlValue[]> rows, StatementRun run)
@@ -32,7 +34,7 @@ internal sealed class PeerGroups
 
     public int EndOf(int row) => _firsts[_groups[row] + 1];
 
-    /// <summary>Of a group that there is not: the begin or the end of the partition.</summary>
+    /// <summary>Returns the index of a group's first row. A group number out of range gives the start or end of the partition.</summary>
     public int FirstOfGroup(long group) => _firsts[(int)Math.Clamp(group, 0, _firsts.Count - 1)];
 
     private static bool ArePeers(IReadOnlyList<SortKey> order, SqlValue[] left, SqlValue[] right, StatementRun run)

@@ -4,17 +4,19 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Execution.Windows;
 
-/// <summary>How far a RANGE frame with an offset reaches: <c>range between '1 day' preceding and current row</c>.</summary>
-/// <remarks><paramref name="OffsetType"/>: what the offset is cast to. <paramref name="Add"/>: value, offset, and whether it is taken away;
-/// the result is compared with other values that went through it with an offset of null.</remarks>
+/// <summary>The arithmetic for a RANGE frame with an offset, as in <c>range between '1 day' preceding and current row</c>.</summary>
+/// <remarks>
+/// The offset is cast to <paramref name="OffsetType"/>. <paramref name="Add"/> takes a value, an offset and whether to subtract. Calling it
+/// with a NULL offset only converts a value to the result type, for comparison with a bound.
+/// </remarks>
 internal sealed record RangeOffset(SqlType OffsetType, SqlType ResultType, Func<SqlValue, SqlValue, bool, EvaluationContext, SqlValue> Add)
 {
-    /// <returns>Null: the type has no such frames.</returns>
+    /// <summary>Returns the arithmetic for an ORDER BY type, or null if that type does not support RANGE offsets.</summary>
     public static RangeOffset? Find(SqlType type)
     {
         if (type == SqlTypes.Int2 || type == SqlTypes.Int4 || type == SqlTypes.Int8)
         {
-            // As numerics, so that nothing overflows.
+            // Compute in numeric, so that nothing overflows.
             return new RangeOffset(SqlTypes.Int8, SqlTypes.Numeric, static (value, offset, isMinus, _) =>
                 SqlValue.From(SqlNumeric.From(value.Integer)
                     + SqlNumeric.From(offset.IsNull ? 0 : isMinus ? -offset.Integer : offset.Integer)));
@@ -62,7 +64,9 @@ internal sealed record RangeOffset(SqlType OffsetType, SqlType ResultType, Func<
         });
     }
 
-    /// <summary>Where a frame ends on its lower or its upper side. Infinity less infinity leaves no number out.</summary>
+    /// <summary>
+    /// Returns the frame's lower or upper bound. If infinity minus infinity gives NaN, that side of the frame includes all numbers.
+    /// </summary>
     public SqlValue Reach(SqlValue value, SqlValue offset, bool isMinus, bool isLower, EvaluationContext context)
     {
         SqlValue bound = Add(value, offset, isMinus, context);
@@ -72,7 +76,7 @@ internal sealed record RangeOffset(SqlType OffsetType, SqlType ResultType, Func<
             ? SqlValue.From(isLower ? SqlNumeric.NegativeInfinity : SqlNumeric.Infinity) : bound;
     }
 
-    /// <summary>An offset must lead away from the row, not past it.</summary>
+    /// <summary>Returns whether an offset is invalid because it is negative or NaN.</summary>
     public bool IsNegative(SqlValue offset) => OffsetType == SqlTypes.Interval
         ? IntervalMath.Compare(offset.Interval, SqlInterval.Zero) < 0
         : OffsetType == SqlTypes.Numeric ? offset.Numeric.Sign < 0 || offset.Numeric.IsNaN

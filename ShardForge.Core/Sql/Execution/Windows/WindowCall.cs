@@ -4,12 +4,12 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Windows;
 
-/// <summary>A function with its window.</summary>
+/// <summary>A bound window function call, with its partitioning, order and frame.</summary>
 internal sealed class WindowCall
 {
     public required SqlFunction Function { get; init; }
 
-    /// <summary>Of an aggregate; null: a window function.</summary>
+    /// <summary>Creates the accumulator if the function is an aggregate. Null for a pure window function such as <c>rank</c>.</summary>
     public Func<Accumulator>? Create { get; init; }
 
     public required IReadOnlyList<BoundExpression> Arguments { get; init; }
@@ -22,11 +22,11 @@ internal sealed class WindowCall
 
     public required Frame Frame { get; init; }
 
-    /// <summary>Where the result goes.</summary>
+    /// <summary>The slot that receives the result.</summary>
     public required int Slot { get; init; }
 }
 
-/// <summary>Which rows around the current one a function sees.</summary>
-/// <remarks><paramref name="Range"/>: of a RANGE with an offset.</remarks>
+/// <summary>A window frame: the rows around the current row that a window function sees.</summary>
+/// <remarks><paramref name="Range"/> is set only for RANGE with an offset.</remarks>
 internal sealed record Frame(FrameUnit Unit, FrameBoundKind Start, BoundExpression? StartOffset, FrameBoundKind End,
     BoundExpression? EndOffset, FrameExclusion Exclusion = FrameExclusion.None, RangeOffset? Range = null);

@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Windows;
 
-/// <summary>The rows of one partition in the order of the window, while a function is computed for them.</summary>
+/// <summary>Evaluates a window function over the sorted rows of one partition.</summary>
 internal sealed class WindowPartition
 {
     private readonly WindowCall _call;
@@ -25,7 +25,7 @@ internal sealed class WindowPartition
 
     public void Compute()
     {
-        // Results are put in at the end: another row may still read the place.
+        // Store the results only at the end, because evaluating another row may still read the slot.
         SqlValue[] results = _call.Create is { } create ? Aggregate(create) : [.. Enumerable.Range(0, _rows.Count).Select(ComputeOne)];
         for (int i = 0; i < results.Length; i++)
             _rows[i][_call.Slot] = results[i];
@@ -65,7 +65,7 @@ internal sealed class WindowPartition
             accumulator.Add(RowComparer.KeyOf(_call.Arguments, row, _run), _run.Context);
     }
 
-    // ---- functions that look at places
+    // ---- ranking and offset functions
 
     private SqlValue Argument(int index, int row) => _call.Arguments[index].Evaluate(_rows[row], _run);
 
@@ -95,7 +95,7 @@ internal sealed class WindowPartition
         }
     }
 
-    /// <summary>The first parts are larger by one where the rows do not divide.</summary>
+    /// <summary>Computes ntile. If the rows do not divide evenly, the first buckets get one extra row.</summary>
     private SqlValue Tile(int index)
     {
         SqlValue argument = Argument(0, index);

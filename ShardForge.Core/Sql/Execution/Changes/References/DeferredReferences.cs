@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes.References;
 
-/// <summary>What foreign keys and unique constraints of a transaction wait with until its commit, and which of them do.</summary>
+/// <summary>A transaction's deferred foreign key and unique checks, and its SET CONSTRAINTS state.</summary>
 internal sealed class DeferredReferences
 {
     private ImmutableDictionary<(long Table, int Key), bool> _chosen = [];
@@ -19,7 +19,7 @@ internal sealed class DeferredReferences
 
     public int Count => _events.Count + _keys.Count;
 
-    /// <summary>For savepoints. What was checked since one waits again when the transaction goes back to it.</summary>
+    /// <summary>The state to restore on rollback to a savepoint. Checks that ran after the savepoint become pending again.</summary>
     public Mark Position
     {
         get => new(_events, _keys, _chosen, _allChosen);
@@ -36,11 +36,11 @@ internal sealed class DeferredReferences
         await DeferredKeys.CheckAsync(events.FindAll(each => !IsDeferred(each)), run).ConfigureAwait(false);
     }
 
-    /// <summary>Whether something waits that will read the table.</summary>
+    /// <summary>Returns whether a pending check will read the table.</summary>
     public bool Concerns(long table) =>
         _events.Exists(each => each.Link.Table.Id == table || each.Link.Target.Id == table) || _keys.Exists(each => each.Table.Id == table);
 
-    /// <summary>Whether a change of one of the table's own rows waits for the check of a foreign key.</summary>
+    /// <summary>Returns whether a change to the table's own rows has a pending foreign key check.</summary>
     public bool HasEventsOf(long table) => _events.Exists(each => (each.IsOfTarget ? each.Link.Target : each.Link.Table).Id == table);
 
     public bool IsDeferred(ForeignKey key, long table) => IsDeferred(table, key.Id, key.Timing);
@@ -50,7 +50,7 @@ internal sealed class DeferredReferences
     private bool IsDeferred(long table, int id, ConstraintTiming timing) => timing != ConstraintTiming.Immediate
         && (_chosen.TryGetValue((table, id), out bool chosen) ? chosen : _allChosen ?? timing == ConstraintTiming.Deferred);
 
-    /// <summary>SET CONSTRAINTS. Those that are no longer deferred are looked at now.</summary>
+    /// <summary>Runs SET CONSTRAINTS. Pending checks of constraints that become immediate run now.</summary>
     public ValueTask SetAsync(SetConstraints set, CatalogImage catalog, StatementRun run)
     {
         if (set.Names.Count == 0)
@@ -81,8 +81,10 @@ internal sealed class DeferredReferences
                 .Concat(table.Indexes.Where(index => index.IsConstraint && index.Name == name.Name)
                     .Select(index => (table.Id, index.Id, index.Timing))));
 
-    /// <summary>Looks at what has waited. A row that refers to another one by now has had a later event; one that has only got another
-    /// primary key has not, and is looked for by what it refers to.</summary>
+    /// <summary>
+    /// Runs the pending checks that are due. If a child row's reference has changed since its event, a later event covers it. If only its
+    /// primary key has changed there is no later event, so the row is searched for by its referencing values.
+    /// </summary>
     public async ValueTask CompleteAsync(CatalogImage catalog, StatementRun run, bool isCommit)
     {
         ReferenceEvent[] due = [.. _events.Where(each => isCommit || !IsDeferred(each.Link.Key, each.Link.Table.Id))];

@@ -7,9 +7,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes.References;
 
-/// <summary>Checks that the rows which new children refer to are there, and keeps them there until the commit.</summary>
-/// <remarks>The parent is locked FOR KEY SHARE. Besides, the child validates the parent's guard key, which a delete of the parent writes
-/// (R50), and leaves a mark, which that delete validates (R51). A mark is a tombstone in the child's shard:
+/// <summary>Checks that the parent rows referenced by new child rows exist, and keeps them in place until the commit.</summary>
+/// <remarks>
+/// The parent is locked FOR KEY SHARE. In case that lock is lost, the child also validates the parent's guard key, which a delete of the
+/// parent writes (R50), and leaves a child mark, which that delete validates (R51). A child mark is a tombstone in the child's shard:
 /// <code>
 /// | the guard key without its slot | id of the transaction 16 | slot of the child |
 /// </code></remarks>
@@ -37,7 +38,7 @@ internal static class ParentRows
             await store.ReadCatalogAsync(store.Session!.Engine.Catalogs, onlyReads: false, run.Cancellation).ConfigureAwait(false);
         }
 
-        // The rows of the events have the columns of this end, which is locked and changes only by the transaction's own DDL.
+        // The event rows have the columns of this side's table, which is locked and can change only through the transaction's own DDL.
         bool isOfChildren = wanted.Id == link.Table.Id;
         return store.Catalog is not { } catalog || catalog == link.Catalog || link.Table.Id == link.Target.Id ? link
             : catalog.FindTable(link.Table.Id) is not { } children || catalog.FindTable(link.Target.Id) is not { } parents
@@ -47,7 +48,8 @@ internal static class ParentRows
                 catalog, new Reference(isOfChildren ? children : link.Table, current), isOfChildren ? link.Target : parents);
     }
 
-    /// <exception cref="Language.SqlException">23503: a row refers to none.</exception>
+    /// <summary>Checks and locks the parents of the child rows.</summary>
+    /// <exception cref="Language.SqlException">23503: a row references a parent that does not exist.</exception>
     public static async ValueTask RequireAsync(ReferenceLink planned, IReadOnlyList<SqlValue[]> rows, StatementRun run)
     {
         if (rows.Any(planned.IsMixed))
@@ -75,7 +77,7 @@ internal static class ParentRows
                 : link.IsToPrimaryKey && store.Snapshot.IsZero ? await LockNewestAsync(link, some, run).ConfigureAwait(false)
                 : await LockVisibleAsync(link, some, run).ConfigureAwait(false);
 
-            // At READ COMMITTED a parent counts that was committed after the statement began.
+            // At READ COMMITTED, a parent that was committed after the statement began also satisfies the constraint.
             if (missing.Count > 0 && !link.IsToPrimaryKey && store.Snapshot.IsZero && !store.Tables.IsOwn(link.Target))
             {
                 missing = await LockVisibleAsync(link, missing, run.With(await store.LatestAsync(run.Cancellation).ConfigureAwait(false)))
@@ -87,7 +89,7 @@ internal static class ParentRows
         }
     }
 
-    /// <summary>Nobody else can change the parents, so it is enough to read them.</summary>
+    /// <summary>Returns the missing parents without locking, for a table that no other transaction can change.</summary>
     private static async ValueTask<List<Parent>> ReadAsync(Parent[] parents, StatementRun run)
     {
         StoreView now = run.Transaction.At(run.Transaction.PrivateAt);
@@ -115,7 +117,7 @@ internal static class ParentRows
 
     private static async ValueTask<List<Parent>> LockVisibleAsync(ReferenceLink link, IReadOnlyList<Parent> parents, StatementRun run)
     {
-        // An index that is younger than the snapshot has the entries of later rows, and those fail the check below.
+        // An index built after the snapshot has entries for later rows too. Those rows fail the check below.
         bool isYounger = link.IsIndexUnreadable && !run.Transaction.Snapshot.IsZero;
         IRowStore source = isYounger ? await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false) : run.Store;
         byte[]?[] entries = await source.GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
@@ -147,7 +149,7 @@ internal static class ParentRows
 
     private static void Keep(ReferenceLink link, Parent parent, byte[] rowKey, Timestamp written, TransactionStore store)
     {
-        // A parent that the transaction has written is validated itself, so a delete by another one conflicts with that.
+        // A parent that this transaction has written is validated anyway, so a concurrent delete already conflicts.
         if (store.Transaction.Writes.Contains(rowKey))
             return;
         store.Transaction.Rows.ValidateFrom(parent.Guard, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: true);

@@ -14,7 +14,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Execution.Changes.References;
 
-/// <summary>One foreign key between two tables of one catalog: how the keys of one side follow from rows of the other.</summary>
+/// <summary>
+/// A foreign key resolved against one catalog version. Maps child rows to parent keys and back, and plans the referential actions.
+/// </summary>
 internal sealed class ReferenceLink
 {
     private const int PlansMax = 256;
@@ -27,9 +29,9 @@ internal sealed class ReferenceLink
     private readonly Lazy<NamedObject?> _denial;
     private readonly Lazy<NamedObject?> _targetDenial;
 
-    /// <param name="catalog">For the statements that do what the foreign key says.</param>
-    /// <param name="reference">Which one.</param>
-    /// <param name="target">The table that it leads to.</param>
+    /// <param name="catalog">The catalog in which referential actions are planned.</param>
+    /// <param name="reference">The foreign key and its referencing table.</param>
+    /// <param name="target">The referenced table.</param>
     public ReferenceLink(CatalogImage catalog, Reference reference, Table target)
     {
         Catalog = catalog;
@@ -48,12 +50,12 @@ internal sealed class ReferenceLink
 
     public CatalogImage Catalog { get; }
 
-    /// <summary>Whose rows refer to others.</summary>
+    /// <summary>The referencing (child) table.</summary>
     public Table Table { get; }
 
     public ForeignKey Key { get; }
 
-    /// <summary>Finds the rows that refer to another one; null: all rows have to be read.</summary>
+    /// <summary>The index that finds a parent's children, or null if the child table must be scanned.</summary>
     public TableIndex? Finder { get; }
 
     /// <summary>Whether children refer to the primary key, so that the key of the parent follows from a child.</summary>
@@ -62,7 +64,7 @@ internal sealed class ReferenceLink
     /// <summary>See <see cref="CatalogImage.UnreadableIndexes"/>.</summary>
     public bool IsIndexUnreadable => Catalog.UnreadableIndexes?.Contains(_target) == true;
 
-    /// <summary>Whose rows are referred to.</summary>
+    /// <summary>The referenced (parent) table.</summary>
     public Table Target { get; }
 
     private string TableName => $"{Identifiers.Quote(Table.Schema)}.{Identifiers.Quote(Table.Name)}";
@@ -71,13 +73,15 @@ internal sealed class ReferenceLink
 
     private static SqlCast? FindCast(SqlType type, SqlType target) => ColumnCondition.HaveSameKeys(type, target) ? null
         : CastTable.TryFind(type, target, CastContext.Implicit, out SqlCast? cast) ? cast
-            : throw new InvalidOperationException($"A foreign key leads from {type} to {target}.");
+            : throw new InvalidOperationException($"A foreign key column of type {type} has no implicit cast to {target}.");
 
-    /// <summary>Whether a foreign key may lead from one type to the other.</summary>
+    /// <summary>Returns whether a column of one type may reference a column of the other type.</summary>
     public static bool AreCompatible(SqlType type, SqlType target) =>
         ColumnCondition.HaveSameKeys(type, target) || CastTable.TryFind(type, target, CastContext.Implicit, out _);
 
-    /// <summary>An index that begins with the columns, in any order: it finds the rows that refer to another one.</summary>
+    /// <summary>
+    /// Finds an index whose leading columns are the given columns in any order, and which can therefore find a parent's children.
+    /// </summary>
     public static TableIndex? FindIndex(Table table, IReadOnlyList<int> columns)
     {
         HashSet<int> wanted = [.. columns];
@@ -85,21 +89,25 @@ internal sealed class ReferenceLink
             && wanted.SetEquals(index.Columns.Take(wanted.Count).Select(static column => column.ColumnId)));
     }
 
-    /// <summary>An action runs as the owner of the table that it changes, never as the user who set it off.</summary>
+    /// <summary>
+    /// Switches to the owner of the child table. A referential action runs as that owner, never as the user who triggered it.
+    /// </summary>
     public EvaluationContext AsOwner(EvaluationContext context) =>
         context.AsOwner(Catalog.Security.GetOwner(CatalogObjects.OidOf(Table.Id)));
 
-    /// <exception cref="SqlException">42501: the owner of the referenced table may not look for its rows.</exception>
+    /// <exception cref="SqlException">42501: the owner of the referenced table may not read its key columns.</exception>
     public void CheckTargetOwner()
     {
         if (_targetDenial.Value is { } denied)
             throw Authorization.Denied(denied);
     }
 
-    // ---- from a row to the one that it refers to
+    // ---- from child to parent
 
-    /// <summary>The values by which a row refers to another, in the places of that one; null: one of them is NULL, so it refers to
-    /// none.</summary>
+    /// <summary>
+    /// Returns a parent-shaped row with the values that a child references. Returns null if any of them is NULL, because the child then
+    /// references nothing.
+    /// </summary>
     public SqlValue[]? ToTarget(SqlValue[] row, EvaluationContext context)
     {
         SqlValue[] target = new SqlValue[Target.Columns.Count];
@@ -114,7 +122,7 @@ internal sealed class ReferenceLink
         return target;
     }
 
-    /// <summary>Both refer to the same row.</summary>
+    /// <summary>Returns whether two child rows reference the same parent.</summary>
     public bool HasSameValues(SqlValue[] left, SqlValue[] right)
     {
         ArrayBufferWriter<byte> lefts = new(32);
@@ -129,34 +137,34 @@ internal sealed class ReferenceLink
         return lefts.WrittenSpan.SequenceEqual(rights.WrittenSpan);
     }
 
-    /// <summary>MATCH FULL: some of the columns are NULL, and others are not.</summary>
+    /// <summary>Returns whether a row violates MATCH FULL, because some of its referencing columns are NULL and others are not.</summary>
     public bool IsMixed(SqlValue[] row) =>
         Key.IsMatchFull && Array.Exists(_ordinals, ordinal => row[ordinal].IsNull)
             && Array.Exists(_ordinals, ordinal => !row[ordinal].IsNull);
 
-    /// <summary>Where something is as long as the row is there that has these values.</summary>
+    /// <summary>Returns the key of the row or unique index entry that exists as long as a parent with these values exists.</summary>
     public byte[] EntryKeyOf(SqlValue[] target) =>
         _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target)!.Value.Key;
 
-    /// <summary>The key of the parent that an entry at <see cref="EntryKeyOf"/> stands for.</summary>
+    /// <summary>Returns the parent's row key, given the entry stored at <see cref="EntryKeyOf"/>.</summary>
     public byte[] RowKeyOf(byte[] key, byte[] value) => _target.IsPrimary ? key : Target.Storage.RowKeyOf(_target, key, value);
 
     /// <summary>See <see cref="TableStorage.GuardKeyOf"/>.</summary>
     public byte[] GuardKeyOf(SqlValue[] target) => Target.Storage.GuardKeyOf(_target, target);
 
-    // ---- from a row to those that refer to it
+    // ---- from parent to children
 
-    /// <returns>Null: one of them is NULL, so nothing refers to it.</returns>
+    /// <summary>Returns a parent's referenced values, or null if any of them is NULL, so that no child can reference the row.</summary>
     public SqlValue[]? ValuesOf(SqlValue[] target)
     {
         SqlValue[] values = AllValuesOf(target);
         return Array.Exists(values, static value => value.IsNull) ? null : values;
     }
 
-    /// <summary>Those that others refer to, in the order of the constraint.</summary>
+    /// <summary>Returns a parent's referenced values in the order of the constraint, including NULLs.</summary>
     public SqlValue[] AllValuesOf(SqlValue[] target) => Array.ConvertAll(_targetOrdinals, ordinal => target[ordinal]);
 
-    /// <summary>Where a new row would be found that refers to the one with these values.</summary>
+    /// <summary>Returns the key range in which a new child of the parent with these values would appear.</summary>
     public PlacedRange RangeOf(SqlValue[] values)
     {
         if (Finder is null)
@@ -182,8 +190,10 @@ internal sealed class ReferenceLink
         return -1;
     }
 
-    /// <summary>The statement that does to the referring rows what the foreign key says. Its parameters are the old values, then the new
-    /// ones.</summary>
+    /// <summary>
+    /// Plans the statement that applies a referential action to the children. Its parameters are the parent's old values, followed by the
+    /// new values.
+    /// </summary>
     public StatementPlan PlanAction(ReferentialAction action, bool isDelete, EvaluationContext evaluation)
     {
         SqlType[] types = Array.ConvertAll(_targetOrdinals, ordinal => Target.Columns[ordinal].Type);
@@ -192,8 +202,8 @@ internal sealed class ReferenceLink
         return Plan(TextOf(action, isDelete), [.. types, .. types], evaluation, checksNothing: action < ReferentialAction.Cascade);
     }
 
-    /// <summary>The query for a row that has the same referring values as this one, NULLs too.</summary>
-    /// <returns>Null: such a row needs no other.</returns>
+    /// <summary>Plans a query for a child with the same referencing values as <paramref name="row"/>, including NULLs.</summary>
+    /// <returns>The plan and its parameters, or null if such a row needs no parent.</returns>
     public (StatementPlan Plan, SqlValue[] Parameters)? PlanSearch(SqlValue[] row, EvaluationContext evaluation)
     {
         SqlValue[] values = Array.ConvertAll(_ordinals, ordinal => row[ordinal]);
@@ -206,7 +216,7 @@ internal sealed class ReferenceLink
 
     private StatementPlan Plan(string text, SqlType[] parameters, EvaluationContext evaluation, bool checksNothing)
     {
-        // Defaults, and the functions that checks call, are bound with the settings of the session.
+        // The plan depends on session settings, because defaults and the functions in checks are bound with them.
         string settings = evaluation.Server!.Session.Settings.View.Key;
         (string, string) key = (text, evaluation.RoutinePath is { } path ? string.Join('\0', [settings, .. path]) : settings);
         if (_plans.TryGetValue(key, out StatementPlan? known))
@@ -260,7 +270,7 @@ internal sealed class ReferenceLink
         ConstraintName = Key.Name,
     };
 
-    /// <summary><c>a, b)=(1, 2)</c></summary>
+    /// <summary>Formats key columns and values as <c>a, b)=(1, 2)</c>. The caller supplies the first parenthesis.</summary>
     private static string Describe(Table table, int[] ordinals, SqlValue[] row, EvaluationContext context) =>
         $"{string.Join(", ", ordinals.Select(ordinal => table.Columns[ordinal].Name))})=("
         + $"{string.Join(", ", ordinals.Select(ordinal => table.Columns[ordinal].Type.Format.Format(row[ordinal], context)))})";

@@ -9,27 +9,28 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes.References;
 
-/// <summary>A change of a row that a foreign key has something to say about.</summary>
-/// <remarks><paramref name="Row"/>: the new row that refers to another, or the old one that was referred to.
-/// <paramref name="Replacement"/>: what has taken the place of the latter; null: it was deleted.</remarks>
+/// <summary>A row change that needs a foreign key check or a referential action.</summary>
+/// <remarks>
+/// <paramref name="Row"/> is the new child row or the old parent row. <paramref name="Replacement"/> is the parent's new version, or null
+/// if the parent was deleted.
+/// </remarks>
 internal readonly record struct ReferenceEvent(ReferenceLink Link, bool IsOfTarget, SqlValue[] Row, SqlValue[]? Replacement);
 
-/// <summary>Enforces foreign keys for one statement: it gathers what happens to rows, and looks at it when the statement has done
-/// everything.</summary>
+/// <summary>Enforces foreign keys for one statement. Collects the row changes, and processes them at the end of the statement.</summary>
 /// <remarks><code>
-/// a row refers to another        the other one must be there, and stay until the commit
-/// a row is gone, or its key      those that refer to it go as well, or change, or are in the way; and no new one may come until the commit
+/// a child is written                      the parent must exist, and remain until the commit
+/// a parent is deleted or its key changes  its children are deleted or updated, or cause an error; no new child may appear before the commit
 /// </code>
-/// What cascades is a statement of its own with this queue, so its changes are the next round. A child locks its parent FOR KEY SHARE,
-/// which the delete of the parent waits for. In case a lock is lost, each of the two validates a key that the other one writes (R50,
-/// R51).</remarks>
+/// A cascade runs as its own statement with this queue, so its changes form the next round. A child locks its parent FOR KEY SHARE, which
+/// blocks a delete of the parent. In case a lock is lost, each side also validates a key that the other side writes (R50, R51).
+/// </remarks>
 internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences deferred)
 {
     private CatalogImage _catalog = catalog;
     private List<ReferenceEvent> _events = [];
     private List<KeyEvent>? _keys;
 
-    /// <summary>For a statement that begins and ends within this one.</summary>
+    /// <summary>Creates the queue for a statement that runs inside this statement, as in a function body.</summary>
     public ReferenceQueue CreateInner(CatalogImage planned) => new(planned, deferred);
 
     public void NoteInsert(Table table, SqlValue[] row)
@@ -78,8 +79,8 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         }
     }
 
-    /// <summary>Looks at everything that has happened, and at what comes of it.</summary>
-    /// <exception cref="Language.SqlException">23503: a row would refer to none.</exception>
+    /// <summary>Processes all queued changes, and the changes that their referential actions cause.</summary>
+    /// <exception cref="Language.SqlException">23503: a row would reference a parent that does not exist.</exception>
     public async ValueTask CompleteAsync(StatementRun run)
     {
         // The checks see all that the statement has written.
@@ -112,13 +113,13 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         return FollowAsync(link, events, run);
     }
 
-    // ---- rows that refer to others
+    // ---- children
 
-    /// <summary>Whether any row refers to what that of the event did.</summary>
+    /// <summary>Returns whether any child row has the same referencing values as the event's row.</summary>
     public static async ValueTask<bool> HasPeerAsync(ReferenceEvent each, StatementRun run) =>
         each.Link.PlanSearch(each.Row, run.Context) is var (plan, values) && await RunAsync(plan, values, run).ConfigureAwait(false) > 0;
 
-    // ---- rows that are referred to
+    // ---- parents
 
     private async ValueTask FollowAsync(ReferenceLink planned, IReadOnlyList<ReferenceEvent> events, StatementRun run)
     {
@@ -130,7 +131,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
             return;
 
-        // The children may have got children of their own while their table was waited for.
+        // While the statement waited for the table lock, DDL may have added foreign keys that reference the child table.
         _catalog = run.Transaction.Catalog ?? _catalog;
         foreach (ReferenceEvent each in byTime[false])
         {
@@ -143,13 +144,13 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
                     [.. link.AllValuesOf(each.Row), .. after], latest).ConfigureAwait(false);
             }
 
-            // The default may be the very value that is gone.
+            // SET DEFAULT needs the check too, because the default may be the very value that was removed.
             if (action is ReferentialAction.NoAction or ReferentialAction.Restrict or ReferentialAction.SetDefault)
                 await RequireNoneAsync(link, each.Row, action == ReferentialAction.Restrict, latest).ConfigureAwait(false);
         }
     }
 
-    /// <summary>The check of a deferred NO ACTION.</summary>
+    /// <summary>Runs a deferred NO ACTION check.</summary>
     public static async ValueTask RequireNoneAsync(ReferenceLink planned, IEnumerable<ReferenceEvent> events, StatementRun run)
     {
         if (await BeginAsync(planned, changesRows: false, run).ConfigureAwait(false) is not var (link, latest))
@@ -161,7 +162,10 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         }
     }
 
-    /// <summary>Locks the table of the children, and takes a snapshot that has all who held the parents before this transaction.</summary>
+    /// <summary>
+    /// Locks the child table, and takes a new snapshot that includes every transaction which locked the parents before this transaction
+    /// did.
+    /// </summary>
     private static async ValueTask<(ReferenceLink Link, StatementRun Latest)?> BeginAsync(
         ReferenceLink planned, bool changesRows, StatementRun run)
     {
@@ -172,7 +176,7 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
     private static void KeepNewChildrenOut(ReferenceLink link, SqlValue[] parent, StatementRun latest)
     {
-        // Children that nodes of older builds write leave no marks.
+        // Nodes of older builds write no child marks, so until all are upgraded the range of the children themselves is validated.
         TransactionStore store = latest.Transaction;
         if (!store.Tables!.IsOwn(link.Target) && !store.Tables.IsOwn(link.Table))
         {
@@ -181,7 +185,9 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
         }
     }
 
-    /// <summary>Nothing may refer to the old row, unless another one has its values by now.</summary>
+    /// <summary>
+    /// Fails if any child references the old parent. Except with RESTRICT, children are allowed if another parent now has the same values.
+    /// </summary>
     private static async ValueTask RequireNoneAsync(ReferenceLink link, SqlValue[] parent, bool isRestrict, StatementRun latest)
     {
         bool isReplaced = !isRestrict

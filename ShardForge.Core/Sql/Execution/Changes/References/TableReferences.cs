@@ -2,7 +2,7 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Execution.Changes.References;
 
-/// <summary>The foreign keys that changes of a table's rows have to do with.</summary>
+/// <summary>The foreign keys and deferrable constraints that a change to a table's rows must check.</summary>
 internal sealed class TableReferences
 {
     public TableReferences(CatalogImage catalog, Table table)
@@ -17,9 +17,9 @@ internal sealed class TableReferences
 
     public ReferenceLink[] Incoming { get; }
 
-    /// <summary>Unique indexes whose values others refer to.</summary>
+    /// <summary>The unique indexes that foreign keys reference.</summary>
     public TableIndex[] Guarded { get; }
 
-    /// <summary>Unique constraints that are checked when foreign keys are.</summary>
+    /// <summary>The deferrable unique constraints, which are checked at the same time as foreign keys.</summary>
     public TableIndex[] Deferrable { get; }
 }
