@@ -1,6 +1,6 @@
 using NUnit.Framework;
 
-// Tests of clusters wait for elections and for silence most of their time, so more of them run than there are processors. What
-// cannot bear company says so itself: NonParallelizable.
+// Cluster tests spend most of their time waiting for elections and timeouts, so more tests run in parallel than there are CPUs. A test that
+// must run alone is marked NonParallelizable.
 [assembly: Parallelizable(ParallelScope.Fixtures)]
 [assembly: LevelOfParallelism(4)]

@@ -1,8 +1,6 @@
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>
-/// Reads a feed in the background and keeps what it delivered; goes on from the last position after an error that is transient.
-/// </summary>
+/// <summary>Collects a change feed in the background. After a transient error it resumes from the last position.</summary>
 internal sealed class FeedReader : IAsyncDisposable
 {
     private readonly Lock _gate = new();
@@ -16,10 +14,10 @@ internal sealed class FeedReader : IAsyncDisposable
     private Exception? _error;
     private bool _hasBegun;
 
-    /// <param name="node">A node to watch at; asked anew after each error.</param>
-    /// <param name="range">What to watch.</param>
-    /// <param name="from">From where.</param>
-    /// <param name="interval">Between marks.</param>
+    /// <param name="node">Returns the node to watch. It is called again after each error.</param>
+    /// <param name="range">The keys to watch.</param>
+    /// <param name="from">The start position.</param>
+    /// <param name="interval">The interval between progress marks.</param>
     public FeedReader(Func<ShardForgeCluster> node, KeyRange range, FeedPosition from, TimeSpan? interval = null)
     {
         _node = node;
@@ -29,7 +27,7 @@ internal sealed class FeedReader : IAsyncDisposable
         _reading = Task.Run(ReadAsync);
     }
 
-    /// <summary>Everything up to here is in <see cref="Sets"/>.</summary>
+    /// <summary>The position up to which <see cref="Sets"/> is complete.</summary>
     public FeedPosition Position
     {
         get
@@ -39,7 +37,7 @@ internal sealed class FeedReader : IAsyncDisposable
         }
     }
 
-    /// <summary>What was delivered, without marks.</summary>
+    /// <summary>The delivered change sets, without progress marks.</summary>
     public ChangeSet[] Sets
     {
         get
@@ -51,7 +49,7 @@ internal sealed class FeedReader : IAsyncDisposable
 
     public int Restarts { get; private set; }
 
-    /// <summary>The position of its first element: with Now, where that was.</summary>
+    /// <summary>Waits for the first element and returns the position reached. This shows where a watch from "now" began.</summary>
     public async Task<FeedPosition> BegunAsync()
     {
         await TestData.UntilAsync(() => Look(() => _hasBegun), "the feed begins");
@@ -64,7 +62,7 @@ internal sealed class FeedReader : IAsyncDisposable
         return Sets;
     }
 
-    /// <summary>The changes as text, a commit as one.</summary>
+    /// <summary>Formats change sets as text, such as <c>a=1,b=2 a=-</c> for a commit of two puts followed by a delete.</summary>
     public static string Show(IEnumerable<ChangeSet> sets) =>
         string.Join(" ", sets.Select(static set =>
             string.Join(",", set.Changes.Select(static change => $"{TestData.Text(change.Key)}={TestData.Text(change.Value) ?? "-"}"))));

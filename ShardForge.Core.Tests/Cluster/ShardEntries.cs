@@ -2,14 +2,16 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>How far the log of each shard was at a moment, to tell whether something was written since.</summary>
+/// <summary>The applied log index of each shard at one time, used to check that nothing was written since.</summary>
 internal sealed class ShardEntries
 {
     private readonly (long Applied, long Term)[] _shards;
 
     private ShardEntries((long Applied, long Term)[] shards) => _shards = shards;
 
-    /// <summary>Once the replicas of each shard agree: a follower learns of the last commit a little later.</summary>
+    /// <summary>
+    /// Takes the indexes once the replicas of each shard agree. A follower learns of the last commit a little later than its leader.
+    /// </summary>
     public static async Task<ShardEntries> SettledAsync(ShardForgeTestCluster cluster)
     {
         (long Applied, long Term)[] settled = [];
@@ -25,7 +27,7 @@ internal sealed class ShardEntries
         return new(settled);
     }
 
-    /// <summary>A new leader's first entry is nobody's write, and under load there may be one.</summary>
+    /// <summary>Asserts that no entry was added, except one no-op for each new term: elections can happen under load.</summary>
     public void AssertNoneSince(ShardEntries later)
     {
         for (int shard = 0; shard < _shards.Length; shard++)

@@ -3,20 +3,20 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Cluster;
 
 /// <summary>
-/// Splits one random shard after the other while a test does something to the cluster, until there are so many. Whoever it asks may be
-/// down, or a shard without a leader: it asks again.
+/// Splits random shards one after another during a test, until the wanted number of shards exists. A split that fails because a node is
+/// down or a shard has no leader is retried.
 /// </summary>
 internal static class SteadySplitter
 {
-    /// <summary>Nothing may hang; this is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_splitLimit = TimeSpan.FromSeconds(60);
 
     /// <param name="cluster">The cluster.</param>
-    /// <param name="pick">Which node is asked.</param>
-    /// <param name="random">By seed.</param>
-    /// <param name="shards">How many shards there are to be.</param>
-    /// <param name="mayGoOn">Whether the next one may come, with so many there.</param>
-    /// <param name="log">What it did.</param>
+    /// <param name="pick">Chooses the node that receives the request.</param>
+    /// <param name="random">The seeded source of all choices.</param>
+    /// <param name="shards">The number of shards to reach.</param>
+    /// <param name="mayGoOn">Decides, from the current number of shards, whether the next split may start.</param>
+    /// <param name="log">Receives a line before and after each split.</param>
     public static async Task RunAsync(
         ShardForgeTestCluster cluster, Func<Random, int> pick, Random random, int shards, Func<int, bool> mayGoOn, TestLog log)
     {
@@ -25,7 +25,7 @@ internal static class SteadySplitter
             try
             {
                 ShardForgeCluster node = cluster[pick(random)];
-                // A node that has just joined knows of none yet.
+                // A node that has just joined does not know any shards yet.
                 IReadOnlyList<ShardGroupStatus> known = node.GetStatus().Shards;
                 count = known.Count;
                 if (count == 0 || count >= shards || !mayGoOn(count))

@@ -4,9 +4,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>
-/// Writes keys one after the other while a test does something to the cluster; each once acknowledged has to be there at the end.
-/// </summary>
+/// <summary>Writes keys continuously in the background during a test, and finally checks that every acknowledged key is present.</summary>
 internal sealed class SteadyWriter : IAsyncDisposable
 {
     private readonly ShardForgeTestCluster _cluster;
@@ -26,27 +24,27 @@ internal sealed class SteadyWriter : IAsyncDisposable
 
     public int Written => _written.Sum();
 
-    /// <summary>Calls that failed at their deadline, however often they were repeated before.</summary>
+    /// <summary>The number of calls that failed at their deadline, after the library's own retries.</summary>
     public int Failed => Volatile.Read(ref _failed);
 
-    /// <summary>What the last of them said.</summary>
+    /// <summary>The exception text of the last failed call.</summary>
     public string LastFailure => Volatile.Read(ref _lastFailure);
 
-    /// <summary>Asks a node nothing from now on (-1: asks all of them); when it returns, nothing is on its way there.</summary>
+    /// <summary>Stops using a node, or uses all nodes again for -1. When the task completes, no write is in flight on that node.</summary>
     public Task AvoidAsync(int node)
     {
         Volatile.Write(ref _avoided, node);
         return AdvanceAsync(4 * _written.Length);
     }
 
-    /// <summary>Waits until so many more were acknowledged.</summary>
+    /// <summary>Waits until <paramref name="count"/> more writes have been acknowledged.</summary>
     public Task AdvanceAsync(int count)
     {
         int goal = Written + count;
         return UntilAsync(() => Written >= goal, $"{count} more writes to be acknowledged");
     }
 
-    /// <summary>Ends the writing and reads everything back through a node.</summary>
+    /// <summary>Stops writing and reads all keys back through the given node.</summary>
     public async Task CheckAsync(int node)
     {
         await _stop.CancelAsync();
@@ -59,7 +57,7 @@ internal sealed class SteadyWriter : IAsyncDisposable
                 Assert.That(keys, Does.Contain($"{Key(writer, i)}={i}"), $"node {node}, seed {_cluster.Seed}");
         }
 
-        // Single reads go another way than the scan.
+        // Point reads use a different code path than the scan.
         for (int writer = 0; writer < _written.Length; writer++)
         {
             for (int i = 0; i < _written[writer]; i += 7)
@@ -96,11 +94,11 @@ internal sealed class SteadyWriter : IAsyncDisposable
             }
             catch (ObjectDisposedException)
             {
-                // That node was stopped: the next one.
+                // The node was stopped. Try the next one.
             }
             catch (ShardForgeException error)
             {
-                // The same key again: nobody else writes it.
+                // Retry the same key. No other writer uses it.
                 Volatile.Write(ref _lastFailure, error.ToString());
                 Interlocked.Increment(ref _failed);
             }

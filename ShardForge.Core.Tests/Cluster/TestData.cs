@@ -2,7 +2,7 @@ using System.Text;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Short forms for tests over the public surface.</summary>
+/// <summary>Helpers for tests that use the public key-value API.</summary>
 internal static class TestData
 {
     public static byte[] Bytes(string text) => Encoding.UTF8.GetBytes(text);
@@ -17,7 +17,7 @@ internal static class TestData
         return entries;
     }
 
-    /// <summary>A lone node commits as one with peers does: by requests, and over shards with locks.</summary>
+    /// <summary>Makes a single node commit as a multi-node cluster does: through routed requests, and with locks across shards.</summary>
     public static ShardForgeCluster WithLocks(this ShardForgeCluster node, bool takesLocks = true)
     {
         if (takesLocks)
@@ -25,10 +25,12 @@ internal static class TestData
         return node;
     }
 
-    /// <summary>Waits for a condition, at most half a minute; what it waits for is the message.</summary>
+    /// <summary>Polls a condition for at most 30 seconds. <paramref name="what"/> describes the condition in the failure message.</summary>
     public static Task UntilAsync(Func<bool> condition, string what) => UntilAsync(condition, TimeSpan.FromSeconds(30), what);
 
-    /// <summary>The same, for what takes a busy machine longer.</summary>
+    /// <summary>
+    /// Polls a condition for at most <paramref name="within"/>. Use this overload for work that takes longer on a busy machine.
+    /// </summary>
     public static async Task UntilAsync(Func<bool> condition, TimeSpan within, string what)
     {
         using CancellationTokenSource limit = new(within);
@@ -47,7 +49,8 @@ internal static class TestData
     }
 
     /// <summary>
-    /// Does it again after an error that a change of leaders explains, for at most a minute. Only for what may be done twice.
+    /// Retries <paramref name="work"/> for at most a minute after transient errors and unknown outcomes, such as a leader change causes.
+    /// The work must be idempotent.
     /// </summary>
     public static async Task UntilServedAsync(Func<Task> work)
     {
@@ -61,13 +64,13 @@ internal static class TestData
             }
             catch (ShardForgeException error) when (error is { IsTransient: true } or OutcomeUnknownException && !limit.IsCancellationRequested)
             {
-                // Again.
+                // Retry.
             }
         }
     }
 }
 
-/// <summary>A folder of a test's own; removed with what it holds.</summary>
+/// <summary>A temporary folder for one test. Disposing it deletes the folder and its contents.</summary>
 internal sealed class TempFolder : IDisposable
 {
     public TempFolder() => Path = Directory.CreateTempSubdirectory("shardforge-test-").FullName;

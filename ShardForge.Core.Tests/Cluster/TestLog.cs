@@ -9,22 +9,22 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Keeps what the nodes of a test log, to be printed where it fails.</summary>
+/// <summary>Collects the log output of a test's nodes, so that it can be printed if the test fails.</summary>
 internal sealed class TestLog : ILoggerFactory
 {
     private readonly ConcurrentQueue<string> _lines = new();
     private readonly long _started = Stopwatch.GetTimestamp();
 
-    /// <summary>What was logged as an error so far.</summary>
+    /// <summary>The lines logged at error level so far.</summary>
     public IReadOnlyList<string> Errors => [.. _lines.Where(static line => line.Contains(" Erro ", StringComparison.Ordinal))];
 
-    /// <summary>Whether a line has this text.</summary>
+    /// <summary>Returns whether any logged line contains the text.</summary>
     public bool Has(string text) => _lines.Any(line => line.Contains(text, StringComparison.Ordinal));
 
     public void Write(string line) =>
         _lines.Enqueue(string.Create(CultureInfo.InvariantCulture, $"{Stopwatch.GetElapsedTime(_started).TotalMilliseconds,8:0} {line}"));
 
-    /// <summary>What every replica believes: who does not move, and why, shows in it.</summary>
+    /// <summary>Logs the state of every replica, which shows which one is stuck and why.</summary>
     public void WriteState(ShardForgeTestCluster cluster)
     {
         for (int node = 0; node < cluster.Count; node++)

@@ -3,12 +3,12 @@ using System.Net.Sockets;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Ports of this machine's loopback that nobody listens on.</summary>
+/// <summary>Finds free TCP ports on the loopback interface.</summary>
 internal static class TestPorts
 {
     public static int[] Free(int count)
     {
-        // All are held until all are known, so that no two are the same.
+        // All sockets stay bound until every port is known, so that the ports are distinct.
         Socket[] held = [.. Enumerable.Range(0, count).Select(static _ =>
         {
             Socket socket = new(SocketType.Stream, ProtocolType.Tcp);

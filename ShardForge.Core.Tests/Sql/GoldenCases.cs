@@ -3,8 +3,10 @@ using System.Text;
 
 namespace ShardForge.Tests.Sql;
 
-/// <summary>Files of cases that need no C# to be read: what goes in, a line of four dashes, what comes out, an empty line.</summary>
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> writes the answers anew; read the difference like code.</remarks>
+/// <summary>
+/// Runs a file of golden test cases. Each case is the input, a line of four dashes, the expected output and an empty line.
+/// </summary>
+/// <remarks><c>SHARDFORGE_REWRITE=1</c> rewrites the expected output. Review the diff like code.</remarks>
 internal static class GoldenCases
 {
     private const string Divider = "----";

@@ -6,18 +6,18 @@ using ShardForge.Transactions;
 namespace ShardForge.Tests.Transactions;
 
 /// <summary>
-/// A node without replicas: the real router, coordinator and resolver, whose every request goes over the link of a test, which can stand in
-/// its way.
+/// Builds a client node without replicas. It has the real router, coordinator and lock resolver, and sends every request over the test's
+/// link, where the test can delay or fail it.
 /// </summary>
 internal static class ScriptedClient
 {
     private static readonly CallGates s_gates = new();
     private static ulong s_lastId;
 
-    /// <param name="world">Its map and its link.</param>
-    /// <param name="oracle">Of the shards too.</param>
-    /// <param name="time">Of what it does in the background; null: the machine's.</param>
-    /// <param name="onCall">Told the time that each call gets.</param>
+    /// <param name="world">Provides the shard map and the link.</param>
+    /// <param name="oracle">The timestamp oracle, which the shards use too.</param>
+    /// <param name="time">The clock for background work, or null for the system clock.</param>
+    /// <param name="onCall">Receives the timeout of each call.</param>
     public static TransactionContext Create<TWorld>(
         TWorld world, ScriptedOracle oracle, TimeProvider? time = null, Action<TimeSpan>? onCall = null)
         where TWorld : IShardMapSource, ILocalReplicas, IShardLink

@@ -9,7 +9,7 @@ using ShardForge.Transactions;
 namespace ShardForge.Tests.Transactions;
 
 /// <summary>
-/// A shard on a scripted group that is split while a client's requests are under way: the real router, coordinator and leaders.
+/// A shard on a scripted Raft group that a test splits while requests are in flight. The router, coordinator and leaders are real.
 /// </summary>
 internal sealed class SplitShard : IShardMapSource, ILocalReplicas, IShardLink, IAsyncDisposable
 {
@@ -43,7 +43,7 @@ internal sealed class SplitShard : IShardMapSource, ILocalReplicas, IShardLink, 
         return world;
     }
 
-    /// <summary>The n-th key of the half that stays, or of the one that goes to the child.</summary>
+    /// <summary>Returns the n-th key of the half that stays in the parent, or of the half that moves to the child.</summary>
     public static byte[] Key(bool moves, int n = 0)
     {
         for (int i = 0, found = 0; ; i++)
@@ -57,7 +57,7 @@ internal sealed class SplitShard : IShardMapSource, ILocalReplicas, IShardLink, 
     public ShardReplica Leader(ShardId shard) =>
         shard == s_child ? _children.Replicas.First(replica => replica.Replica == _children.Group.Leader) : _parent.Leader;
 
-    /// <summary>Splits it, and tells the client.</summary>
+    /// <summary>Splits the shard and gives the client the new shard map.</summary>
     public async Task SplitAsync()
     {
         SplitSpec split = new(
@@ -73,7 +73,7 @@ internal sealed class SplitShard : IShardMapSource, ILocalReplicas, IShardLink, 
         ]);
     }
 
-    /// <summary>Another replica leads a shard from now on.</summary>
+    /// <summary>Makes another replica the leader of the shard.</summary>
     public void ChangeLeader(ShardId shard)
     {
         if (shard == s_child)
@@ -82,7 +82,7 @@ internal sealed class SplitShard : IShardMapSource, ILocalReplicas, IShardLink, 
             _parent.Group.Elect(ScriptedShard.ReplicaOf(shard, 2));
     }
 
-    /// <summary>The limit of history passes all that was written, and what it allows is collected.</summary>
+    /// <summary>Raises the history limit above all writes so far, and garbage collects the old versions.</summary>
     public async Task CollectAsync(ShardId shard)
     {
         Timestamp limit = await Leader(shard).Options.Timestamps.NextAsync(CancellationToken.None);

@@ -9,8 +9,8 @@ using ShardForge.Transactions;
 namespace ShardForge.Tests.Transactions;
 
 /// <summary>
-/// A node's transactions over two shards on scripted groups, with a clock that stands still: the real coordinator, router, resolver and
-/// leaders.
+/// A fixture for transactions across two shards, with scripted Raft groups and a frozen clock. The coordinator, router, lock resolver and
+/// leaders are real.
 /// </summary>
 internal sealed class TwoShards : IShardMapSource, ILocalReplicas, IShardLink, IAsyncDisposable
 {
@@ -37,8 +37,8 @@ internal sealed class TwoShards : IShardMapSource, ILocalReplicas, IShardLink, I
     /// <summary>Called before a request reaches its shard; may wait, or throw a <see cref="ShardLinkException"/>.</summary>
     public Func<ShardCall, Task>? OnRequest { get; set; }
 
-    /// <param name="configure">Of the replicas.</param>
-    /// <param name="spareCount">Further shards, which have no keys until a test gives them some by a new <see cref="Current"/>.</param>
+    /// <param name="configure">Adjusts the options of the replicas.</param>
+    /// <param name="spareCount">The number of extra shards. They own no keys until a test sets a new <see cref="Current"/>.</param>
     public static async Task<TwoShards> OpenAsync(Func<ShardReplicaOptions, ShardReplicaOptions>? configure = null, int spareCount = 0)
     {
         FakeTimeProvider time = new();
@@ -53,7 +53,7 @@ internal sealed class TwoShards : IShardMapSource, ILocalReplicas, IShardLink, I
         return world;
     }
 
-    /// <summary>Another node's view of the same shards: it knows nothing of what this one did.</summary>
+    /// <summary>Creates the context of another client node, which knows nothing about the transactions of this one.</summary>
     public TransactionContext CreateContext(TimeProvider? time = null) => ScriptedClient.Create(this, Oracle, time);
 
     /// <summary>The n-th key of a shard.</summary>

@@ -2,7 +2,9 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>Transfers between accounts, with and without locks: every snapshot has the whole sum.</summary>
+/// <summary>
+/// Transfers money between accounts, with and without pessimistic locks, and checks that every snapshot has the same total.
+/// </summary>
 internal sealed class BankWorkload(IsolationLevel isolation) : IWorkload
 {
     private const int Accounts = 6, Balance = 100;

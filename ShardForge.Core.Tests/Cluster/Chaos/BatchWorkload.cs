@@ -2,7 +2,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>Batches that write the same to two keys: nobody ever sees two different ones.</summary>
+/// <summary>Writes the same value to two keys in one batch, and checks that no reader ever sees two different values.</summary>
 internal sealed class BatchWorkload : IWorkload
 {
     private const int Pairs = 2;

@@ -4,22 +4,22 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>
-/// Batches and transactions of up to thousands of keys over all shards. No other call writes those, so at the end every one of every commit
-/// is looked for: all are there, or none.
+/// Writes batches and transactions of up to thousands of keys across all shards. No other call writes those keys, so the final check can
+/// verify that each commit is present completely or not at all.
 /// </summary>
 internal sealed class BulkWorkload : IWorkload
 {
-    /// <summary>Takes part only where it is named: one of its calls costs as much as a hundred others.</summary>
+    /// <summary>This workload runs only when it is selected by name, because one of its calls costs as much as a hundred others.</summary>
     public const string Name = "bulk";
 
-    // Transactions write one of them too, so that some large ones meet conflicts and are rolled back.
+    // Each transaction also writes one of these shared keys, so that some large transactions conflict and are rolled back.
     private const int Heads = 2;
 
-    // Large are one in so many, and those that begin while a shard is being split: what goes wrong there needs many shards and long
+    // One commit in LargeEvery is large, and so are those that begin during a split, because bugs there show only with many shards and long
     // messages.
     private const int LargeEvery = 40, SizeMax = 3_000, SmallSizeMax = 60;
 
-    // More at a time would keep a small machine from everything else.
+    // More concurrent large commits would starve everything else on a small machine.
     private const int LargeAtATimeMax = 2;
 
     private readonly ConcurrentDictionary<string, Commit> _commits = new(StringComparer.Ordinal);

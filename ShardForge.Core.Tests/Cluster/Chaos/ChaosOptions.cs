@@ -1,26 +1,26 @@
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>What may happen to the cluster of a run.</summary>
+/// <summary>The kinds of fault that a chaos run may inject.</summary>
 [Flags]
 internal enum FaultKinds
 {
-    /// <summary>Kills, power cuts, stops in order; of one node or all.</summary>
+    /// <summary>Kills, power cuts and graceful stops, of one node or of all.</summary>
     Ends = 1,
 
-    /// <summary>Partitions, links that carry one way only, delays.</summary>
+    /// <summary>Network partitions, one-way links and delays.</summary>
     Links = 2,
 
-    /// <summary>Wall clocks forwards and backwards, monotonic clocks forwards; of one node or all.</summary>
+    /// <summary>Wall clocks jump forwards or backwards and monotonic clocks jump forwards, on one node or on all.</summary>
     Clocks = 4,
 
-    /// <summary>A node hands over all that it leads, and goes on.</summary>
+    /// <summary>A node transfers the leadership of all its groups and keeps running.</summary>
     HandOvers = 8,
 
-    /// <summary>Nodes join, leave, and come back empty: replicas move, by snapshots.</summary>
+    /// <summary>Nodes join, leave and return with an empty disk, so replicas move by snapshots.</summary>
     Members = 16,
 }
 
-/// <summary>A run, but for its seed.</summary>
+/// <summary>Everything that defines a chaos run except its seed.</summary>
 internal sealed record ChaosOptions
 {
     public required FaultKinds Faults { get; init; }
@@ -31,9 +31,9 @@ internal sealed record ChaosOptions
 
     public int Shards { get; init; } = 4;
 
-    /// <summary>So many shards are split meanwhile.</summary>
+    /// <summary>The number of shard splits during the run.</summary>
     public int Splits { get; init; }
 
-    /// <summary>Prefixes of the workloads that take part; empty: all of them.</summary>
+    /// <summary>The key prefixes of the workloads to run, or empty for all that run by default.</summary>
     public IReadOnlyList<string> Workloads { get; init; } = [];
 }

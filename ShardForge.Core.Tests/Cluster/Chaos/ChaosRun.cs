@@ -6,20 +6,21 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>
-/// Workloads on one cluster, all at once, while a <see cref="Nemesis"/> does things to it; then everything is checked. All choices are
-/// drawn from the seed.
+/// A Jepsen-style test: runs several workloads concurrently on one cluster while a <see cref="Nemesis"/> injects faults, then checks their
+/// histories. All random choices come from the seed.
 /// </summary>
 internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
 {
     private const int Clients = 6;
 
     /// <summary>
-    /// So many clients ask every node, whatever was done to it: what is cut off must not lie. The others get on meanwhile.
+    /// The number of clients that also call faulty nodes, to check that a partitioned node gives no wrong answer. The other clients use
+    /// healthy nodes and keep the run moving.
     /// </summary>
     private const int CuriousClients = 2;
     private const int NodesMax = 16;
 
-    /// <summary>Nothing may hang; this is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_endLimit = TimeSpan.FromSeconds(120), s_notedLength = TimeSpan.FromSeconds(1);
 
     private readonly TestLog _log = new();
@@ -31,7 +32,7 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
     private TaskCompletionSource _nextFault = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private long _done, _notDone, _resolved, _unknown;
 
-    /// <summary>Ends when the next thing is done to the cluster.</summary>
+    /// <summary>Completes when the next fault is injected.</summary>
     public Task NextFault => Volatile.Read(ref _nextFault).Task;
 
     public void CountDone() => Interlocked.Increment(ref _done);
@@ -42,14 +43,14 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
 
     public void CountUnknown() => Interlocked.Increment(ref _unknown);
 
-    /// <summary>Keeps what took long, for the log of a run that failed.</summary>
+    /// <summary>Logs a slow call, so that it shows in the output of a failed run.</summary>
     public void Note(ClientCall call, TimeSpan took, Exception? told)
     {
         if (took > s_notedLength)
             _log.Write($"---- {call.Name} at {call.Node.NodeId} took {took.TotalMilliseconds:0} ms: {told?.Message ?? "done"}");
     }
 
-    /// <summary>Runs it; where it fails, prints what happened.</summary>
+    /// <summary>Executes the run, and prints the log of the nodes if it fails.</summary>
     public async Task ExecuteAsync()
     {
         try
@@ -108,7 +109,8 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
         foreach (IWorkload workload in _workloads)
             await UntilServedAsync(() => workload.PrepareAsync(cluster[0]));
 
-        // The feed is checked from the beginning. A wall clock that jumps by a day ages the history by a day once the oracle restarts.
+        // The feed is checked from the beginning, so all history must stay. A wall clock that jumps by a day ages the history by a day once
+        // the oracle restarts.
         await UntilServedAsync(() => cluster[0].Settings.SetAsync(ClusterSetting.HistoryWindow, TimeSpan.FromDays(100)));
         _nemesis = new Nemesis(cluster, clocks, options.Faults, random, GoOnAsync, OnFault);
         int asked = 0;
@@ -149,7 +151,7 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
     {
         long target = Interlocked.Read(ref _done) + calls;
 
-        // Each next call has the whole limit: a busy machine is slow, and only what stands still is wrong.
+        // The timeout restarts after each completed call: a busy machine may be slow, and only a standstill is a failure.
         for (long done = target - calls; done < target
             && !Array.Exists(_clients, static client => client.IsFaulted); done = Interlocked.Read(ref _done))
             await UntilAsync(

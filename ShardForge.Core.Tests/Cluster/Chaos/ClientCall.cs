@@ -2,21 +2,21 @@ using System.Diagnostics;
 
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>One call of one client: at which node, with which randomness, under which name.</summary>
+/// <summary>One call by a chaos client: its node, its unique name and its source of randomness.</summary>
 internal sealed class ClientCall(ChaosRun run, ShardForgeCluster node, string name, Random random)
 {
-    /// <summary>So many times a client asks again what became of a write, before it leaves it unknown.</summary>
+    /// <summary>How often a client tries to resolve an unknown outcome before it records the outcome as unknown.</summary>
     private const int AskedMax = 3;
     private static readonly TimeSpan s_pauseMax = TimeSpan.FromMilliseconds(400);
 
     public ShardForgeCluster Node => node;
 
-    /// <summary>No other call of the run has it.</summary>
+    /// <summary>A name that is unique within the run.</summary>
     public string Name => name;
 
     public Random Random => random;
 
-    /// <summary>Runs it, and says what became of it; what it throws that no client should see comes out.</summary>
+    /// <summary>Runs the attempt and returns its outcome. An exception that no client should ever see is rethrown.</summary>
     public async Task<Outcome> AttemptAsync(Func<Task> attempt)
     {
         long begun = Stopwatch.GetTimestamp();
@@ -44,7 +44,7 @@ internal sealed class ClientCall(ChaosRun run, ShardForgeCluster node, string na
         }
     }
 
-    /// <summary>Leaves what is open as it is until something happens to the cluster, or a while.</summary>
+    /// <summary>Waits for the next fault or for a short time, so that the fault hits an open transaction.</summary>
     public async Task PauseAsync()
     {
         using CancellationTokenSource limit = new(s_pauseMax);
@@ -63,7 +63,7 @@ internal sealed class ClientCall(ChaosRun run, ShardForgeCluster node, string na
             }
             catch (ShardUnavailableException)
             {
-                // Its shard is not to be reached from here now.
+                // The write's shard is unreachable from this node at the moment.
             }
             catch (Exception error) when (error is ObjectDisposedException or OutcomeUnknownException)
             {

@@ -4,7 +4,9 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>Additions and appends at the leader, repeated by the library where an answer is lost: each happens once.</summary>
+/// <summary>
+/// Runs atomic additions and appends, which the library retries after a lost response, and checks that each is applied once.
+/// </summary>
 internal sealed class CounterWorkload : IWorkload
 {
     private const int Counters = 3;
@@ -34,7 +36,7 @@ internal sealed class CounterWorkload : IWorkload
         Outcome outcome = await call.AttemptAsync(async () => sum = await call.Node.AddAsync(KeyOf(counter), 1));
         if (outcome != Outcome.NotDone)
             Interlocked.Increment(ref (outcome == Outcome.Done ? ref _done[counter] : ref _unknown[counter]));
-        // Zero: it was found out later, without the sum.
+        // The sum is zero if the outcome was resolved later, because resolving does not return the sum.
         if (sum > 0)
             Assert.That(
                 _told.TryAdd((counter, sum), call.Name),

@@ -3,15 +3,15 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>Watches everything, from the beginning, over all that is done to the cluster, and compares it with the store.</summary>
+/// <summary>Reads the change feed from its beginning throughout a chaos run, and compares it with the store.</summary>
 internal sealed class FeedCheck(Func<ShardForgeCluster> node, string part) : IAsyncDisposable
 {
-    /// <summary>So many moments in the past are compared with a scan, and begun at once more.</summary>
+    /// <summary>The number of random past positions at which the feed is compared with a scan and a new watch is started.</summary>
     private const int Moments = 2;
     private readonly FeedReader _all = new(node, KeyRange.All, FeedPosition.Beginning), _part = new(
         node, KeyRange.Prefix(Bytes(part)), FeedPosition.Beginning);
 
-    /// <summary>After the last write: what was delivered is complete, in order, whole, and what is there.</summary>
+    /// <summary>Checks after the last write that the feed was complete and in order, kept commits whole, and matches the store.</summary>
     public async Task CheckAsync(ShardForgeCluster asked, IReadOnlyList<IWorkload> workloads, Random random)
     {
         FeedPosition end = await asked.GetFeedPositionAsync();

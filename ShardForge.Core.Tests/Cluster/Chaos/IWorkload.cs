@@ -3,39 +3,41 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>
-/// What clients do to the keys under one prefix, and a check of everything that they were told, and of what the feed says of those keys.
+/// A chaos workload: client calls on the keys under one prefix, with checks of their results and of the change feed for those keys.
 /// </summary>
-/// <remarks>Threads: <see cref="CallAsync"/> is called by many clients at once, the rest by one, after them.</remarks>
+/// <remarks>Many clients call <see cref="CallAsync"/> concurrently. The other members are called by one thread.</remarks>
 internal interface IWorkload
 {
-    /// <summary>All its keys begin with it, and no key of another one does.</summary>
+    /// <summary>The prefix of all keys of this workload. No other workload uses it.</summary>
     string Prefix { get; }
 
-    /// <summary>What was recorded, for the line that a run prints.</summary>
+    /// <summary>Summarises the recorded calls for the line that a run prints.</summary>
     string Describe();
 
-    /// <summary>Before the first call.</summary>
+    /// <summary>Writes the initial data before the first call.</summary>
     Task PrepareAsync(ShardForgeCluster node);
 
-    /// <summary>One call of a client; records what it was told.</summary>
+    /// <summary>Makes one client call and records its result.</summary>
     Task CallAsync(ClientCall call);
 
-    /// <summary>Reads everything after the last call, and throws where what was told is not possible.</summary>
+    /// <summary>
+    /// Reads all keys after the last call, and throws if the recorded results are inconsistent with them or with each other.
+    /// </summary>
     Task CheckAsync(ShardForgeCluster node);
 
-    /// <summary>What was committed at one timestamp, in the order of the feed.</summary>
+    /// <summary>Receives the changes committed at one timestamp, in feed order.</summary>
     void OnCommitted(IReadOnlyList<(string Key, byte[]? Value)> changes);
 
-    /// <summary>After the last commit.</summary>
+    /// <summary>Checks the feed after its last commit was delivered.</summary>
     void CheckFeed();
 }
 
-/// <summary>What a client knows of a write.</summary>
+/// <summary>What a client knows about the outcome of a write.</summary>
 internal enum Outcome
 {
     Done,
 
-    /// <summary>It was told that nothing was written.</summary>
+    /// <summary>The client was told that nothing was written.</summary>
     NotDone,
 
     Unknown,

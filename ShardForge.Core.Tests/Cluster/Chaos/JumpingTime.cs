@@ -1,6 +1,8 @@
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>The clocks of one node, which somebody sets: the wall clock forwards and backwards, the monotonic one forwards.</summary>
+/// <summary>
+/// The clocks of one node, which a test can make jump: the wall clock in both directions, and the monotonic clock forwards.
+/// </summary>
 internal sealed class JumpingTime : TimeProvider
 {
     private long _wallTicks, _monotonicTicks;

@@ -4,13 +4,14 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>
-/// Transactions that read lists and append to some, some of them open for long: strictly snapshot isolated, or serializable.
+/// The list-append workload: transactions read lists and append to some of them, and a few stay open for a long time. The history is
+/// checked for strong snapshot isolation or for serializability.
 /// </summary>
 internal sealed class ListWorkload(IsolationLevel isolation) : IWorkload
 {
     /// <summary>
-    /// The first ones are used by everybody, the others by who stays long: one on which everybody writes gives such a transaction no
-    /// chance.
+    /// All transactions use the first <c>HotLists</c> lists. The rest are for long transactions, which would never commit on a list that
+    /// everybody writes.
     /// </summary>
     private const int Lists = 8, HotLists = 5;
     private readonly History _history = new();
@@ -54,7 +55,7 @@ internal sealed class ListWorkload(IsolationLevel isolation) : IWorkload
             _history.AssertSnapshotIsolated();
     }
 
-    // Every transaction appends one element: a version that is missing, or comes twice, shows in the lengths.
+    // Every transaction appends one element, so a missing or duplicated version shows in the lengths.
     public void OnCommitted(IReadOnlyList<(string Key, byte[]? Value)> changes)
     {
         foreach ((string key, byte[]? value) in changes)
@@ -83,7 +84,7 @@ internal sealed class ListWorkload(IsolationLevel isolation) : IWorkload
         if (stays)
             (lists, appends) = ([HotLists + random.Next(Lists - HotLists), .. lists], random.Next(2));
 
-        // In any order, so that there are deadlocks too. Before everything else, so that the snapshot moves.
+        // Locks are taken in any order to provoke deadlocks, and before any plain read so that the snapshot advances.
         bool locks = random.Next(3) == 0;
         for (int i = 0; i < lists.Length; i++)
         {

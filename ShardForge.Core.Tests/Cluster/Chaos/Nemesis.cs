@@ -3,42 +3,42 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>Does things to a cluster, drawn by seed, that it must survive: a majority of every shard keeps its disks.</summary>
+/// <summary>Injects random faults that the cluster must survive. A majority of every shard always keeps its disks.</summary>
 /// <param name="cluster">The cluster.</param>
-/// <param name="clocks">Of its nodes, those to come included.</param>
-/// <param name="kinds">What it may do.</param>
-/// <param name="random">By seed.</param>
-/// <param name="goOn">Waits until the clients got on by so many calls.</param>
-/// <param name="note">Hears what is done.</param>
+/// <param name="clocks">The clocks of all nodes, including those that may join later.</param>
+/// <param name="kinds">The kinds of fault to inject.</param>
+/// <param name="random">The seeded source of all choices.</param>
+/// <param name="goOn">Waits until the clients have completed the given number of further calls.</param>
+/// <param name="note">Receives a description of each fault.</param>
 internal sealed class Nemesis(
     ShardForgeTestCluster cluster, JumpingTime[] clocks, FaultKinds kinds, Random random, Func<int, Task> goOn, Action<string> note)
 {
     private const int MembersMax = 5;
 
-    /// <summary>Nothing here may hang; this is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_stepLimit = TimeSpan.FromSeconds(120);
 
     private static readonly TimeSpan[] s_wallJumps = [TimeSpan.FromMilliseconds(30), TimeSpan.FromSeconds(5), TimeSpan.FromMinutes(20), TimeSpan.FromDays(1)];
     private static readonly TimeSpan[] s_monotonicJumps = [TimeSpan.FromMilliseconds(700), TimeSpan.FromSeconds(3), TimeSpan.FromSeconds(15)];
 
-    // Its configuration says that it is the whole cluster: empty, it forms another one.
+    // A node that started alone is configured as the whole cluster. If it were wiped, it would form a second cluster.
     private readonly int? _founder = cluster.Count == 1 ? 0 : null;
 
-    // Members, up or not.
+    // The indexes of the member nodes, whether they are running or not.
     private readonly List<int> _members = [.. Enumerable.Range(0, cluster.Count)];
     private volatile int[] _nodes = [.. Enumerable.Range(0, cluster.Count)], _well = [.. Enumerable.Range(0, cluster.Count)];
 
-    /// <summary>Nodes of which one may be asked something.</summary>
+    /// <summary>The nodes that clients may call.</summary>
     public int[] Nodes => _nodes;
 
-    /// <summary>Those of them to which nothing is done now.</summary>
+    /// <summary>The nodes that clients may call and that no fault affects at the moment.</summary>
     public int[] Well => _well;
 
     public async Task StrikeAsync()
     {
         Func<int, Task>[] possible = [.. PossibleKinds()];
         int node = _members[random.Next(_members.Count)];
-        // The clock of whoever serves jumps in the middle of something else, too.
+        // Sometimes a clock also jumps just before another fault.
         if (kinds.HasFlag(FaultKinds.Clocks) && random.Next(3) == 0)
             await JumpAsync(_members[random.Next(_members.Count)]);
         await possible[random.Next(possible.Length)](node);
@@ -71,7 +71,7 @@ internal sealed class Nemesis(
                 yield return _ => JoinAsync();
             if (_members.Count > 3)
                 yield return RemoveAsync;
-            // Only where every group has its three: what is lost here must not be the only copy.
+            // Wipe a node only when every group has three replicas, so that the lost data is not the only copy.
             if (_members.Count >= 3)
                 yield return node => WipeAsync(node == _founder ? _members.First(other => other != node) : node);
         }
@@ -100,7 +100,7 @@ internal sealed class Nemesis(
         await cluster.RestartAsync(node).WaitAsync(s_stepLimit);
     }
 
-    // Two replicas do nothing without the other one: those that are on their way to a node that has joined are waited for.
+    // A group of two replicas cannot lose either one, so wait until the replicas for newly joined nodes are in place.
     private async Task<bool> CanGoOnWithoutAsync(int node)
     {
         if (_members.Count < 3)
@@ -176,7 +176,7 @@ internal sealed class Nemesis(
         Task removal = cluster[_members[0]].RemoveNodeAsync($"node-{node + 1}");
         if (random.Next(2) == 0)
         {
-            // A majority of each group stays up: one of four or more is killed, while another leaves.
+            // One of four or more nodes is killed while another leaves. A majority of each group stays up.
             int victim = _members[^1];
             await cluster.KillAsync(victim).WaitAsync(s_stepLimit);
             await goOn(random.Next(5, 40));
@@ -215,7 +215,7 @@ internal sealed class Nemesis(
         return new Harm(this);
     }
 
-    /// <summary>Something that is done to a node, until it is over.</summary>
+    /// <summary>The scope of a fault on a node. Disposing it marks all members as healthy again.</summary>
     private readonly struct Harm(Nemesis nemesis) : IDisposable
     {
         public void Dispose() => nemesis._well = nemesis._nodes = [.. nemesis._members];

@@ -4,7 +4,9 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster.Chaos;
 
-/// <summary>Single keys: gets of several kinds, puts, deletes and compare-and-sets. Each key is linearizable.</summary>
+/// <summary>
+/// Runs gets of several kinds, puts, deletes and compare-and-sets on single keys, and checks that each key is linearizable.
+/// </summary>
 internal sealed class RegisterWorkload : IWorkload
 {
     private const int Keys = 8;
@@ -97,7 +99,7 @@ internal sealed class RegisterWorkload : IWorkload
             return;
         _history.Get(key, expected, start);
         start = _history.Now();
-        // Found out later that it happened: it wrote.
+        // If an unknown outcome is later resolved as applied, the comparison succeeded.
         bool won = true;
         Outcome outcome = await call.AttemptAsync(async () =>
             won = await call.Node.CompareAndSetAsync(

@@ -3,8 +3,8 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>
-/// What only serializable transactions keep: two numbers of which each is lowered for as long as their sum allows it, and a prefix under
-/// which there is at most one key.
+/// Checks two invariants that only serializable transactions preserve. Either of two numbers is lowered only as far as their sum allows
+/// (write skew), and a prefix holds at most one key (phantoms).
 /// </summary>
 internal sealed class SkewWorkload : IWorkload
 {
@@ -51,7 +51,7 @@ internal sealed class SkewWorkload : IWorkload
     {
     }
 
-    // Snapshot isolation is enough for who only reads: what was committed is in order.
+    // Snapshot isolation is enough for a read-only check, because every committed state satisfies the invariants.
     private static async Task CheckAsync(ShardForgeCluster node, KeyRange range)
     {
         Dictionary<string, byte[]> found = new(StringComparer.Ordinal);
@@ -74,7 +74,7 @@ internal sealed class SkewWorkload : IWorkload
 
     private static int NumberOf(byte[]? value) => value is null ? 0 : BitConverter.ToInt32(value);
 
-    // Draws everything there is from one of the two, or puts something into it.
+    // Withdraws the whole sum from one of the two numbers, or makes a deposit.
     private static Task DrawAsync(ClientCall call)
     {
         int pair = call.Random.Next(Pairs);
@@ -93,7 +93,7 @@ internal sealed class SkewWorkload : IWorkload
             s_serializable);
     }
 
-    // Sits down where nobody sits, or lets whoever sits there stand up.
+    // Inserts a key under the seat's prefix if it is empty, and otherwise deletes the key that is there.
     private static Task SitAsync(ClientCall call)
     {
         int seat = call.Random.Next(Seats), place = call.Random.Next(Places);

@@ -3,8 +3,8 @@ using System.Collections.Concurrent;
 namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>
-/// Values of which each is written at most once, and what the feed must say of them: what was acknowledged comes once, what was not written
-/// never comes.
+/// Tracks values that are each written at most once, and checks the feed against them: an acknowledged value appears exactly once, and a
+/// value that was not written never appears.
 /// </summary>
 internal sealed class WrittenValues
 {

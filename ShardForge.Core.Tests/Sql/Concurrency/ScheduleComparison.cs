@@ -8,20 +8,20 @@ internal enum Verdict
     Same,
     Different,
 
-    /// <summary>The runs parted over a <c>40001</c> at <c>SERIALIZABLE</c>, where ShardForge may abort other transactions.</summary>
+    /// <summary>The runs diverged over a <c>40001</c> at <c>SERIALIZABLE</c>, where ShardForge may abort different transactions.</summary>
     SerializableAbort,
 
     /// <summary>Both servers found a deadlock, and chose different victims.</summary>
     DeadlockVictim,
 
-    /// <summary>The runs parted after several waiters had been woken together.</summary>
+    /// <summary>The runs diverged after several waiters had been woken together.</summary>
     WakeUpRace,
 
-    /// <summary>The runs parted where the order in which a statement locks its rows decides.</summary>
+    /// <summary>The runs diverged at a point that depends on the order in which a statement locks its rows.</summary>
     RowOrder,
 }
 
-/// <summary>Compares a run on PostgreSQL with its replay, up to the first round in which they part.</summary>
+/// <summary>Compares a run on PostgreSQL with its replay, up to the first round in which they diverge.</summary>
 internal sealed class ScheduleComparison
 {
     private readonly IReadOnlyList<Round> _expected, _actual;

@@ -4,7 +4,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Definitions;
 
-/// <summary>Answers as <see cref="SqlAnswers"/> writes them, and errors with what they are about.</summary>
+/// <summary>Formats results as <see cref="SqlAnswers"/> does, and adds the object names and the detail to errors.</summary>
 /// <remarks><code>
 /// ERROR 23503 table c constraint c_p_fkey
 /// Key (p)=(5) is not present in table "p".
@@ -27,7 +27,7 @@ internal static class DefinitionAnswers
         return (detail is null ? answer : answer.Append('\n').Append(detail)).ToString();
     }
 
-    /// <summary>From what psql says with <c>VERBOSITY=verbose</c>.</summary>
+    /// <summary>Converts an error that psql printed with <c>VERBOSITY=verbose</c> to the same format.</summary>
     public static string FromVerbose(string error)
     {
         Dictionary<string, string> fields = [];

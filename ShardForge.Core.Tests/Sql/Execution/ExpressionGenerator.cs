@@ -3,9 +3,11 @@ namespace ShardForge.Tests.Sql.Execution;
 /// <summary>A column that expressions can use.</summary>
 internal sealed record KnownColumn(string Name, string Type);
 
-/// <summary>Makes expressions of a wanted type from columns and values at the edges.</summary>
-/// <remarks><paramref name="isSafe"/>: nothing overflows or divides by zero, since the order in which conditions are looked at is nobody's
-/// promise.</remarks>
+/// <summary>Generates random expressions of a given type from columns and boundary values.</summary>
+/// <remarks>
+/// With <paramref name="isSafe"/>, no expression overflows or divides by zero. Conditions need this, because their evaluation order is
+/// unspecified.
+/// </remarks>
 internal sealed class ExpressionGenerator(Random random, IReadOnlyList<KnownColumn> columns, bool isSafe)
 {
     private const int DepthMax = 3;
@@ -16,7 +18,7 @@ internal sealed class ExpressionGenerator(Random random, IReadOnlyList<KnownColu
 
     public string AnyType() => Pick(Types);
 
-    /// <summary>A column in most cases, so that statements say something about data.</summary>
+    /// <summary>Returns a constant or, in most cases, a column, so that results depend on the data.</summary>
     private string Leaf(string type)
     {
         KnownColumn[] fitting = [.. columns.Where(column => column.Type == type)];

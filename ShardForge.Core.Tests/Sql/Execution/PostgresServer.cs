@@ -5,8 +5,9 @@ using System.Text;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>A real PostgreSQL, to compare with: started for the tests in a folder of its own, on a free port of this machine, and gone
-/// with them.</summary>
+/// <summary>
+/// A real PostgreSQL server that tests compare against. It runs in a temporary folder on a free local port, and is removed on disposal.
+/// </summary>
 internal sealed class PostgresServer : IDisposable
 {
     private readonly string _folder;
@@ -45,9 +46,9 @@ internal sealed class PostgresServer : IDisposable
 
     private static bool IsRoot => Environment.UserName == "root";
 
-    /// <summary>Starts the newest one that is installed, or that in the folder which <c>SHARDFORGE_POSTGRES</c> names.</summary>
-    /// <returns>Null: there is none on this machine.</returns>
-    /// <param name="tellsDetails">Errors come with what they are about: see <c>DefinitionAnswers</c>.</param>
+    /// <summary>Starts the newest installed PostgreSQL, or the one in the folder that <c>SHARDFORGE_POSTGRES</c> names.</summary>
+    /// <returns>The server, or null if PostgreSQL is not installed.</returns>
+    /// <param name="tellsDetails">Whether errors include object names and details, in the format of <c>DefinitionAnswers</c>.</param>
     public static PostgresServer? TryStart(bool tellsDetails = false)
     {
         const string Installed = "/usr/lib/postgresql";
@@ -59,7 +60,7 @@ internal sealed class PostgresServer : IDisposable
 
     public string ConnectionString => $"Host=127.0.0.1;Port={_port};Username=shardforge;Database=postgres;Pooling=false;Options=-c jit=off";
 
-    /// <summary>For long runs: one round trip a statement, where psql takes three.</summary>
+    /// <summary>Opens an Npgsql connection for long runs. It needs one round trip for each statement, where psql needs three.</summary>
     public Npgsql.NpgsqlConnection Connect()
     {
         Npgsql.NpgsqlConnection connection = new(ConnectionString);
@@ -74,7 +75,7 @@ internal sealed class PostgresServer : IDisposable
         return ((IPEndPoint)socket.LocalEndPoint!).Port;
     }
 
-    /// <summary>PostgreSQL refuses to run as root.</summary>
+    /// <summary>Runs a program to its end. Under root it runs as the user postgres, because PostgreSQL refuses to run as root.</summary>
     private static void Run(string program, params string[] arguments)
     {
         ProcessStartInfo start = IsRoot && program.StartsWith('/')
@@ -84,7 +85,7 @@ internal sealed class PostgresServer : IDisposable
         start.WorkingDirectory = Path.GetTempPath();
         using Process process = Process.Start(start)!;
 
-        // A server that stays has the pipe as well, so its end never comes.
+        // A server that keeps running inherits the pipe, so reading the output to its end would block forever.
         process.OutputDataReceived += static (_, _) => { };
         process.BeginOutputReadLine();
         if (!process.WaitForExit(TimeSpan.FromMinutes(1)))
@@ -94,7 +95,7 @@ internal sealed class PostgresServer : IDisposable
             throw new InvalidOperationException($"{program} {string.Join(' ', arguments)} ended with {process.ExitCode}.");
     }
 
-    /// <summary>In the form of <see cref="SqlAnswers"/>.</summary>
+    /// <summary>Runs a statement and formats its result as <see cref="SqlAnswers"/> does.</summary>
     public string Answer(string statement)
     {
         string columns = Ask($"{statement}\n\\gdesc");

@@ -3,8 +3,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Runs statements in one session and writes what they gave as text, in the form that <see cref="PostgresServer"/> has,
-/// too.</summary>
+/// <summary>Runs statements in one session and formats their results as text, in the same format as <see cref="PostgresServer"/>.</summary>
 /// <remarks><code>
 /// id integer|name text          columns with their types
 /// 1|Ann                         rows
@@ -17,7 +16,7 @@ internal static class SqlAnswers
     public static Task<string> AnswerAsync(ShardForgeConnection connection, string text, params object?[] parameters) =>
         AnswerAsync(connection, text, static _ => { }, parameters);
 
-    /// <summary><paramref name="fails"/>: gets the error.</summary>
+    /// <summary>Runs the statements, and also passes any error to <paramref name="fails"/>.</summary>
     public static async Task<string> AnswerAsync(
         ShardForgeConnection connection, string text, Action<ShardForgeSqlException> fails, params object?[] parameters)
     {

@@ -2,8 +2,8 @@ using System.Text.RegularExpressions;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Makes queries over a few tables, by seed: joins, inner queries, groups, windows and set operations in all combinations.</summary>
-/// <remarks>Rows of a result may come in any order, unless the statement ends in an order by what is unique.</remarks>
+/// <summary>Generates seeded random queries over a few tables, combining joins, subqueries, grouping, windows and set operations.</summary>
+/// <remarks>The order of result rows is unspecified unless the statement ends with an ORDER BY on a unique key.</remarks>
 internal sealed partial class StatementGenerator(int seed)
 {
     private const int DepthMax = 2;
@@ -37,7 +37,7 @@ internal sealed partial class StatementGenerator(int seed)
         "insert into c values (1, 'a', true), (1, 'a', true), (7, 'b', null), (null, null, false), (null, 'a', true), (2, '', false)",
     ];
 
-    /// <summary>A query whose columns are known, so that it can stand in another one.</summary>
+    /// <summary>A generated query with its column types, so that it can be used as a subquery.</summary>
     private sealed record Made(string Text, IReadOnlyList<string> Types);
 
     public string Next()
@@ -55,8 +55,10 @@ internal sealed partial class StatementGenerator(int seed)
         }
     }
 
-    /// <summary>Rows may come in any order, unless the statement orders them by their key. Of equal numbers, one group or another may show
-    /// 1.0 or 1.00.</summary>
+    /// <summary>
+    /// Compares two results. Row order is ignored unless the statement orders by the key. Scale is ignored too, because a group of equal
+    /// numbers may be shown as 1.0 or as 1.00.
+    /// </summary>
     public static bool AreSame(string statement, string left, string right)
     {
         if (left == right || statement.StartsWith("select id", StringComparison.Ordinal))
@@ -103,7 +105,7 @@ internal sealed partial class StatementGenerator(int seed)
         return new Made($"select {distinct}{Columns(types.Select(type => Value(values, known, type, depth)))} from {from}{where}", types);
     }
 
-    /// <summary>Sometimes that of an inner query, which may look at the row.</summary>
+    /// <summary>Returns an expression of the type, which is sometimes a scalar subquery that may be correlated.</summary>
     private string Value(ExpressionGenerator values, List<KnownColumn> known, string type, int depth)
     {
         if (depth >= DepthMax || _random.Next(8) > 0 || type is "int[]" or "boolean")
@@ -204,7 +206,7 @@ internal sealed partial class StatementGenerator(int seed)
             + $"where {values.Condition(1)}", types);
     }
 
-    // ---- what stands behind FROM
+    // ---- the FROM clause
 
     private string From(int depth, List<KnownColumn> known)
     {
@@ -224,7 +226,7 @@ internal sealed partial class StatementGenerator(int seed)
         KnownColumn[] added = [.. known.Skip(before.Length)];
         string kind = Pick("join", "left join", "right join", "join", "left join", "full join");
 
-        // An equality of columns lets the planner choose; a full join needs one.
+        // An equality of columns gives the planner a choice of join methods, and a full join requires one.
         (KnownColumn Left, KnownColumn Right)[] pairs =
             [.. before.SelectMany(one => added.Where(other => other.Type == one.Type && one.Type != "int[]").Select(other => (one, other)))];
         string on = pairs.Length == 0 ? "1 = 1" : pairs[_random.Next(pairs.Length)] is var pair ? $"{pair.Left.Name} = {pair.Right.Name}" : "";

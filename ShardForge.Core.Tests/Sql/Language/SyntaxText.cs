@@ -5,7 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Tests.Sql.Language;
 
-/// <summary>A syntax tree on one line: the names of its records, and whatever is not as it is without a word about it.</summary>
+/// <summary>Prints a syntax tree on one line: the names of its records, and those members that differ from their defaults.</summary>
 internal static class SyntaxText
 {
     public static string Of(object node)

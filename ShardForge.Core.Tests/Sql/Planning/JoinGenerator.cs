@@ -1,8 +1,7 @@
 namespace ShardForge.Tests.Sql.Planning;
 
-/// <summary>Makes statements that give the planner choices: chains of joins, correlated queries, views, indexes and changes of
-/// rows.</summary>
-/// <remarks>Every table and inner query has the columns id, j, k (integers), s (text) and m (an enum).</remarks>
+/// <summary>Generates statements that give the planner choices: join chains, correlated subqueries, views, indexes and DML.</summary>
+/// <remarks>Every table and subquery has the columns id, j, k (integers), s (text) and m (an enum).</remarks>
 internal sealed class JoinGenerator(int seed)
 {
     private readonly Random _random = new(seed);
@@ -24,7 +23,7 @@ internal sealed class JoinGenerator(int seed)
         "analyze p",
     ];
 
-    /// <summary>Statements to run in turn, which leave the tables as they were.</summary>
+    /// <summary>Returns statements to run in order. Together they leave the tables unchanged.</summary>
     public string[] Next()
     {
         string table = Pick("p", "q", "r");

@@ -4,11 +4,13 @@ using System.Text;
 
 namespace ShardForge.Tests.Sql.Planning;
 
-/// <summary>One statement or query of a file in SQLite's sqllogictest format, with what it must give.</summary>
-/// <remarks><paramref name="Head"/>: <c>statement ok</c>, <c>statement error</c>, or <c>query</c>, column types and sort mode.</remarks>
+/// <summary>One statement or query of a file in SQLite's sqllogictest format, with its expected result.</summary>
+/// <remarks>
+/// <paramref name="Head"/> is <c>statement ok</c>, <c>statement error</c>, or <c>query</c> with column types and sort mode.
+/// </remarks>
 internal sealed record LogicRecord(string[] Head, string Sql, string[] Expected)
 {
-    /// <summary>Those that apply to PostgreSQL.</summary>
+    /// <summary>Reads the records of a file that apply to PostgreSQL.</summary>
     public static IEnumerable<LogicRecord> Read(string path)
     {
         foreach (string block in File.ReadAllText(path).ReplaceLineEndings("\n").Split("\n\n"))

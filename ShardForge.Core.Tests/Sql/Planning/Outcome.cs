@@ -3,7 +3,9 @@ using Npgsql;
 
 namespace ShardForge.Tests.Sql.Planning;
 
-/// <summary>What a statement gave, with all values as text, through ADO.NET in the process or through Npgsql.</summary>
+/// <summary>
+/// The result or error of a statement, with all values as text. It comes from the in-process ADO.NET provider or from Npgsql.
+/// </summary>
 internal sealed record Outcome(string Header, List<string?[]> Rows, DbException? Error = null)
 {
     public static async Task<Outcome> OfAsync(DbConnection connection, string statement)

@@ -1,7 +1,9 @@
 namespace ShardForge.Tests.Sql.Planning;
 
-/// <summary>Makes queries of the kind that reports have, over tables that are large enough to be read at the shards: joins, unions,
-/// groups and windows within each other. Each gives the columns k, j, n, s and t, so any can stand for a table.</summary>
+/// <summary>
+/// Generates analytical queries with nested joins, unions, grouping and windows, over tables that are large enough for pushdown. Every
+/// query returns the columns k, j, n, s and t, so any query can replace a table in another.
+/// </summary>
 internal sealed class ReportGenerator(int seed)
 {
     private const string Columns = "k, j, n, s, t";

@@ -1,6 +1,6 @@
 namespace ShardForge.Tests.Sql.Robustness;
 
-/// <summary>Literals at the edges of each type, and damaged ones, for the fuzzers.</summary>
+/// <summary>Boundary literals of each type, and malformed ones, for the fuzzers.</summary>
 internal static class BoundaryValues
 {
     public static readonly string[] Integers =

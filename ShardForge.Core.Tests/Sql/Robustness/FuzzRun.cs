@@ -28,7 +28,7 @@ internal sealed class FuzzRun
 
     public Random Random { get; }
 
-    /// <summary>The statements that had no error. If there are few, the fuzzer does not get past the parser.</summary>
+    /// <summary>The number of statements that succeeded. A low count means that the fuzzer does not get past the parser.</summary>
     public int SucceededCount { get; private set; }
 
     private string Variables => $"SHARDFORGE_SEED={_seed} SHARDFORGE_STATEMENTS={Count}";
@@ -50,7 +50,7 @@ internal sealed class FuzzRun
         return string.Concat(damaged);
     }
 
-    /// <summary>Runs a statement to its end, and notes what is neither a result nor an error of the statement.</summary>
+    /// <summary>Runs a statement to its end, and records any outcome that is neither a result nor an ordinary SQL error.</summary>
     public async Task TryAsync(DbConnection connection, string text)
     {
         Task running = Task.Run(async () =>

@@ -2,10 +2,10 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>Short ways to run a statement. Results are text: columns apart by bars, rows by blanks.</summary>
+/// <summary>Helpers that run a statement and return its result as text, with bars between columns and spaces between rows.</summary>
 internal static class SqlCalls
 {
-    /// <summary>Nothing may hang; this is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
     public static readonly TimeSpan Limit = TimeSpan.FromSeconds(90);
 
     public static async Task<string> RunAsync(this ShardForgeConnection connection, string text)
@@ -29,7 +29,7 @@ internal static class SqlCalls
         return await connection.RunAsync(text);
     }
 
-    /// <summary>A session that has run the text.</summary>
+    /// <summary>Opens a session and runs the text in it.</summary>
     public static async Task<ShardForgeConnection> OpenAsync(this ShardForgeCluster node, string text)
     {
         ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -37,7 +37,9 @@ internal static class SqlCalls
         return connection;
     }
 
-    /// <summary>Takes a transaction's table and row locks away as a crash elsewhere would, so that only validation protects it.</summary>
+    /// <summary>
+    /// Drops a transaction's table and row locks as the crash of another node would, so that only validation protects it.
+    /// </summary>
     public static async Task LoseLocksAsync(this ShardForgeConnection connection)
     {
         ShardForge.Transactions.TransactionRowLocks rows = connection.Session.Transaction.Store!.Transaction.Rows;
@@ -60,7 +62,7 @@ internal static class SqlCalls
         }
     }
 
-    /// <summary>Polls, through elections too.</summary>
+    /// <summary>Polls a condition, and ignores the errors that an election causes.</summary>
     public static async Task UntilAsync(Func<Task<bool>> holds, string what)
     {
         using CancellationTokenSource limit = new(Limit);

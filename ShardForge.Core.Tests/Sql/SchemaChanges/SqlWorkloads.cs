@@ -4,7 +4,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>Transfers, write skew, appends to lists and foreign keys through SQL, and changes of their tables.</summary>
+/// <summary>SQL workloads for transfers, write skew, list appends and foreign keys, with schema changes on their tables.</summary>
 /// <remarks>Below SERIALIZABLE a transaction locks what its level does not protect, so every invariant holds at every level.</remarks>
 internal sealed class SqlWorkloads(string level)
 {
@@ -45,7 +45,7 @@ internal sealed class SqlWorkloads(string level)
 
     public static string ChooseChange(Random random) => s_changes[random.Next(s_changes.Length)];
 
-    /// <returns>The SQLSTATE, or "done". The end of the node counts as an unknown outcome.</returns>
+    /// <returns>The SQLSTATE, or "done". If the node stops, the outcome counts as unknown.</returns>
     public static async Task<string> AttemptAsync(ShardForgeCluster node, Func<ShardForgeConnection, Task> work)
     {
         try
@@ -65,7 +65,10 @@ internal sealed class SqlWorkloads(string level)
         }
     }
 
-    /// <summary><paramref name="kinds"/>: the first two take their locks in order, so they never fail at READ COMMITTED.</summary>
+    /// <summary>
+    /// Runs a transaction of one of the first <paramref name="kinds"/> workloads. The first two take their locks in a fixed order, so they
+    /// never fail at READ COMMITTED.
+    /// </summary>
     public async Task<string> CallAsync(ShardForgeCluster node, string name, Random random, int kinds)
     {
         int kind = random.Next(kinds);
@@ -98,7 +101,7 @@ internal sealed class SqlWorkloads(string level)
         return state;
     }
 
-    /// <summary>What holds at every moment.</summary>
+    /// <summary>Checks the invariants that must hold in every snapshot.</summary>
     public static async Task AuditAsync(ShardForgeConnection session) => Assert.That(await session.RunAsync("""
         select (select sum(balance) from accounts where balance > -100000), (select count(distinct ward) from doctors where on_call),
             (select count(*) from children where parent not in (select id from parents))

@@ -6,16 +6,16 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>Looks at the keys of tables, below SQL.</summary>
+/// <summary>Inspects the stored keys of tables directly, below the SQL layer.</summary>
 internal static class StoredTables
 {
     public static SchemaChangeService Changes(this ShardForgeCluster node) => node.Node.Sql.SchemaChanges;
 
-    /// <summary>Tables of a few rows are changed as large ones are, and silent jobs are found soon.</summary>
+    /// <summary>Makes schema changes treat tables of a few rows like large ones, and detects abandoned jobs quickly.</summary>
     public static void Hurry(this ShardForgeCluster node) =>
         (node.Changes().SmallTableRowsMax, node.Changes().Round) = (2, TimeSpan.FromMilliseconds(200));
 
-    /// <summary>Every index has the entries of the rows and no others, with their values and slots.</summary>
+    /// <summary>Asserts that every index has exactly the entries of its table's rows, with the right values and slots.</summary>
     public static async Task AssertIndexesAgreeAsync(this ShardForgeCluster node)
     {
         (CatalogImage catalog, List<KeyValuePair<byte[], byte[]>> stored) = await ReadAsync(node);
@@ -37,7 +37,7 @@ internal static class StoredTables
         static string Show(byte[] key, byte[] value) => $"{Convert.ToHexString(key)} {Convert.ToHexString(value)}";
     }
 
-    /// <summary>Until no job is left, and no row or entry that the catalog does not name.</summary>
+    /// <summary>Waits until no schema change job is left, and no row or index entry that the catalog does not refer to.</summary>
     public static Task UntilSweptAsync(this ShardForgeCluster node) => SqlCalls.UntilAsync(
         async () =>
         {

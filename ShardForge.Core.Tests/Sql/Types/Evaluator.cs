@@ -6,14 +6,15 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Tests.Sql.Types;
 
-/// <summary>A value with its type, as an expression gives it.</summary>
+/// <summary>The value of an expression, with its type.</summary>
 internal readonly record struct Result(SqlType Type, SqlValue Value)
 {
     public static Result Boolean(bool? value) => new(SqlTypes.Boolean, value is { } known ? SqlValue.From(known) : SqlValue.Null);
 }
 
-/// <summary>Evaluates expressions without columns: enough to compare types and functions with PostgreSQL before there is a
-/// binder.</summary>
+/// <summary>
+/// Evaluates expressions without columns, so that types and functions can be compared with PostgreSQL independently of the binder.
+/// </summary>
 internal sealed class Evaluator(EvaluationContext context)
 {
     private readonly EvaluationContext _context = context;

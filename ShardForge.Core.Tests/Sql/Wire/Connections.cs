@@ -6,7 +6,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Wire;
 
-/// <summary>Short forms for tests that talk to nodes through connections of either kind.</summary>
+/// <summary>Helpers for tests that use in-process or Npgsql connections.</summary>
 internal static class Connections
 {
     public static readonly TimeSpan Patience = TimeSpan.FromMinutes(1);
@@ -33,7 +33,7 @@ internal static class Connections
         return await command.ExecuteScalarAsync();
     }
 
-    /// <summary>Asks until the condition holds.</summary>
+    /// <summary>Repeats a Boolean query until it returns true.</summary>
     public static async Task UntilAsync(this DbConnection connection, string condition)
     {
         using CancellationTokenSource limit = new(Patience);
@@ -41,7 +41,7 @@ internal static class Connections
             await Task.Delay(10, limit.Token);
     }
 
-    /// <returns>The SQLSTATE with which the work failed; null: it did not.</returns>
+    /// <returns>The SQLSTATE with which the work failed, or null if it succeeded.</returns>
     public static async Task<string?> StateAsync(this Task work)
     {
         try

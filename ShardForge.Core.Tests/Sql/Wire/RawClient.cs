@@ -4,12 +4,12 @@ using System.Text;
 
 namespace ShardForge.Tests.Sql.Wire;
 
-/// <summary>A client without a driver, for messages that drivers do not send. Texts are bytes in Latin-1.</summary>
+/// <summary>A minimal wire protocol client, for messages that drivers do not send. Strings represent raw bytes as Latin-1.</summary>
 internal sealed class RawClient(Socket socket) : IDisposable
 {
     private readonly NetworkStream _stream = new(socket, ownsSocket: true);
 
-    /// <summary>Process id and secret, as a request to cancel has them.</summary>
+    /// <summary>The process id and secret key, in the form that a CancelRequest carries.</summary>
     public string Key { get; private set; } = "";
 
     public static async Task<RawClient> ConnectAsync(ShardForgeCluster node)
@@ -39,7 +39,9 @@ internal sealed class RawClient(Socket socket) : IDisposable
 
     public void EndSending() => socket.Shutdown(SocketShutdown.Send);
 
-    /// <summary>Types and bodies of the messages up to one of the given type, or to the end of the connection.</summary>
+    /// <summary>
+    /// Reads messages up to one of type <paramref name="last"/> or until the connection closes, and returns their types and bodies.
+    /// </summary>
     public async Task<string> ReadAsync(char last = 'Z')
     {
         using CancellationTokenSource limit = new(Connections.Patience);

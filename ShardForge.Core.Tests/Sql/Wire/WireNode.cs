@@ -4,7 +4,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Wire;
 
-/// <summary>A node with a listener on a free port, and clients for it.</summary>
+/// <summary>A node with a PostgreSQL listener on a free port, and an Npgsql data source for it.</summary>
 internal sealed class WireNode : IAsyncDisposable
 {
     public const string Password = "correct horse";
