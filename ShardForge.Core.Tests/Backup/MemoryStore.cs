@@ -4,21 +4,21 @@ using ShardForge.Backup;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>A store in memory that counts what it is given, and does to a request what a test wants.</summary>
+/// <summary>An in-memory object store that records its writes and lets a test intercept each request.</summary>
 internal sealed class MemoryStore : IObjectStore
 {
     private readonly ConcurrentDictionary<string, byte[]> _objects = new(StringComparer.Ordinal);
 
-    /// <summary>Called before an object is written: may throw, wait, or give other bytes in its place.</summary>
+    /// <summary>Called before an object is written. The hook may throw, wait, or return different bytes to store.</summary>
     public Func<string, byte[], Task<byte[]>>? Writing { get; set; }
 
-    /// <summary>Called after an object was written: may throw, as if the answer got lost.</summary>
+    /// <summary>Called after an object was written. The hook may throw to simulate a lost response.</summary>
     public Action<string>? Written { get; set; }
 
-    /// <summary>Called before an object is read: may throw or wait.</summary>
+    /// <summary>Called before an object is read. The hook may throw or wait.</summary>
     public Func<string, Task>? Reading { get; set; }
 
-    /// <summary>Names in the order in which they were written.</summary>
+    /// <summary>The names of the objects, in the order in which they were written.</summary>
     public ConcurrentQueue<string> Puts { get; } = new();
 
     public ConcurrentDictionary<string, byte[]> Objects => _objects;

@@ -3,13 +3,13 @@ using ShardForge.Cli;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>One call of the command, with what it wrote.</summary>
+/// <summary>The result of one run of the <c>shardforge</c> command.</summary>
 /// <param name="Code">The exit code.</param>
-/// <param name="Output">Results.</param>
-/// <param name="Error">Messages.</param>
+/// <param name="Output">The standard output.</param>
+/// <param name="Error">The standard error.</param>
 internal sealed record ToolRun(int Code, string Output, string Error)
 {
-    /// <summary>Calls it in this process, as from a script: nothing is a terminal.</summary>
+    /// <summary>Runs the command in this process as a script would, with no terminal attached.</summary>
     public static Task<ToolRun> CallAsync(params string[] arguments) => CallAsync("", arguments);
 
     public static async Task<ToolRun> CallAsync(string input, string[] arguments)
@@ -20,7 +20,7 @@ internal sealed record ToolRun(int Code, string Output, string Error)
         return new ToolRun(code, output.ToString(), error.ToString());
     }
 
-    /// <summary>The output of a call that has to go well.</summary>
+    /// <summary>Runs the command, asserts that it succeeds, and returns its standard output.</summary>
     public static async Task<string> ReadAsync(params string[] arguments)
     {
         ToolRun run = await CallAsync(arguments);

@@ -5,17 +5,19 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// Counts the locks of transactions in the engines at each moment at which a shard begins to serve: what a directory was left with, before
-/// anybody resolves it.
+/// Counts the transaction locks in the storage engines whenever a shard starts serving. This shows the locks that a directory was left
+/// with, before they are resolved.
 /// </summary>
-/// <remarks>Hands out the engines as they are, and is the nodes' log too, since that says when a shard serves.</remarks>
+/// <remarks>
+/// The factory returns the engines unchanged. It is also the nodes' logger, because a log event tells when a shard starts serving.
+/// </remarks>
 internal sealed class OpenLockCount(IStorageEngineFactory inner) : IStorageEngineFactory, ILoggerFactory, ILogger
 {
     private const int ServesEvent = 5001;
     private readonly Lock _gate = new();
     private readonly List<IStorageEngine> _engines = [];
 
-    /// <summary>The most that were there at once.</summary>
+    /// <summary>The highest number of locks counted at one time.</summary>
     public int Highest { get; private set; }
 
     public bool UsesFileSystem => inner.UsesFileSystem;

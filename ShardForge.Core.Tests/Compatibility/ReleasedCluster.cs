@@ -5,8 +5,8 @@ using ShardForge.Node;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// The nodes of a released directory, opened with this build, at a time that the test chooses. Their links are in memory, under the
-/// addresses that are stored.
+/// The nodes of a released directory, opened with this build at a time that the test chooses. They use an in-memory network with the stored
+/// addresses.
 /// </summary>
 internal sealed class ReleasedCluster : IAsyncDisposable
 {
@@ -16,8 +16,8 @@ internal sealed class ReleasedCluster : IAsyncDisposable
     private readonly TimeProvider _time;
     private ShardForgeCluster[] _nodes = [];
 
-    /// <param name="directory">Not taken over.</param>
-    /// <param name="age">How old the directory is when it is opened; null: as old as it is.</param>
+    /// <param name="directory">The directory, which the caller still owns.</param>
+    /// <param name="age">The simulated age of the directory, or null to use the real clock.</param>
     public ReleasedCluster(ReleasedDirectory directory, TimeSpan? age)
     {
         _directory = directory;
@@ -29,7 +29,7 @@ internal sealed class ReleasedCluster : IAsyncDisposable
 
     public int Count => _nodes.Length;
 
-    /// <summary>Any number: a node alone is meant by all of them.</summary>
+    /// <summary>Returns a node. The index wraps around, so every index works for a single node.</summary>
     public ShardForgeCluster this[int node] => _nodes[node % _nodes.Length];
 
     public async Task OpenAsync()

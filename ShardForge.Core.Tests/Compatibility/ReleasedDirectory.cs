@@ -25,14 +25,14 @@ internal sealed class ReleasedDirectory : IDisposable
 
     private static string ArchiveFolder => System.IO.Path.Combine(AppContext.BaseDirectory, "Compatibility", "Released");
 
-    /// <summary>All that are kept whose name begins so.</summary>
+    /// <summary>Returns the names of all archived directories of a kind.</summary>
     public static IEnumerable<string> Find(string kind) => Directory.GetFiles(ArchiveFolder, $"{kind}.*{ArchiveSuffix}")
         .Select(static path => System.IO.Path.GetFileName(path)[..^ArchiveSuffix.Length]).Order(StringComparer.Ordinal);
 
-    /// <summary>What one node, or the engine, wrote.</summary>
+    /// <summary>Returns the path of the data of one node, or of the standalone engine.</summary>
     public string Path(string part) => System.IO.Path.Combine(_folder, part);
 
-    /// <summary>Clocks that go on from so long after it was written.</summary>
+    /// <summary>Returns a running clock that starts <paramref name="age"/> after the directory was written.</summary>
     public TimeProvider TimeAt(TimeSpan age)
     {
         JumpingTime time = new();

@@ -2,7 +2,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Compatibility;
 
-/// <summary>Whole contents, with values as <see cref="SampleValue.Show"/> gives them.</summary>
+/// <summary>Builds the complete content of a store for comparison, with values formatted by <see cref="SampleValue.Show"/>.</summary>
 internal static class ShownContent
 {
     public static SortedDictionary<string, string> Show(IReadOnlyDictionary<string, string> written)
@@ -13,7 +13,7 @@ internal static class ShownContent
         return shown;
     }
 
-    /// <summary>A scan, which also gives every key once and in order.</summary>
+    /// <summary>Scans all keys. Throws if a key is returned twice.</summary>
     public static async Task<SortedDictionary<string, string>> ReadAsync(IKeyValueStore store, ScanOptions? options = null)
     {
         SortedDictionary<string, string> found = new(StringComparer.Ordinal);

@@ -5,7 +5,9 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Replicas on DotNext: a node each, in one process, over links, logs and files in memory. Time is real.</summary>
+/// <summary>
+/// Runs real DotNext replicas, each on its own node in this process, with in-memory links, logs and files. It uses the real clock.
+/// </summary>
 internal sealed class DotNextHarness : RaftGroupHarness
 {
     public static readonly ShardId Shard = new(7);
@@ -27,7 +29,7 @@ internal sealed class DotNextHarness : RaftGroupHarness
 
     public RaftNodeOptions Options { get; }
 
-    /// <summary>Of the nodes that are opened from here on.</summary>
+    /// <summary>The election timeout slack of the nodes that are opened from now on.</summary>
     public TimeSpan Slack { get; set; }
 
     public RaftConfiguration Configuration { get; }
@@ -43,13 +45,12 @@ internal sealed class DotNextHarness : RaftGroupHarness
         FileSystem = new InMemoryFileSystem(),
     };
 
-    /// <summary>Opens all replicas, as at formation.</summary>
-    /// <param name="count">How many replicas there are.</param>
-    /// <param name="preferredLeader">Stands for election at once.</param>
-    /// <param name="options">Null: those of <see cref="CreateOptions"/>.</param>
-    /// <param name="start">Whether the members are opened.</param>
-    /// <param name="members">How many of them, the first ones, are members from the start; null: all. The others are opened by
-    /// hand.</param>
+    /// <summary>Opens all replicas, as cluster formation does.</summary>
+    /// <param name="count">The number of replicas.</param>
+    /// <param name="preferredLeader">The replica that stands for election immediately.</param>
+    /// <param name="options">The node options, or null for those of <see cref="CreateOptions"/>.</param>
+    /// <param name="start">Whether to open the initial members.</param>
+    /// <param name="members">The number of initial members, or null for all replicas. The test opens the others itself.</param>
     public static async Task<DotNextHarness> CreateAsync(
         int count, int preferredLeader = -1, RaftNodeOptions? options = null, bool start = true, int? members = null)
     {

@@ -9,8 +9,8 @@ using ShardForge.Network;
 namespace ShardForge.Tests.Consensus;
 
 /// <summary>
-/// One real follower (replica 1 of three) and, in the place of the others, messages made by hand. Its election timer is hours, so that
-/// nothing happens by itself.
+/// One real follower (replica 1 of three) to which the test sends hand-built messages in place of the other replicas. Its election timeout
+/// is hours long, so nothing happens spontaneously.
 /// </summary>
 internal sealed class HandMadeLeader : IAsyncDisposable
 {
@@ -41,7 +41,7 @@ internal sealed class HandMadeLeader : IAsyncDisposable
 
     public ValueTask DisposeAsync() => _harness.DisposeAsync();
 
-    /// <summary>Entries of given terms, from <paramref name="previous"/> + 1 on.</summary>
+    /// <summary>Appends entries with the given terms, starting at index <paramref name="previous"/> + 1.</summary>
     public async Task<(Term Term, RaftAppendResult Result, LogIndex Last)> AppendAsync(
         long term, long previous, long previousTerm, long commit, long[] entryTerms, int sender = 0)
     {

@@ -3,7 +3,7 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>A replica's log in memory, with a disk that can be held back, fail, and lose what was not flushed.</summary>
+/// <summary>An in-memory replica log whose simulated disk can delay an fsync, fail, and lose unsynced data.</summary>
 internal sealed class MemoryReplicaLog : IReplicaLog
 {
     private readonly Lock _gate = new();
@@ -29,7 +29,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
         }
     }
 
-    /// <summary>As the node log does it: a term that is not on the disk yet is not told.</summary>
+    /// <summary>Whether a new term is visible only once it is durable, as in the real node log.</summary>
     public bool ShowsTermWhenDurable { get; set; }
 
     public ReplicaId VotedFor => Locked(static state => state.VotedFor);
@@ -46,7 +46,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
             lock (_gate)
             {
                 durable = _state.LastIndex;
-                // What was cut off, and is still on the disk, is not what came instead.
+                // Truncated entries that are still on the disk do not make their replacements durable.
                 while (_onDisk is not null && durable > _state.Compacted && _onDisk.TermAt(durable) != _state.TermAt(durable))
                     durable = new(durable.Value - 1);
             }
@@ -56,7 +56,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
         }
     }
 
-    /// <summary>Comes between the look and what the caller makes of it.</summary>
+    /// <summary>Called after the durable index was read and before the caller uses it.</summary>
     public Action? DurableIndexRead { get; set; }
 
     public LogIndex CompactedIndex => Locked(static state => state.Compacted);
@@ -84,16 +84,16 @@ internal sealed class MemoryReplicaLog : IReplicaLog
 
     public bool HasRoomForElections { get; set; } = true;
 
-    /// <summary>Set: thrown instead of writing a term or a vote.</summary>
+    /// <summary>If set, this exception is thrown instead of writing a term or a vote.</summary>
     public Exception? RefuseHardState { get; set; }
 
-    /// <summary>Set: thrown instead of appending a leader's first entry.</summary>
+    /// <summary>If set, this exception is thrown instead of appending a leader's first entry.</summary>
     public Exception? RefuseNoOp { get; set; }
 
-    /// <summary>How often term or vote were written.</summary>
+    /// <summary>The number of times that the term or the vote was written.</summary>
     public int HardStateWrites { get; private set; }
 
-    /// <summary>How often the term of an entry was asked for: each round of a leader does, for each follower.</summary>
+    /// <summary>The number of lookups of an entry's term. Each replication round of a leader makes one for each follower.</summary>
     public long TermLookups { get; private set; }
 
     public Term? TermAt(LogIndex index)
@@ -112,7 +112,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
             _onDisk ??= _state.Copy();
     }
 
-    /// <summary>Everything up to now is on the disk.</summary>
+    /// <summary>Makes everything written so far durable.</summary>
     public void Flush() => CompleteWaiters(hold: true);
 
     public void ReleaseFlushes() => CompleteWaiters(hold: false);
@@ -130,7 +130,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
         failed.ForEach(source => source.TrySetException(error));
     }
 
-    /// <summary>What the power cut leaves. Failure and held flushes are over with it.</summary>
+    /// <summary>Simulates a power cut: discards what is not durable, and clears the failure and any held fsync.</summary>
     public void Crash()
     {
         lock (_gate)
@@ -205,7 +205,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
 
     public byte[]? LoneConfiguration { get; set; }
 
-    /// <summary>What is durable at once is told to nobody: as if it had been told too early.</summary>
+    /// <summary>Suppresses the notification for entries that are durable immediately, as if it had come too early to be noticed.</summary>
     public bool TellsTooEarly { get; set; }
 
     public bool TryAppendNext(Term term, LogIndex previous, Term previousTerm, ReadOnlySpan<ReplicaLogEntry> entries)
@@ -277,7 +277,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
             _state.Compact(index);
     }
 
-    /// <summary>Comes before a snapshot takes the place of entries.</summary>
+    /// <summary>Called before a snapshot replaces the entries.</summary>
     public Action? BeforeReset { get; set; }
 
     public ValueTask ResetToSnapshotAsync(

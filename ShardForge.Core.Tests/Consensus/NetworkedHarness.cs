@@ -10,7 +10,7 @@ using ShardForge.Tests.Network;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Replicas on DotNext over the real peer links and the real node log; the bytes of both are in memory.</summary>
+/// <summary>Runs DotNext replicas over the real peer network and the real node log, on an in-memory transport and file system.</summary>
 internal sealed class NetworkedHarness : RaftGroupHarness
 {
     private static readonly ShardId s_shard = new(3);

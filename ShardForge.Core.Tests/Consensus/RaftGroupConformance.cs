@@ -4,10 +4,12 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>What every implementation of <see cref="IRaftGroup"/> does. Derive, and say how replicas are made.</summary>
+/// <summary>
+/// The conformance suite for implementations of <see cref="IRaftGroup"/>. A derived class supplies the harness that creates the replicas.
+/// </summary>
 internal abstract class RaftGroupConformance
 {
-    /// <summary>Opens a new group of so many replicas.</summary>
+    /// <summary>Opens a new group of <paramref name="count"/> replicas.</summary>
     protected abstract ValueTask<RaftGroupHarness> CreateAsync(int count);
 
     [Test]
@@ -113,7 +115,7 @@ internal abstract class RaftGroupConformance
         Assert.That(group.Group(old).CommitIndex, Is.LessThan(lost));
         group.Heal();
         await group.WaitForAppliedAsync(last);
-        // By index and term its fate is known: there is another entry.
+        // Index and term show that the proposal was lost: another entry has its index.
         Assert.That(group.Machine(old).EntryAt(lost)!.Value.Term, Is.GreaterThan(term));
         Assert.That(group.Group(next).Status.Term, Is.GreaterThan(term));
         Assert.That(group.Machine(old).Commands.Select(static command => command.Text), Is.EqualTo(new[] { "before", "after" }));
@@ -171,7 +173,8 @@ internal abstract class RaftGroupConformance
         await group.WaitUntilAsync(
             () =>
             {
-                // Looked at in this order: a lease that was over before another one leads is never seen with it.
+                // Check the election first and the lease second. A lease that ended before the election is then never seen together with
+                // it.
                 bool isOtherElected = Enumerable.Range(0, 3).Any(replica => replica != leader && group.Group(replica).Status.IsLeader);
                 overlapped |= isOtherElected && group.Group(leader).HasLease(term);
                 return isOtherElected;
@@ -216,7 +219,7 @@ internal abstract class RaftGroupConformance
         int leader = 0, target = 0;
         Term term = default;
         bool isHanded = false;
-        // On a busy machine another replica may be elected in the middle of it: the answer is "no" then, and the next leader is asked.
+        // On a busy machine another replica may be elected during the transfer. The transfer then fails, and is retried on the new leader.
         for (int tries = 0; tries < 5 && !isHanded; tries++)
         {
             leader = await group.WaitForLeaderAsync();

@@ -5,26 +5,30 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Replicas of one group, for the conformance suite: what it needs of an implementation of <see cref="IRaftGroup"/>.</summary>
-/// <remarks>Replica i runs on node "n{i}" and has id i+1. "Wait" means: let time pass, real or virtual, until a condition holds; it fails
-/// at a deadline.</remarks>
+/// <summary>
+/// The replicas of one group, with the controls that the conformance suite needs for an implementation of <see cref="IRaftGroup"/>.
+/// </summary>
+/// <remarks>
+/// Replica i runs on node "n{i}" and has id i+1. The Wait methods let real or virtual time pass until a condition holds, and fail at a
+/// deadline.
+/// </remarks>
 internal abstract class RaftGroupHarness : IAsyncDisposable
 {
-    /// <summary>How many replicas there are.</summary>
+    /// <summary>The number of replicas.</summary>
     public abstract int Count { get; }
 
-    /// <summary>Null while the replica is down.</summary>
+    /// <summary>Returns the group of a replica, or null while the replica is down.</summary>
     public abstract IRaftGroup? TryGroup(int replica);
 
     public abstract RecordingStateMachine Machine(int replica);
 
-    /// <summary>No message between the two, either way.</summary>
+    /// <summary>Blocks messages between two replicas in both directions.</summary>
     public abstract void Cut(int left, int right);
 
-    /// <summary>All links are whole again.</summary>
+    /// <summary>Restores all links.</summary>
     public abstract void Heal();
 
-    /// <summary>The process ends; what was not durable is gone.</summary>
+    /// <summary>Kills the replica's process. Data that was not durable is lost.</summary>
     public abstract ValueTask KillAsync(int replica);
 
     public abstract ValueTask RestartAsync(int replica);
@@ -32,7 +36,7 @@ internal abstract class RaftGroupHarness : IAsyncDisposable
     /// <summary>Lets time pass until the condition holds.</summary>
     public abstract ValueTask WaitUntilAsync(Func<bool> condition, string what);
 
-    /// <summary>Lets so much time pass that a replica without a leader has stood for election for sure.</summary>
+    /// <summary>Lets enough time pass that a replica without a leader has certainly stood for election.</summary>
     public abstract ValueTask WaitElectionAsync();
 
     public abstract ValueTask DisposeAsync();
@@ -65,7 +69,7 @@ internal abstract class RaftGroupHarness : IAsyncDisposable
         return place;
     }
 
-    /// <summary>Proposes and waits until a replica applied it; tries again where another entry took the place.</summary>
+    /// <summary>Proposes a command and waits until a replica has applied it. Retries if another entry took its index.</summary>
     public async ValueTask<LogIndex> WriteAsync(string text)
     {
         while (true)
@@ -85,7 +89,7 @@ internal abstract class RaftGroupHarness : IAsyncDisposable
             await WaitUntilAsync(() => TryGroup(replica)?.AppliedIndex >= index, $"replica {replica} to apply {index}");
     }
 
-    /// <summary>All replicas applied the same entry at each index.</summary>
+    /// <summary>Asserts that all replicas applied the same entry at each index.</summary>
     public void AssertSameHistory()
     {
         Dictionary<long, (Term Term, string Text)> history = [];
@@ -122,7 +126,7 @@ internal abstract class RaftGroupHarness : IAsyncDisposable
     private bool TryPropose(string text, out (LogIndex, Term) place)
     {
         byte[] entry = Encoding.UTF8.GetBytes(text);
-        // A leader that was replaced may not know it yet: what it takes is lost.
+        // A deposed leader may not know it yet and would lose the proposal, so prefer the highest term.
         foreach (IRaftGroup group in Enumerable.Range(0, Count).Select(TryGroup).OfType<IRaftGroup>().OrderByDescending(
             static group => group.Status.Term))
         {

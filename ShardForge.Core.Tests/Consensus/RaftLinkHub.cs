@@ -4,21 +4,23 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Links between nodes of one process, each way of each of which can be cut, left hanging, or watched.</summary>
+/// <summary>In-process links between nodes. Each direction of a link can be cut, made to hang, or observed.</summary>
 internal sealed class RaftLinkHub
 {
     private readonly ConcurrentDictionary<string, IRaftLinkHandler> _handlers = new();
     private readonly ConcurrentDictionary<(string From, string To), LinkFault> _faults = new();
 
-    /// <summary>Called with sender, receiver and message, before it is delivered; what it returns is awaited.</summary>
+    /// <summary>Called with sender, receiver and message before delivery. Delivery waits for the returned task.</summary>
     public Func<string, string, ReadOnlyMemory<byte>, ValueTask>? Before { get; set; }
 
-    /// <summary>Called with sender, receiver, message and answer, before the answer goes back; what it returns is the answer.</summary>
+    /// <summary>
+    /// Called with sender, receiver, message and response before the response is returned. The result replaces the response.
+    /// </summary>
     public Func<string, string, ReadOnlyMemory<byte>, PeerBuffer, ValueTask<PeerBuffer>>? After { get; set; }
 
     public IRaftLink CreateLink(string nodeId) => new Link(this, nodeId);
 
-    /// <summary>Nobody answers for a node from here on.</summary>
+    /// <summary>Removes a node, so that messages to it fail.</summary>
     public void Remove(string nodeId) => _handlers.TryRemove(nodeId, out _);
 
     public void Set(string from, string to, LinkFault fault) => _faults[(from, to)] = fault;
@@ -42,7 +44,7 @@ internal sealed class RaftLinkHub
         }
     }
 
-    /// <summary>Delivers a message that wants no answer, as if a node had sent it.</summary>
+    /// <summary>Delivers a one-way message, as if a node had sent it.</summary>
     public void DeliverOneWay(string from, string to, ReadOnlyMemory<byte> message) => _handlers.GetValueOrDefault(to)?.Take(from, message);
 
     private LinkFault FaultOf(string from, string to) => _faults.GetValueOrDefault((from, to));
@@ -53,7 +55,7 @@ internal sealed class RaftLinkHub
 
         public bool TrySend(string target, PeerBuffer message, bool isUrgent)
         {
-            // One after the other, as over a connection; each once, also where two threads send at the same moment.
+            // Deliver in order, as a connection does, and exactly once even if two threads send at the same time.
             lock (_sending)
                 _sending[target] = SendAfterAsync(_sending.GetValueOrDefault(target, Task.CompletedTask), target, message);
             return true;
@@ -75,7 +77,7 @@ internal sealed class RaftLinkHub
         public async ValueTask<PeerBuffer> RequestAsync(
             string target, PeerBuffer message, bool bulk, TimeSpan limit, CancellationToken cancellationToken)
         {
-            // As a real link: the wait is bounded, the request is not taken back.
+            // As on a real link, the wait times out but the request is not withdrawn.
             Task<PeerBuffer> answer = ExchangeAsync(target, message);
             try
             {
@@ -118,9 +120,9 @@ internal enum LinkFault
 {
     None,
 
-    /// <summary>Fails at once.</summary>
+    /// <summary>Every request fails immediately.</summary>
     Broken,
 
-    /// <summary>Takes everything, delivers nothing.</summary>
+    /// <summary>The link accepts every message and delivers none.</summary>
     Hanging,
 }

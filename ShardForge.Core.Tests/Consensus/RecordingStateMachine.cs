@@ -5,7 +5,8 @@ using ShardForge.Consensus;
 namespace ShardForge.Tests.Consensus;
 
 /// <summary>
-/// Keeps what it is fed, and checks that it is fed as promised. Its durable state is what <see cref="MakeDurable"/> saw last.
+/// A state machine that records the applied entries and checks that they arrive as the contract promises. Its durable state is the state at
+/// the last <see cref="MakeDurable"/>.
 /// </summary>
 internal sealed class RecordingStateMachine(IFileSystem files, string directory) : IRaftStateMachine
 {
@@ -19,10 +20,10 @@ internal sealed class RecordingStateMachine(IFileSystem files, string directory)
 
     public LogIndex RecoveredIndex { get; private set; }
 
-    /// <summary>Set: it is awaited by each apply.</summary>
+    /// <summary>If set, each apply awaits this hook.</summary>
     public Func<ReadOnlyMemory<CommittedEntry>, ValueTask>? OnApply { get; set; }
 
-    /// <summary>Set: it is awaited before a snapshot is written.</summary>
+    /// <summary>If set, this hook is awaited before a snapshot is written.</summary>
     public Func<Task>? OnSnapshot { get; set; }
 
     public int SnapshotsInstalled { get; private set; }
@@ -58,7 +59,7 @@ internal sealed class RecordingStateMachine(IFileSystem files, string directory)
         }
     }
 
-    /// <summary>Index and text of every command, in order, those of a snapshot too.</summary>
+    /// <summary>The index and text of every command in order, including those from a snapshot.</summary>
     public IReadOnlyList<(long Index, string Text)> Commands
     {
         get
@@ -148,7 +149,7 @@ internal sealed class RecordingStateMachine(IFileSystem files, string directory)
         }
     }
 
-    /// <summary>What is applied survives the next crash; returns its index.</summary>
+    /// <summary>Makes the applied entries survive the next crash, and returns the last applied index.</summary>
     public LogIndex MakeDurable()
     {
         lock (_gate)
@@ -158,7 +159,7 @@ internal sealed class RecordingStateMachine(IFileSystem files, string directory)
         }
     }
 
-    /// <summary>What a crash leaves; the generation that the log names counts.</summary>
+    /// <summary>Resets the state to what a crash leaves, using the generation that the log names.</summary>
     public void Recover(long generation)
     {
         lock (_gate)

@@ -7,7 +7,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>In the place of a leader's node: ships by hand, and keeps what the follower ships back.</summary>
+/// <summary>Stands in for a leader's node: sends hand-built shipments to a follower and records its replies.</summary>
 internal sealed class ShipmentRecorder : IRaftLinkHandler
 {
     private const int Sender = 0;
@@ -22,14 +22,14 @@ internal sealed class ShipmentRecorder : IRaftLinkHandler
         _link.Register(this);
     }
 
-    /// <summary>Up to where the follower said it has everything, and refusals (0), in order.</summary>
+    /// <summary>The indexes that the follower acknowledged, in order. A refusal is recorded as 0.</summary>
     public long[] Taken => [.. _came.Where(static part => part.Tag == ShipmentTag.Taken).Select(static part => part.Number)];
 
-    /// <summary>The same, of one term.</summary>
+    /// <summary>Returns the acknowledged indexes of one term.</summary>
     public long[] TakenIn(long term) =>
         [.. _came.Where(part => part.Tag == ShipmentTag.Taken && part.Term == new Term(term)).Select(static part => part.Number)];
 
-    /// <summary>The beats that were answered.</summary>
+    /// <summary>The heartbeats that the follower acknowledged.</summary>
     public long[] Heard => [.. _came.Where(static part => part.Tag == ShipmentTag.Heard).Select(static part => part.Number)];
 
     public void ShipEntries(long term, long previous, long previousTerm, long commit, params long[] entryTerms) =>
@@ -65,7 +65,7 @@ internal sealed class ShipmentRecorder : IRaftLinkHandler
 
     public void Send(PeerBuffer message) => Assert.That(_link.TrySend(DotNextHarness.NodeOf(1), message, isUrgent: false));
 
-    /// <summary>Waits until so many answers to entries have come.</summary>
+    /// <summary>Waits for <paramref name="count"/> acknowledgements or refusals of entries.</summary>
     public async Task<long[]> WaitTakenAsync(int count)
     {
         await _leader.Harness.WaitUntilAsync(() => Taken.Length >= count, $"{count} answers to entries");

@@ -5,9 +5,10 @@ using ShardForge.Metadata.Formation;
 namespace ShardForge.Tests.Metadata;
 
 /// <summary>
-/// Formation machines of several nodes with their disks, and messages that can be held back, lost, and overtaken by crashes.
+/// Simulates the formation state machines of several nodes, with their disks and with messages that can be delayed, lost, or overtaken by
+/// crashes.
 /// </summary>
-/// <remarks>What was on its way to a process is gone with it; what it had sent may still arrive.</remarks>
+/// <remarks>A crash loses the messages in flight to the process. Messages that it had sent may still arrive.</remarks>
 internal sealed class FormationSimulation(IReadOnlyList<string> members)
 {
     private readonly SortedDictionary<string, Node> _nodes = new(StringComparer.Ordinal);
@@ -16,7 +17,7 @@ internal sealed class FormationSimulation(IReadOnlyList<string> members)
     private readonly List<Guid> _clusters = [];
     private int _lastId;
 
-    /// <summary>What happened since it was last taken.</summary>
+    /// <summary>The events since the trace was last cleared.</summary>
     public List<string> Trace { get; } = [];
 
     public IEnumerable<string> Held => _held.Keys;
@@ -27,7 +28,7 @@ internal sealed class FormationSimulation(IReadOnlyList<string> members)
 
     public ClusterState? RecordOnDisk(string node) => _nodes.TryGetValue(node, out Node? it) ? it.Record : null;
 
-    /// <summary>Starts a process. A disk that it does not find is a new one.</summary>
+    /// <summary>Starts a node's process. A node without a disk gets a new one.</summary>
     public void Up(string node, IReadOnlyList<string>? configured = null, string cluster = "test")
     {
         if (!_nodes.TryGetValue(node, out Node? it))
@@ -67,7 +68,7 @@ internal sealed class FormationSimulation(IReadOnlyList<string> members)
         _nodes.Remove(node);
     }
 
-    /// <summary>From now on the node's record stays on its way to the disk until <see cref="FinishDisk"/>.</summary>
+    /// <summary>Delays the writing of the node's formation record until <see cref="FinishDisk"/>.</summary>
     public void HoldDisk(string node) => _nodes[node].HoldDisk = true;
 
     public void FinishDisk(string node)
@@ -81,7 +82,7 @@ internal sealed class FormationSimulation(IReadOnlyList<string> members)
         Do(node, static (machine, effects) => machine.OnRecorded(effects));
     }
 
-    /// <summary>A question, delivered and answered at once.</summary>
+    /// <summary>Sends a request, and delivers it and its response immediately.</summary>
     public void Ask(string from, string to)
     {
         if (_cuts.Contains((from, to)))
@@ -91,21 +92,21 @@ internal sealed class FormationSimulation(IReadOnlyList<string> members)
         Deliver("now");
     }
 
-    /// <summary>A question that is held back.</summary>
+    /// <summary>Creates a request that is delayed until it is delivered by name.</summary>
     public void Hold(string name, string from, string to)
     {
         if (_nodes.TryGetValue(from, out Node? node) && node.Machine is { } machine && node.Pending is null)
             _held[name] = new(from, to, machine, machine.Question(), null);
     }
 
-    /// <summary>Takes a held question to its node, or its held answer back.</summary>
+    /// <summary>Delivers a delayed request to its node, or its delayed response to the sender.</summary>
     public void Deliver(string name)
     {
         if (!_held.Remove(name, out Message? message))
             return;
         if (message.Answer is { } answer)
         {
-            // To the process that asked, if it still runs.
+            // Only the process that sent the request gets the response, if it is still running.
             if (!_nodes.TryGetValue(message.From, out Node? from) || from.Machine != message.Asker)
                 return;
             FormationView received = Copy(answer);
@@ -115,13 +116,13 @@ internal sealed class FormationSimulation(IReadOnlyList<string> members)
         {
             FormationView question = Copy(message.Question);
             Do(message.To, (machine, effects) => machine.OnQuestion(question, effects));
-            // Answered by a process that is still there, once its record is durable.
+            // A process responds only if it is still running and its record is durable.
             if (to.Pending is null && to.Machine is not null)
                 _held[name] = message with { Answer = to.Machine.AnswerTo(question) };
         }
     }
 
-    /// <summary>Nothing is asked between the two; what is held back is not concerned.</summary>
+    /// <summary>Blocks new requests between two nodes. Messages that are already delayed are not affected.</summary>
     public void Cut(string left, string right)
     {
         _cuts.Add((left, right));
@@ -132,7 +133,7 @@ internal sealed class FormationSimulation(IReadOnlyList<string> members)
 
     public void Drop(string name) => _held.Remove(name);
 
-    /// <summary>Lets everybody ask everybody until nothing changes.</summary>
+    /// <summary>Lets every node query every other node until nothing changes.</summary>
     public void Run()
     {
         string before;

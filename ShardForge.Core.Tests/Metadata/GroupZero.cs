@@ -5,7 +5,7 @@ using ShardForge.Tests.Consensus.Scripted;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Three replicas of group 0 on a scripted group.</summary>
+/// <summary>Three replicas of the metadata group (group 0) on a scripted Raft group.</summary>
 internal sealed class GroupZero : IDisposable
 {
     private readonly Dictionary<ReplicaId, MetadataReplica> _replicas = [];
@@ -36,7 +36,7 @@ internal sealed class GroupZero : IDisposable
 
     public ScriptedRaftGroup Group(int number) => Cluster[IdOf(number)];
 
-    /// <summary>Opens a replica on what its disk holds, and feeds it.</summary>
+    /// <summary>Opens a replica from its disk, and applies the committed entries to it.</summary>
     public MetadataReplica Open(int number, long generation = 1, LogIndex compacted = default)
     {
         FileSystem.CreateDirectory($"/shards/r{number}");

@@ -30,7 +30,7 @@ internal sealed class MetadataHub
         _cuts[(right, left)] = true;
     }
 
-    /// <summary>Questions of one node do not reach another; answers, and questions the other way, do.</summary>
+    /// <summary>Blocks requests from one node to another. Responses, and requests in the other direction, still pass.</summary>
     public void CutOneWay(string from, string to) => _cuts[(from, to)] = true;
 
     public void Heal() => _cuts.Clear();

@@ -9,7 +9,8 @@ using ShardForge.Tests.Consensus;
 namespace ShardForge.Tests.Metadata;
 
 /// <summary>
-/// Nodes of one process with their metadata services and real Raft groups for group 0; disks, logs and links in memory. Time is real.
+/// In-process nodes with their metadata services and a real Raft group for the metadata. Disks, logs and links are in memory, and the clock
+/// is real.
 /// </summary>
 internal sealed class MetadataNodes : IAsyncDisposable
 {
@@ -31,7 +32,7 @@ internal sealed class MetadataNodes : IAsyncDisposable
 
     public InMemoryFileSystem DiskOf(string node) => _nodes[node].Disk;
 
-    /// <summary>Starts a node as a process would; what is wired to the formation goes on in the background.</summary>
+    /// <summary>Starts a node as a process would. The steps that depend on cluster formation continue in the background.</summary>
     public async Task<MetadataService> StartAsync(int number, Func<MetadataOptions, MetadataOptions>? change = null)
     {
         string nodeId = $"n{number}";
@@ -60,7 +61,7 @@ internal sealed class MetadataNodes : IAsyncDisposable
         return node.Service;
     }
 
-    /// <summary>As kill -9: what was not durable in the log is gone.</summary>
+    /// <summary>Kills a node as <c>kill -9</c> would. Log entries that were not durable are lost.</summary>
     public async Task KillAsync(int number)
     {
         Node node = _nodes[$"n{number}"];

@@ -1,6 +1,6 @@
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>A wall clock and a monotonic clock that are moved apart by hand.</summary>
+/// <summary>A wall clock and a monotonic clock that a test can move independently.</summary>
 internal sealed class ScriptedTime : TimeProvider
 {
     private long _monotonicTicks = 1_000;
@@ -15,7 +15,7 @@ internal sealed class ScriptedTime : TimeProvider
 
     public override long GetTimestamp() => _monotonicTicks;
 
-    /// <summary>Both clocks go on.</summary>
+    /// <summary>Advances both clocks.</summary>
     public void Advance(TimeSpan span)
     {
         _monotonicTicks += span.Ticks;

@@ -5,7 +5,7 @@ namespace ShardForge.Tests.Metadata;
 /// <summary>Cluster states for tests.</summary>
 internal static class States
 {
-    /// <summary>The record of three nodes with four shards.</summary>
+    /// <summary>Returns the state of a newly formed cluster, by default with three nodes and four shards.</summary>
     public static ClusterState Formation(int nodeCount = 3, int shardCount = 4, int replicationFactor = 2)
     {
         NodeInfo[] nodes = [.. Enumerable.Range(1, nodeCount).Select(static number => new NodeInfo

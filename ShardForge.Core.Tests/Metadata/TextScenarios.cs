@@ -5,8 +5,7 @@ using NUnit.Framework;
 namespace ShardForge.Tests.Metadata;
 
 /// <summary>
-/// Scenarios in text files: a title, the input, four dashes, what is expected. With SHARDFORGE_REWRITE=1 the files get what comes out
-/// instead.
+/// Scenarios in text files: a title, the input, four dashes, and the expected output. SHARDFORGE_REWRITE=1 rewrites the expected output.
 /// </summary>
 /// <remarks><code>
 /// # Title of the first case.
@@ -25,7 +24,7 @@ internal static class TextScenarios
             yield return new TestCaseData(it.Input, it.Expected).SetName(it.Title.TrimEnd('.'));
     }
 
-    /// <summary>Runs every case of a file; fails with the first difference, or rewrites the file.</summary>
+    /// <summary>Runs one case and compares its output with the expected one, or rewrites the case in its file.</summary>
     public static void Check(string name, string title, string input, string expected, Func<string[], string> run)
     {
         string actual = run(input.Split('\n')).TrimEnd('\n');

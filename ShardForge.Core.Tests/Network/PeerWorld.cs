@@ -15,7 +15,7 @@ public enum TransportKind
     FaultyTcp,
 }
 
-/// <summary>The nodes of one test, over one kind of transport, each with a handler of its own.</summary>
+/// <summary>The peer networks of one test, over one kind of transport, each with its own request handler.</summary>
 internal sealed class PeerWorld(TransportKind kind, TimeProvider? timeProvider = null, int seed = 20) : IAsyncDisposable
 {
     public static readonly TimeSpan Patience = TimeSpan.FromSeconds(20);
@@ -48,7 +48,7 @@ internal sealed class PeerWorld(TransportKind kind, TimeProvider? timeProvider =
         _ => new FaultyTransport(new TcpTransport(), Faults, node),
     };
 
-    /// <summary>A node that listens, answers every service with what it got, and is not linked yet.</summary>
+    /// <summary>Adds a listening node that has no links yet. By default it echoes every request.</summary>
     public PeerNetwork Add(string nodeId, IPeerRequestHandler? handler = null, Func<PeerNetworkOptions, PeerNetworkOptions>? with = null)
     {
         PeerNetworkOptions options = new()
@@ -59,7 +59,7 @@ internal sealed class PeerWorld(TransportKind kind, TimeProvider? timeProvider =
             ListenEndPoint = AnyPort,
             Seed = seed + _nodes.Count,
 
-            // Generous: tests run beside others on few cores. Tests of the alarm set their own.
+            // These timeouts are generous because tests share a few cores. Tests of the liveness timeout set their own.
             SilenceAlarm = TimeSpan.FromSeconds(15),
             ConnectTimeout = TimeSpan.FromSeconds(15),
             TimeProvider = timeProvider ?? TimeProvider.System,
@@ -128,7 +128,7 @@ internal sealed class Handler(Func<PeerRequest, CancellationToken, ValueTask<Pee
     }
 }
 
-/// <summary>A handler that holds its requests until the test lets them go.</summary>
+/// <summary>A handler that blocks its requests until the test releases them.</summary>
 internal sealed class Gate : IPeerRequestHandler
 {
     private readonly TaskCompletionSource _open = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -6,7 +6,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Network;
 
-/// <summary>The other side of a node, played by hand: says and hears single frames, also wrong ones.</summary>
+/// <summary>A hand-driven peer that sends and receives single frames, including invalid ones.</summary>
 internal sealed class RawPeer : IAsyncDisposable
 {
     private readonly ITransportConnection _connection;
@@ -20,11 +20,11 @@ internal sealed class RawPeer : IAsyncDisposable
 
     public ulong NextSequence { get; set; }
 
-    /// <summary>Connected, and nothing said yet.</summary>
+    /// <summary>Connects without sending a handshake.</summary>
     public static async Task<RawPeer> ConnectAsync(ITransport transport, EndPoint endPoint) =>
         new(await transport.ConnectAsync(endPoint, CancellationToken.None), null);
 
-    /// <summary>Dials a node, with its handshake done.</summary>
+    /// <summary>Dials a node and completes the handshake.</summary>
     public static async Task<RawPeer> DialAsync(ITransport transport, EndPoint endPoint, string nodeId = "raw", ulong nonce = 77)
     {
         ITransportConnection connection = await transport.ConnectAsync(endPoint, CancellationToken.None);
@@ -32,7 +32,7 @@ internal sealed class RawPeer : IAsyncDisposable
         return new RawPeer(connection, await Handshake.DialAsync(connection, side, "", CancellationToken.None));
     }
 
-    /// <summary>Waits for a node to dial, with its handshake done.</summary>
+    /// <summary>Accepts a connection from a node and completes the handshake.</summary>
     public static async Task<RawPeer> AcceptAsync(ITransportListener listener, string nodeId)
     {
         ITransportConnection connection = (await listener.AcceptAsync(CancellationToken.None))!;
@@ -55,11 +55,11 @@ internal sealed class RawPeer : IAsyncDisposable
         }
         catch (IOException)
         {
-            // The node has closed already: what it said is still to be read, or not.
+            // The node has already closed the connection. What it sent before may still be readable.
         }
     }
 
-    /// <summary>The next frame other than a ping; null at the end of the connection.</summary>
+    /// <summary>Returns the next frame other than a ping, or null at the end of the connection.</summary>
     public async Task<(FrameHeader Header, byte[] Payload)?> ReadAsync()
     {
         using CancellationTokenSource limit = new(PeerWorld.Patience);
@@ -87,7 +87,7 @@ internal sealed class RawPeer : IAsyncDisposable
         }
     }
 
-    /// <summary>What is said until the node closes, as text; handshake messages and frames alike.</summary>
+    /// <summary>Returns all bytes, of handshake messages and frames alike, until the node closes the connection.</summary>
     public async Task<byte[]> ReadToEndAsync()
     {
         using CancellationTokenSource limit = new(PeerWorld.Patience);
@@ -110,7 +110,7 @@ internal sealed class RawPeer : IAsyncDisposable
         }
     }
 
-    /// <summary>The node says goodbye with this reason, and closes.</summary>
+    /// <summary>Asserts that the node sends a goodbye frame with this code and text, and closes the connection.</summary>
     public async Task ExpectGoodbyeAsync(RefusalCode code, string text)
     {
         (FrameHeader header, byte[] payload) = (await ReadAsync())!.Value;

@@ -3,7 +3,7 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace ShardForge.Tests.Network;
 
-/// <summary>Certificates of a test's own.</summary>
+/// <summary>Creates certificates and certificate authorities for tests.</summary>
 internal static class TestCertificates
 {
     private static readonly DateTimeOffset s_start = new(2020, 1, 1, 0, 0, 0, TimeSpan.Zero), s_end = new(

@@ -8,11 +8,11 @@ using System.Threading.Channels;
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// A node in a process of its own (the project NodeHost), and what its writers are known to have done. Owns the process: disposing kills
-/// it.
+/// A node in a child process (the NodeHost project), with a record of what its writers reported. Disposing this object kills the process.
 /// </summary>
-/// <remarks>What the child had printed before it was killed is still in the pipe, and is read to its end: <see cref="KillAsync"/> returns
-/// after that.</remarks>
+/// <remarks>
+/// Output that the child printed before it was killed is still in the pipe. <see cref="KillAsync"/> reads it to the end before it returns.
+/// </remarks>
 internal sealed class NodeProcess : IAsyncDisposable
 {
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(120);
@@ -31,7 +31,7 @@ internal sealed class NodeProcess : IAsyncDisposable
         _readingErrors = ReadErrorsAsync();
     }
 
-    /// <summary>Starts it and waits until it is ready.</summary>
+    /// <summary>Starts the process and waits until the node is ready.</summary>
     public static async Task<NodeProcess> StartAsync(
         WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports)
     {
@@ -48,7 +48,7 @@ internal sealed class NodeProcess : IAsyncDisposable
         }
     }
 
-    /// <summary>Starts it; members of one cluster have to be started before the first of them can be ready.</summary>
+    /// <summary>Starts the process without waiting. All members of a cluster must be started before the first can become ready.</summary>
     public static NodeProcess Start(
         WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports)
     {
@@ -79,7 +79,9 @@ internal sealed class NodeProcess : IAsyncDisposable
         await AnswerAsync("stopped");
     }
 
-    /// <summary>Everything the node gives by scan and get: key to number; -1 where the value is not whole or the two differ.</summary>
+    /// <summary>
+    /// Reads every key by scan and by get, and returns its number, or -1 if the value is corrupt or the two reads differ.
+    /// </summary>
     public async Task<Dictionary<string, long>> DumpAsync()
     {
         await CommandAsync("dump");
@@ -96,7 +98,7 @@ internal sealed class NodeProcess : IAsyncDisposable
         }
     }
 
-    /// <summary>SIGKILL; returns when the process is gone and what it said is taken in.</summary>
+    /// <summary>Sends SIGKILL, and returns when the process has exited and its output has been processed.</summary>
     public async Task KillAsync()
     {
         _process.Kill();
@@ -111,7 +113,7 @@ internal sealed class NodeProcess : IAsyncDisposable
         _process.Dispose();
     }
 
-    /// <summary>What the child reported besides its answers: errors of calls, by type.</summary>
+    /// <summary>The types of the call errors that the child reported.</summary>
     public IReadOnlyCollection<string> Failures => _failures;
 
     private async Task CommandAsync(string command)
@@ -187,7 +189,7 @@ internal sealed class NodeProcess : IAsyncDisposable
 
     private static long Number(string word) => long.Parse(word, CultureInfo.InvariantCulture);
 
-    /// <summary>The host that runs this process's runtime, wherever it is installed.</summary>
+    /// <summary>Returns the path of the dotnet host that runs this process.</summary>
     internal static string DotnetPath()
     {
         string name = OperatingSystem.IsWindows() ? "dotnet.exe" : "dotnet";

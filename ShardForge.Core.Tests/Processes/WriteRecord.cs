@@ -3,10 +3,12 @@ using System.Globalization;
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// What the parent knows of one node's writers: the highest number tried and acknowledged for each key. Outlives the node's processes.
+/// The parent's record of one node's writers: the highest attempted and acknowledged number of each key. It outlives the node's processes.
 /// </summary>
-/// <remarks>Writers number upwards and use their keys in turn (see NodeSession in NodeHost), so a key holds at least what was acknowledged
-/// and at most what was tried.</remarks>
+/// <remarks>
+/// Writers count upwards and cycle through their keys (see NodeSession in NodeHost). So the number in a key is at least the acknowledged
+/// one and at most the attempted one.
+/// </remarks>
 internal sealed class WriteRecord(string nodeId)
 {
     private const int KeysPerWriter = 32;
@@ -26,7 +28,7 @@ internal sealed class WriteRecord(string nodeId)
         }
     }
 
-    /// <summary>Above every number that was used.</summary>
+    /// <summary>A number above every number used so far.</summary>
     public long NextNumber
     {
         get
@@ -68,7 +70,7 @@ internal sealed class WriteRecord(string nodeId)
             waiter.TrySetResult();
     }
 
-    /// <summary>Completes when so many writes have been acknowledged since the beginning.</summary>
+    /// <summary>Completes when the total number of acknowledged writes reaches <paramref name="acknowledgedCount"/>.</summary>
     public Task WaitForAsync(long acknowledgedCount, TimeSpan limit)
     {
         TaskCompletionSource reached = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -82,7 +84,9 @@ internal sealed class WriteRecord(string nodeId)
         return reached.Task.WaitAsync(limit);
     }
 
-    /// <summary>What of a node's content contradicts what is known; empty: nothing was lost and nothing appeared.</summary>
+    /// <summary>
+    /// Lists the contradictions between a node's content and this record. The list is empty if nothing was lost or invented.
+    /// </summary>
     public IReadOnlyList<string> Contradictions(IReadOnlyDictionary<string, long> content)
     {
         List<string> found = [];

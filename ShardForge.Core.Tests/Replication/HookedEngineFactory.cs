@@ -3,16 +3,16 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Engines between whose writes and their callers a test can come.</summary>
+/// <summary>Creates storage engines with hooks around their writes and scans.</summary>
 internal sealed class HookedEngineFactory(IStorageEngineFactory inner) : IStorageEngineFactory
 {
-    /// <summary>Before the engine gets a batch. Its error is the write's.</summary>
+    /// <summary>Called before the engine gets a batch. An exception fails the write.</summary>
     public Func<ValueTask> BeforeWrite { get; set; } = static () => default;
 
-    /// <summary>When the engine has the batch, and its caller does not know that yet.</summary>
+    /// <summary>Called after the engine has written the batch and before the caller learns of it.</summary>
     public Func<ValueTask> AfterWrite { get; set; } = static () => default;
 
-    /// <summary>When a range is about to be read.</summary>
+    /// <summary>Called before a range is scanned.</summary>
     public Action<KeyRange> OnScan { get; set; } = static _ => { };
 
     public bool UsesFileSystem => inner.UsesFileSystem;

@@ -3,8 +3,8 @@ using System.Runtime.ExceptionServices;
 namespace ShardForge.Tests.Replication;
 
 /// <summary>
-/// Runs a scripted test on a thread of its own, so that what follows an await runs on the thread that completes it: the test framework's
-/// context would send it to the pool, and so would a stack that is nearly used up.
+/// Runs a scripted test on its own thread, so that the continuation of an await runs inline on the thread that completes it. The test
+/// framework's context, or a nearly full stack, would send it to the thread pool.
 /// </summary>
 internal static class InlineContinuations
 {

@@ -3,7 +3,7 @@ using ShardForge.Replication;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Requests with text for keys and values.</summary>
+/// <summary>Builds shard requests from string keys and values.</summary>
 internal static class Requests
 {
     private static ulong s_lastId;

@@ -53,8 +53,8 @@ internal sealed class Scenario : IAsyncDisposable
     {
     }
 
-    /// <summary>Plays the commands, with the named rules off.</summary>
-    /// <returns>The transcript; its last line is the verdict.</returns>
+    /// <summary>Plays the commands, with the named rules disabled.</summary>
+    /// <returns>The transcript, whose last line is the verdict.</returns>
     public static IReadOnlyList<string> Play(IEnumerable<string> commands, IEnumerable<string> rulesOff) =>
         InlineContinuations.Run(() => PlayAsync(commands, rulesOff));
 
@@ -340,14 +340,14 @@ internal sealed class Scenario : IAsyncDisposable
                 ulong start = (ulong)Number(words[2]);
                 int writes = Array.IndexOf(words, "writes");
                 string[] reads = words[3] == "reads" ? words[4..writes] : [];
-                // What it read at its start was read by others of the scenario; here it counts as read then.
+                // The transaction sends no reads of its own. It counts as having read the versions at its start timestamp.
                 operation.HasTwoPoints = reads.Length == 0;
                 operation.ReadAt = start;
                 operation.CommitBegin = _now;
                 operation.Begin = 0;
                 foreach (string read in reads)
                     operation.Reads.Add((ShardKeyOf(read), VersionAt(ShardKeyOf(read), start)));
-                // Under snapshot isolation it read what it writes, else it could lose no update.
+                // Under snapshot isolation it counts as having read the key that it writes, or no lost update could be detected.
                 if (reads.Length == 0)
                     operation.Reads.Add(
                         (ShardKeyOf(words[writes + 1].Split('=')[0]), VersionAt(ShardKeyOf(words[writes + 1].Split('=')[0]), start)));
@@ -419,7 +419,7 @@ internal sealed class Scenario : IAsyncDisposable
         }
         else if (response.Status == ShardStatus.ConditionFailed)
         {
-            // It was a read.
+            // The operation wrote nothing, so it counts as a read.
             WriteRequest write = (WriteRequest)request;
             operation.Outcome = OperationOutcome.Done;
             operation.Writes.Clear();
@@ -467,7 +467,7 @@ internal sealed class Scenario : IAsyncDisposable
         _transcript.Add($"{name}: {shown}resolved @{response.Timestamp.Value}{(response.Lock is null ? "" : $", held back by {Text(response.LockedKey)}")}");
     }
 
-    // A feed that is resolved up to a timestamp has said everything up to there.
+    // A feed that is resolved up to a timestamp must have delivered every change up to it.
     private string? CheckFeeds(Dictionary<ShardKey, List<FinalVersion>> versions)
     {
         foreach ((string name, ulong above, ulong resolved, List<ChangeEvent> changes) in _feeds)
@@ -487,7 +487,7 @@ internal sealed class Scenario : IAsyncDisposable
         return null;
     }
 
-    // R13 on a follower: at or below what is closed there, the engine alone answers.
+    // R13 on a follower: at or below its closed timestamp, the engine alone answers.
     private void ReadStale(string name, Operation operation, int node, ShardKey key, ulong readAt)
     {
         ShardReplica replica = _shards[key.Shard - 1][node];
@@ -533,7 +533,7 @@ internal sealed class Scenario : IAsyncDisposable
     private ulong VersionAt(ShardKey key, ulong readAt) =>
         (FinalVersions().GetValueOrDefault(key) ?? []).LastOrDefault(version => version.Timestamp <= readAt).Timestamp;
 
-    // With what was collected or moved away: it was there.
+    // Includes the versions that were collected or moved away, because they once existed.
     private Dictionary<ShardKey, List<FinalVersion>> FinalVersions()
     {
         Dictionary<ShardKey, List<FinalVersion>> versions = [];
@@ -545,8 +545,8 @@ internal sealed class Scenario : IAsyncDisposable
         return versions;
     }
 
-    // What a compaction does with the limit that the shard has: of each key, the newest version at or below it stays, and not even that one
-    // if it deletes.
+    // Mimics a compaction at the shard's history limit. Of each key, the newest version at or below the limit stays, unless it is a
+    // tombstone.
     private static bool Collect(ShardReplica replica, string key, Timestamp timestamp, VersionHeader header)
     {
         Timestamp limit = replica.HistoryLimit;

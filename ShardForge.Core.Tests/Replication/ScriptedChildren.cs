@@ -7,7 +7,7 @@ using ShardForge.Tests.Consensus.Scripted;
 namespace ShardForge.Tests.Replication;
 
 /// <summary>
-/// Makes the replicas of a split's child in memory, as a node does on its disk, and opens them over a scripted group of their own.
+/// Creates the replicas of a split's child shard in memory, as a node does on its disk, and opens them on their own scripted group.
 /// </summary>
 internal sealed class ScriptedChildren : IChildHost, IAsyncDisposable
 {
@@ -15,10 +15,10 @@ internal sealed class ScriptedChildren : IChildHost, IAsyncDisposable
     private readonly List<ShardReplica> _open = [];
     private ScriptedCluster? _group;
 
-    /// <summary>State and term that the copies are of; the same on every replica.</summary>
+    /// <summary>The log index and term at which the copies were made. They are the same on every replica.</summary>
     public (LogIndex Index, Term Term) Begins { get; private set; }
 
-    /// <summary>Thrown by the next tries, one each.</summary>
+    /// <summary>The exceptions that the next attempts throw, one for each attempt.</summary>
     public Queue<Exception> Failures { get; } = [];
 
     public int Count
@@ -34,7 +34,7 @@ internal sealed class ScriptedChildren : IChildHost, IAsyncDisposable
 
     public IReadOnlyList<ShardReplica> Replicas => _open;
 
-    /// <summary>The copy on a node, as it was made.</summary>
+    /// <summary>The engine of the child on a node, as it was copied.</summary>
     public IStorageEngine this[int node]
     {
         get
@@ -61,13 +61,13 @@ internal sealed class ScriptedChildren : IChildHost, IAsyncDisposable
         }
     }
 
-    /// <summary>The child as a shard, led by its first replica.</summary>
+    /// <summary>Opens the child as a shard that its first replica leads.</summary>
     public async Task OpenAsync()
     {
         _group = new ScriptedCluster(
             _made.First().Value.Options.Shard,
             [.. _made.OrderBy(made => made.Key.Value).Select(made => new RaftMember(made.Key, made.Value.Options.NodeId))]);
-        // A log that begins behind the copy: the entries before it are of no matter.
+        // Pad the log up to the index of the copy. The content of those entries does not matter.
         for (long index = 0; index < Begins.Index.Value; index++)
             _group.Elect(_group.Members[0].Replica);
         foreach ((ShardReplicaOptions options, EngineHandle engine) in _made.Values)

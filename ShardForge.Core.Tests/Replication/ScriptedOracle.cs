@@ -2,19 +2,21 @@ using ShardForge.Replication;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>An oracle whose answers a script holds back. Every answer is above the one before.</summary>
+/// <summary>A timestamp oracle whose responses a script can delay. Every timestamp is greater than the one before.</summary>
 internal sealed class ScriptedOracle
 {
     private readonly Lock _gate = new();
     private readonly List<Asking> _asking = [];
 
-    /// <summary>Highest timestamp given to anybody.</summary>
+    /// <summary>The highest timestamp issued so far.</summary>
     public Timestamp Last { get; private set; }
 
-    /// <summary>True: whoever asks waits for <see cref="Answer"/>.</summary>
+    /// <summary>Whether requests wait for a call of <see cref="Answer"/>.</summary>
     public bool Holds { get; set; }
 
-    /// <summary>True: an answer that is held is already chosen, and only late. False: it is chosen when it is given.</summary>
+    /// <summary>
+    /// Whether the timestamp of a delayed response is chosen when the request arrives, instead of when the response is released.
+    /// </summary>
     public bool ChoosesWhenAsked { get; set; }
 
     public int AskingCount
@@ -26,15 +28,15 @@ internal sealed class ScriptedOracle
         }
     }
 
-    /// <summary>The next answer will be at least this.</summary>
+    /// <summary>Makes the next timestamp at least <paramref name="next"/>.</summary>
     public void AdvanceTo(Timestamp next)
     {
         lock (_gate)
             Last = Timestamp.Later(Last, next.Previous);
     }
 
-    /// <summary>Answers those that wait, in the order in which they asked.</summary>
-    /// <param name="count">How many; null: all.</param>
+    /// <summary>Answers waiting requests in the order of their arrival.</summary>
+    /// <param name="count">The number of requests, or null for all.</param>
     public void Answer(int? count = null)
     {
         for (; count is null or > 0 && AskingCount > 0; count--)
@@ -45,8 +47,8 @@ internal sealed class ScriptedOracle
         }
     }
 
-    /// <summary>Answers one of those that wait.</summary>
-    /// <param name="place">Which, counted from 0 in the order in which they asked.</param>
+    /// <summary>Answers one waiting request.</summary>
+    /// <param name="place">The position of the request in the order of arrival, counted from 0.</param>
     public void AnswerOne(int place)
     {
         Asking asking;
@@ -62,7 +64,7 @@ internal sealed class ScriptedOracle
         asking.Answer.TrySetResult(timestamp);
     }
 
-    /// <summary>An answer at once, whoever else waits.</summary>
+    /// <summary>Issues a timestamp immediately, ahead of any waiting request.</summary>
     public Timestamp Take()
     {
         lock (_gate)
@@ -94,7 +96,7 @@ internal sealed class ScriptedOracle
     private sealed record Asking(ScriptedTimestampSource Source, TaskCompletionSource<Timestamp> Answer, Timestamp? Chosen);
 }
 
-/// <summary>One node's way to a <see cref="ScriptedOracle"/>.</summary>
+/// <summary>One node's client of a <see cref="ScriptedOracle"/>.</summary>
 internal sealed class ScriptedTimestampSource(ScriptedOracle oracle) : ITimestampSource
 {
     private ulong _lastKnown;
@@ -105,7 +107,7 @@ internal sealed class ScriptedTimestampSource(ScriptedOracle oracle) : ITimestam
 
     public void Learn(Timestamp timestamp)
     {
-        // Answers can come in another order than they were given.
+        // Responses can arrive out of order.
         ulong known = Interlocked.Read(ref _lastKnown);
         while (known < timestamp.Value && Interlocked.CompareExchange(ref _lastKnown, timestamp.Value, known) is { } seen && seen != known)
             known = seen;

@@ -6,7 +6,7 @@ using ShardForge.Tests.Consensus.Scripted;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>One shard with three replicas on a scripted group, over engines in memory, with a clock that stands still.</summary>
+/// <summary>One shard with three replicas on a scripted Raft group, with in-memory engines and a frozen clock.</summary>
 internal sealed class ScriptedShard : IAsyncDisposable
 {
     public const int ReplicaCount = 3;

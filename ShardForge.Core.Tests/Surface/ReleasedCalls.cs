@@ -1,4 +1,4 @@
-// The forms in which people call are the point: left-out tokens and inferred types are among them.
+// The exact forms of these calls are under test, including omitted tokens and inferred types.
 #pragma warning disable CA2016, IDE0008
 
 using System.Net;
@@ -9,9 +9,9 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Surface;
 
 /// <summary>
-/// Calls as programs of the first release have them, in the forms that a new overload can take over or make ambiguous: null, default, empty
-/// lists, arrays, method groups, named arguments. They are compiled, not run; <see cref="ReleasedCallsTests"/> looks at what they are bound
-/// to.
+/// Calls as programs of the first release make them, in the forms that a new overload could capture or make ambiguous: null, default, empty
+/// lists, arrays, method groups and named arguments. They are compiled but never run. <see cref="ReleasedCallsTests"/> checks which members
+/// they bind to.
 /// </summary>
 internal static class ReleasedCalls
 {

@@ -3,8 +3,8 @@ using System.Globalization;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// Clients of one node: puts, transactions over shards on keys of their own and on accounts that all nodes share, scans, and a change feed.
-/// They check what they read.
+/// The client workload of one node: puts, cross-shard transactions on private keys and on accounts that all nodes share, scans, and a
+/// change feed. The clients verify everything that they read.
 /// </summary>
 internal sealed class ClientWork
 {
@@ -23,7 +23,7 @@ internal sealed class ClientWork
         _feed = feed;
     }
 
-    /// <summary>Operations that were acknowledged so far. Throws what ended a client.</summary>
+    /// <summary>Returns the number of acknowledged operations so far. Rethrows the exception of a client that has failed.</summary>
     public async Task<long> CountAsync()
     {
         foreach (Task client in _clients)
@@ -48,8 +48,8 @@ internal sealed class ClientWork
         return work;
     }
 
-    /// <summary>Ends the clients, and compares what the feed gave with a scan.</summary>
-    /// <returns>What was written last under the keys that are written through this node alone. All of it was acknowledged.</returns>
+    /// <summary>Stops the clients, and compares the result of the change feed with a scan.</summary>
+    /// <returns>The last acknowledged value of each key that only this node's clients write.</returns>
     public async Task<SortedDictionary<string, string>> StopAsync()
     {
         await _stop.CancelAsync();
@@ -109,7 +109,7 @@ internal sealed class ClientWork
         }
     }
 
-    /// <summary>One snapshot has all the money, and each group of keys as one transaction wrote it.</summary>
+    /// <summary>Checks that each snapshot has the full total, and that each group of keys comes from a single transaction.</summary>
     private async Task ScanAsync()
     {
         await Task.Yield();

@@ -6,7 +6,8 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// What every public record of options holds that nobody set: part of the promise, since a program that leaves a setting out relies on it.
+/// Lists the default values of all public option records. Defaults are part of the compatibility promise, because a program that omits a
+/// setting relies on them.
 /// </summary>
 internal static class DefaultValues
 {
@@ -16,7 +17,7 @@ internal static class DefaultValues
             output.Write($"{line}\n");
     }
 
-    /// <summary><c>type.property = value</c>, in order.</summary>
+    /// <summary>Returns sorted lines of the form <c>type.property = value</c>.</summary>
     public static IReadOnlyList<string> Lines()
     {
         List<string> lines = [];
@@ -35,7 +36,7 @@ internal static class DefaultValues
         return lines;
     }
 
-    /// <summary>A record that can be made with nothing but defaults.</summary>
+    /// <summary>Returns whether the type is a record with a parameterless constructor.</summary>
     private static bool IsOptions(Type type) =>
         type.GetMethod("<Clone>$") is not null && !type.IsAbstract && type.GetConstructor([]) is not null;
 

@@ -28,7 +28,7 @@ internal static class DirectoryArchive
                         throw new InvalidOperationException($"The writer of {name} ended with {writer.ExitCode}, not {expected}.");
                 }
 
-                // Room for a full disk, nothing but zeros: a node makes it again.
+                // The disk space reserve contains only zeros, and a node recreates it.
                 foreach (string reserve in Directory.GetFiles(folder.FullName, "reserve", SearchOption.AllDirectories))
                     File.Delete(reserve);
                 await using FileStream file = File.Create(Path.Combine(target, $"{name}.tar.gz"));

@@ -3,31 +3,35 @@ using System.Text.Json;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// What must be found in a data directory that a released build wrote. Kept as JSON beside it; written by the driver, read by the tests.
+/// The expected content of a data directory that a released build wrote. The driver stores it as JSON beside the directory, and the tests
+/// read it.
 /// </summary>
-/// <remarks>Keys and values are texts of one character a byte (Latin-1), long values a <see cref="SampleValue"/>.</remarks>
+/// <remarks>
+/// Keys and values are Latin-1 strings with one character for each byte. Long values are abbreviated as <see cref="SampleValue"/>
+/// describes.
+/// </remarks>
 internal sealed record DirectoryManifest
 {
     private static readonly JsonSerializerOptions s_json = new() { WriteIndented = true, NewLine = "\n" };
 
-    /// <summary>Of the machine that wrote it, at the end.</summary>
+    /// <summary>The wall clock time at which writing finished.</summary>
     public required DateTimeOffset Written { get; init; }
 
-    /// <summary>What to open it with: a value of <see cref="SampleEngine"/>.</summary>
+    /// <summary>The storage engine to open the directory with, as a name from <see cref="SampleEngine"/>.</summary>
     public required string Engine { get; init; }
 
-    /// <summary>Node id to address; empty: one node alone, or an engine without a node.</summary>
+    /// <summary>The address of each node by its id. Empty for a single node and for a standalone engine.</summary>
     public SortedDictionary<string, string> Members { get; init; } = [];
 
-    /// <summary>Everything that is there, and nothing else.</summary>
+    /// <summary>The complete expected keys and values.</summary>
     public required SortedDictionary<string, string> Content { get; init; }
 
-    /// <summary>What is read at earlier moments; oldest first.</summary>
+    /// <summary>The expected results of historical reads, oldest first.</summary>
     public List<EarlierContent> Earlier { get; init; } = [];
 
     /// <summary>
-    /// Transactions that nobody answered before the process was killed: each happened as a whole, or not at all. Their keys are in nobody
-    /// else's content.
+    /// The transactions that had no result when the process was killed. Each must be present completely or not at all. Their keys appear
+    /// nowhere else in the manifest.
     /// </summary>
     public List<SortedDictionary<string, string>> Undecided { get; init; } = [];
 
@@ -38,5 +42,5 @@ internal sealed record DirectoryManifest
     public void Write(string path) => File.WriteAllText(path, JsonSerializer.Serialize(this, s_json) + "\n");
 }
 
-/// <summary>The whole content as of a position of the change feed, in hexadecimal digits.</summary>
+/// <summary>The complete content at a change feed position, which is given in hexadecimal.</summary>
 internal sealed record EarlierContent(string Position, SortedDictionary<string, string> Content);

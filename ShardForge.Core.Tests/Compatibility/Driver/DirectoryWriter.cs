@@ -5,7 +5,8 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// The data directories that are kept for later builds. Each is written by a process of its own, which closes it or is killed.
+/// Writes the data directories that later builds must be able to open. Each is written by its own process, which either closes it or is
+/// killed.
 /// </summary>
 internal static class DirectoryWriter
 {
@@ -14,7 +15,9 @@ internal static class DirectoryWriter
     private const string Node = "node", Cluster = "cluster", Engine = "engine", Closed = "closed", Killed = "killed";
     private static readonly TimeSpan s_historyWindow = TimeSpan.FromHours(6);
 
-    /// <summary>What is written, how, and how it ended: the words between the dots.</summary>
+    /// <summary>
+    /// The names of the directories, in the form <c>kind.engine.ending</c>, where the ending is <c>closed</c> or <c>killed</c>.
+    /// </summary>
     public static IReadOnlyList<string> Names { get; } =
     [
         .. from engine in (string[])[SampleEngine.Leveled, SampleEngine.Sqlite, SampleEngine.Memory] from end in (string[])[Closed,
@@ -26,7 +29,9 @@ internal static class DirectoryWriter
            select $"{Engine}.{engine}.{end}",
     ];
 
-    /// <summary>Writes one into a folder, with its manifest. Where the name ends in <c>killed</c>, this process ends here.</summary>
+    /// <summary>
+    /// Writes the named directory and its manifest into a folder. If the name ends in <c>killed</c>, this process kills itself here.
+    /// </summary>
     public static async Task WriteAsync(string name, string folder)
     {
         string[] words = name.Split('.');
@@ -55,7 +60,10 @@ internal static class DirectoryWriter
         Keep(store, engine, [], folder);
     }
 
-    /// <summary>Three nodes in this process. The third was closed before the split and the last commits, the others are killed.</summary>
+    /// <summary>
+    /// Writes a cluster of three nodes in this process. The third is closed before the split and the last commits, and the others are
+    /// killed.
+    /// </summary>
     private static async Task WriteClusterAsync(string engine, string folder)
     {
         SortedDictionary<string, string> addresses = new(StringComparer.Ordinal);
@@ -77,7 +85,9 @@ internal static class DirectoryWriter
         await NodeScenario.KillAsync(store, () => Keep(store, engine, addresses, folder));
     }
 
-    /// <summary>An engine without a node: several tables, overwritten and deleted entries, what is only in its log.</summary>
+    /// <summary>
+    /// Writes a standalone engine with several SSTables, overwritten and deleted entries, and entries that are only in its log.
+    /// </summary>
     private static async Task WriteEngineAsync(string name, bool isKilled, string folder)
     {
         IStorageEngine engine = await SampleEngine.Find(name).OpenAsync(Path.Combine(folder, "data"));
@@ -110,7 +120,7 @@ internal static class DirectoryWriter
             EndProcess();
     }
 
-    /// <summary>As kill -9.</summary>
+    /// <summary>Ends this process as <c>kill -9</c> would.</summary>
     public static void EndProcess()
     {
         using Process self = Process.GetCurrentProcess();

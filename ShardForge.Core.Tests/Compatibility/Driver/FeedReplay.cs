@@ -1,6 +1,6 @@
 namespace ShardForge.Tests.Compatibility;
 
-/// <summary>Watches everything through one node, from a scan on, and compares at the end what came of it with another scan.</summary>
+/// <summary>Replays the change feed of one node on top of an initial scan, and finally compares the result with another scan.</summary>
 internal sealed class FeedReplay
 {
     private readonly ShardForgeCluster _node;
@@ -43,8 +43,8 @@ internal sealed class FeedReplay
             await Task.Yield();
     }
 
-    /// <summary>Begins behind the last change set that it took.</summary>
-    /// <returns>False: an error that passes ended it, after it had gone on for a while.</returns>
+    /// <summary>Watches from the position of the last applied change set.</summary>
+    /// <returns>False if a transient error ended the watch after it had made progress.</returns>
     private async Task<bool> WatchAsync()
     {
         FeedPosition begin = _position;

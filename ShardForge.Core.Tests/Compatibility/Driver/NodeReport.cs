@@ -1,13 +1,12 @@
 namespace ShardForge.Tests.Compatibility;
 
-/// <summary>How a node sees itself and its cluster.</summary>
-/// <param name="IsReady">Every shard has a leader that it reaches.</param>
-/// <param name="Led">Shards that it leads.</param>
-/// <param name="Held">Shards of which it has a replica.</param>
-/// <param name="Shards">Shards of the cluster.</param>
-/// <param name="Connected">Members that it is connected with, itself included.</param>
-/// <param name="Snapshots">Replicas that it got as a whole since it was started, since others had dropped what it lacked from their
-/// logs.</param>
-/// <param name="Problems">In words.</param>
+/// <summary>A node's view of itself and its cluster.</summary>
+/// <param name="IsReady">Whether every shard has a leader that the node can reach.</param>
+/// <param name="Led">The number of shards that the node leads.</param>
+/// <param name="Held">The number of shards of which the node has a replica.</param>
+/// <param name="Shards">The number of shards in the cluster.</param>
+/// <param name="Connected">The number of connected members, including the node itself.</param>
+/// <param name="Snapshots">The number of Raft snapshots that the node has installed since it started.</param>
+/// <param name="Problems">The problems in the node's status.</param>
 internal sealed record NodeReport(
     bool IsReady, int Led, int Held, int Shards, int Connected, int Snapshots, IReadOnlyList<string> Problems);

@@ -1,12 +1,12 @@
 namespace ShardForge.Tests.Compatibility;
 
-/// <summary>What is written to a cluster so that every kind of thing that a directory can hold is in it.</summary>
+/// <summary>The writes that put every kind of stored state into a cluster's data directories.</summary>
 internal static class NodeScenario
 {
     private const int UserCount = 40, CounterCount = 3, CommitCount = 12, OpenCommitCount = 6, KeysPerCommit = 6, LongValueBytes = 2_500_000;
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(1), s_prewriteTime = TimeSpan.FromSeconds(1);
 
-    /// <summary>Versions, deletes, counters, appended and long values, keys of odd bytes, commits over shards.</summary>
+    /// <summary>Writes versions, deletes, counters, appended and long values, keys with unusual bytes, and cross-shard commits.</summary>
     public static async Task WriteAsync(RecordedStore store)
     {
         for (int user = 0; user < UserCount; user++)
@@ -56,15 +56,15 @@ internal static class NodeScenario
     }
 
     /// <summary>
-    /// Kills this process while locks of transactions are in the shards: decided and not resolved ones, undecided ones, and some whose
-    /// transaction lacks a key.
+    /// Kills this process while the shards hold transaction locks: decided but unresolved ones, undecided ones, and some whose transaction
+    /// has not locked all its keys.
     /// </summary>
-    /// <param name="store">What is written to. Its record is complete when <paramref name="keepRecord"/> is called.</param>
-    /// <param name="keepRecord">Called before the last writes: the process does not live to do it after them.</param>
-    /// <exception cref="ShardForgeException">One of the last writes failed; the process lives, and the record is wrong.</exception>
+    /// <param name="store">The store to write to. Its record is complete when <paramref name="keepRecord"/> is called.</param>
+    /// <param name="keepRecord">Saves the record. It is called before the last writes, because the process does not survive them.</param>
+    /// <exception cref="ShardForgeException">One of the last writes failed, so the process is alive and the record is wrong.</exception>
     public static async Task KillAsync(RecordedStore store, Action keepRecord)
     {
-        // Each batch waits for one key that somebody else holds, and has locked its keys in other shards by then.
+        // Each batch waits for one key that another transaction holds, and has locked its keys in the other shards by then.
         List<Task> unanswered = [];
         foreach (bool first in (bool[])[true, false])
         {

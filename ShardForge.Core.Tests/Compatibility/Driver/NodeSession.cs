@@ -24,7 +24,9 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
     private const int SnapshotInstalled = 3005;
     private ClientWork? _work;
 
-    /// <summary>Opens a node on loopback. Its members are <c>{id}={port}</c>, or <c>{port}</c> alone: whom to join.</summary>
+    /// <summary>
+    /// Opens a node on the loopback interface. Each member is <c>{id}={port}</c>, or just the <c>{port}</c> of a node to join.
+    /// </summary>
     public static async Task RunAsync(string directory, string nodeId, int port, string[] members)
     {
         IPEndPoint[] join = [.. members.Where(static member => !member.Contains('=', StringComparison.Ordinal)).Select(

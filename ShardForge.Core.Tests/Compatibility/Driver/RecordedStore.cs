@@ -1,6 +1,6 @@
 namespace ShardForge.Tests.Compatibility;
 
-/// <summary>Writes to a node and keeps what must be there afterwards.</summary>
+/// <summary>Writes to a node and records the content that it must have afterwards.</summary>
 internal sealed class RecordedStore
 {
     public SortedDictionary<string, string> Content { get; } = new(StringComparer.Ordinal);
@@ -9,7 +9,7 @@ internal sealed class RecordedStore
 
     public List<SortedDictionary<string, string>> Undecided { get; } = [];
 
-    /// <summary>The node that is written to; another one after a restart.</summary>
+    /// <summary>The node to write to. It is replaced after a restart.</summary>
     public required ShardForgeCluster Node { get; set; }
 
     public async Task PutAsync(string key, string value)
@@ -24,7 +24,9 @@ internal sealed class RecordedStore
         Content.Remove(key);
     }
 
-    /// <summary>In one transaction. Not recorded: the caller knows whether it counts.</summary>
+    /// <summary>
+    /// Commits the writes in one transaction. They are not recorded, because only the caller knows whether they must survive.
+    /// </summary>
     public async Task CommitAsync(SortedDictionary<string, string> writes)
     {
         await using ShardForgeTransaction transaction = await Node.BeginTransactionAsync();
@@ -33,7 +35,7 @@ internal sealed class RecordedStore
         await transaction.CommitAsync();
     }
 
-    /// <summary>In one batch. Not recorded.</summary>
+    /// <summary>Writes one batch without recording it.</summary>
     public async Task WriteBatchAsync(SortedDictionary<string, string> writes)
     {
         WriteBatch batch = new();
@@ -42,7 +44,7 @@ internal sealed class RecordedStore
         await Node.WriteAsync(batch);
     }
 
-    /// <summary>Keeps what a read at this moment gives.</summary>
+    /// <summary>Records the current content as the expected result of a historical read at the current feed position.</summary>
     public async Task RememberAsync()
     {
         FeedPosition position = await Node.GetFeedPositionAsync();

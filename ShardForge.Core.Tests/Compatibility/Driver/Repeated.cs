@@ -1,8 +1,8 @@
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// Does again what failed for a reason that passes. Only for what may happen twice. Any other error goes on: a client of a cluster that is
-/// upgraded must not see one.
+/// Retries idempotent work after transient errors and unknown outcomes. Any other error is rethrown, because a client must not see one
+/// during a rolling upgrade.
 /// </summary>
 internal static class Repeated
 {

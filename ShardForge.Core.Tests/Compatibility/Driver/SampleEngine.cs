@@ -2,13 +2,15 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Compatibility;
 
-/// <summary>The engines whose directories are kept, by name; so small that a little data makes several tables.</summary>
+/// <summary>
+/// The named storage engine configurations of the released directories. They are so small that a little data fills several SSTables.
+/// </summary>
 internal static class SampleEngine
 {
     public const string Leveled = "lsm-leveled", Tiered = "lsm-tiered", Universal = "lsm-universal", Expiring = "lsm-expiring",
         Sqlite = "sqlite", Memory = "memory";
 
-    /// <summary>For how long the values of <see cref="Expiring"/> live.</summary>
+    /// <summary>The TTL of the values in the <see cref="Expiring"/> engine.</summary>
     public static readonly TimeSpan TimeToLive = TimeSpan.FromDays(1);
 
     public static IStorageEngineFactory Find(string name) => name switch

@@ -4,7 +4,8 @@ using System.Text;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// Keys and values as a manifest has them: a character a byte; <c>#bytes:seed</c> stands for a long value that repeats a block of noise.
+/// Converts keys and values to and from their manifest form, which has one character for each byte. <c>#bytes:seed</c> stands for a long
+/// value that repeats a pseudorandom block.
 /// </summary>
 internal static class SampleValue
 {
@@ -14,7 +15,7 @@ internal static class SampleValue
 
     public static string Text(ReadOnlySpan<byte> bytes) => Encoding.Latin1.GetString(bytes);
 
-    /// <summary>A value to print and to compare: a long one is its length and hash.</summary>
+    /// <summary>Formats a value for printing and comparing. A long value is shown as its length and hash.</summary>
     public static string Show(ReadOnlySpan<byte> value) =>
         value.Length <= ShownBytes ? Text(value) : FormattableString.Invariant($"{value.Length} bytes, {XxHash3.HashToUInt64(value):x16}");
 

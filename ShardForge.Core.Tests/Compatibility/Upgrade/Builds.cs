@@ -3,25 +3,24 @@ using ShardForge.Tests.Docs;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>Which library a node runs with, and against which its program was compiled.</summary>
+/// <summary>The library version that a node runs with, and the version that its program was compiled against.</summary>
 internal enum Build
 {
-    /// <summary>Both of the first release, commit 5e90c7a.</summary>
+    /// <summary>The program and the library of the first release, commit 5e90c7a.</summary>
     Released,
 
-    /// <summary>Both of today.</summary>
+    /// <summary>The current program and library.</summary>
     Present,
 
     /// <summary>
-    /// The program as it was compiled against the first release, with today's library in its place: what happens to a user who updates
-    /// without compiling anew.
+    /// The program compiled against the first release, run with the current library. This is a user who updates without recompiling.
     /// </summary>
     ReleasedProgram,
 
-    /// <summary>Both of the second release, commit 608e5084, which is the first with SQL.</summary>
+    /// <summary>The program and the library of the second release, commit 608e5084, which is the first with SQL.</summary>
     SqlRelease,
 
-    /// <summary>The program as it was compiled against the second release, with today's library in its place.</summary>
+    /// <summary>The program compiled against the second release, run with the current library.</summary>
     SqlReleaseProgram,
 }
 

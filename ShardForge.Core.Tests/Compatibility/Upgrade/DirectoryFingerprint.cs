@@ -2,7 +2,7 @@ using System.IO.Hashing;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>What is on disk, to tell whether somebody changed it.</summary>
+/// <summary>Hashes every file of a directory, so that a test can tell whether anything changed.</summary>
 internal static class DirectoryFingerprint
 {
     public static Dictionary<string, string> Take(string directory) => Directory.GetFiles(directory, "*", SearchOption.AllDirectories)

@@ -4,7 +4,7 @@ using System.Text.Json;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>A node in a process of its own: asks it, and takes its answers. Owns the process: disposing kills it.</summary>
+/// <summary>A node in a child process, controlled by commands on its standard input. Disposing this object kills the process.</summary>
 internal sealed class DriverProcess : IAsyncDisposable
 {
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(2);
@@ -19,12 +19,12 @@ internal sealed class DriverProcess : IAsyncDisposable
         _errors = process.StandardError.ReadToEndAsync();
     }
 
-    /// <summary>Starts it. It is ready with the first answer: <see cref="WaitUntilReadyAsync"/>.</summary>
-    /// <param name="build">Of the program and the library.</param>
-    /// <param name="directory">Of its data.</param>
-    /// <param name="nodeId">Its name.</param>
-    /// <param name="port">Where it listens, on loopback.</param>
-    /// <param name="members"><c>{id}={port}</c>, or a port alone: whom to join.</param>
+    /// <summary>Starts the process without waiting for it. See <see cref="WaitUntilReadyAsync"/>.</summary>
+    /// <param name="build">The versions of the program and the library.</param>
+    /// <param name="directory">The data directory.</param>
+    /// <param name="nodeId">The id of the node.</param>
+    /// <param name="port">The loopback port to listen on.</param>
+    /// <param name="members">Each is <c>{id}={port}</c>, or just the port of a node to join.</param>
     public static DriverProcess Start(Build build, string directory, string nodeId, int port, IEnumerable<string> members)
     {
         ProcessStartInfo start = new(
@@ -41,7 +41,7 @@ internal sealed class DriverProcess : IAsyncDisposable
 
     public Task WaitUntilReadyAsync() => AnswerAsync<bool>("its start");
 
-    /// <returns>Null: it is ready. Else it has ended, and this is what it said.</returns>
+    /// <returns>Null if the node is ready, or its error output if the process has exited.</returns>
     public async Task<string?> TryWaitUntilReadyAsync()
     {
         if (await _process.StandardOutput.ReadLineAsync().WaitAsync(s_patience) is not null)

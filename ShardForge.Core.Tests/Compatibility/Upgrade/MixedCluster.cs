@@ -4,7 +4,7 @@ using System.Net.Sockets;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>Processes of both builds that form one cluster, with clients that work through each of them, and what those wrote.</summary>
+/// <summary>A cluster of processes that run different builds. Clients work through each node, and their writes are recorded.</summary>
 internal sealed class MixedCluster : IAsyncDisposable
 {
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(1), s_pause = TimeSpan.FromMilliseconds(100);
@@ -47,14 +47,14 @@ internal sealed class MixedCluster : IAsyncDisposable
         await _nodes[node].WaitUntilReadyAsync();
     }
 
-    /// <summary>Clients begin to work through a node.</summary>
+    /// <summary>Starts the clients of a node.</summary>
     public async Task WorkAsync(string node)
     {
         await _nodes[node].AskAsync<bool>("work");
         _working.Add(node);
     }
 
-    /// <summary>Ends the clients of a node, and the node: in order, or killed.</summary>
+    /// <summary>Stops the clients of a node, and then stops the node gracefully or kills it.</summary>
     public async Task StopAsync(string node, bool isKilled = false)
     {
         await RestAsync(node);
@@ -78,7 +78,7 @@ internal sealed class MixedCluster : IAsyncDisposable
 
     public string DirectoryOf(string node) => Path.Combine(_root, node);
 
-    /// <summary>Waits until the clients of each node have done so much more.</summary>
+    /// <summary>Waits until the clients of each node have completed <paramref name="operations"/> more operations.</summary>
     public async Task WaitForWorkAsync(int operations)
     {
         foreach (string node in _working)
@@ -89,11 +89,11 @@ internal sealed class MixedCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>Waits until a node says so.</summary>
+    /// <summary>Waits until the status report of a node satisfies the condition.</summary>
     public Task UntilAsync(string node, Func<NodeReport, bool> condition, string what) =>
         UntilAsync(async () => condition(await _nodes[node].AskAsync<NodeReport>("status")), $"{node}: {what}");
 
-    /// <summary>Ends all clients; every write that was acknowledged is there, through every node.</summary>
+    /// <summary>Stops all clients, and checks that every node returns every acknowledged write.</summary>
     public async Task VerifyAsync()
     {
         foreach (string node in _working.ToArray())
@@ -139,7 +139,9 @@ internal sealed class MixedCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>One that is free now and below the range from which systems hand out ports of their own, so that it stays free.</summary>
+    /// <summary>
+    /// Returns a port that is free now. It is below the ephemeral port range, so the operating system will not hand it out.
+    /// </summary>
     private static int FreePort()
     {
         const int First = 20_000, Count = 12_000;
@@ -154,7 +156,7 @@ internal sealed class MixedCluster : IAsyncDisposable
             }
             catch (SocketException)
             {
-                // Somebody has it.
+                // The port is in use.
             }
         }
     }

@@ -33,7 +33,7 @@ internal sealed class SqlClients : IAsyncDisposable
     /// <summary>The node is about to end, so its client may lose its connection.</summary>
     public void ExpectEnd(string node) => _ports.TryRemove(node, out _);
 
-    /// <summary>Waits until so many more payments were acknowledged through each node that runs.</summary>
+    /// <summary>Waits until <paramref name="count"/> more payments were acknowledged through each running node.</summary>
     public async Task WaitForPaymentsAsync(int count)
     {
         foreach ((string node, int target) in _ports.Keys.Select(node => (node, _counts[node] + count)).ToList())
@@ -48,7 +48,9 @@ internal sealed class SqlClients : IAsyncDisposable
         }
     }
 
-    /// <summary>Ends the clients. Every node has each acknowledged payment under its id, no refused one, and balances that fit.</summary>
+    /// <summary>
+    /// Stops the clients. Checks that every node has each acknowledged payment under its id, no refused payment, and matching balances.
+    /// </summary>
     public async Task VerifyAsync()
     {
         _isOver = true;

@@ -7,7 +7,9 @@ using Log = ShardForge.Consensus.NodeLog.NodeLog;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>A node log over faulty files in memory, with small segments and one order of file operations.</summary>
+/// <summary>
+/// A node log on a fault-injecting in-memory file system, with small segments and a deterministic order of file operations.
+/// </summary>
 internal sealed class LogFixture : IAsyncDisposable
 {
     public const string Directory = "/data/log";
@@ -123,11 +125,11 @@ internal sealed class LogFixture : IAsyncDisposable
         return payload;
     }
 
-    /// <summary>Entries of (term, first byte of the payload).</summary>
+    /// <summary>Builds entries from pairs of term and one-byte payload.</summary>
     public static ReplicaLogEntry[] Entries(params (long Term, byte Value)[] entries) =>
         [.. entries.Select(static entry => new ReplicaLogEntry(new(entry.Term), RaftEntryKind.Command, new[] { entry.Value }))];
 
-    /// <summary>All entries as term:first byte.</summary>
+    /// <summary>Formats all entries as <c>term:first byte</c>.</summary>
     public static string Describe(IReplicaLog log)
     {
         if (log.LastIndex == log.CompactedIndex)

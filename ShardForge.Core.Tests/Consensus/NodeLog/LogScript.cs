@@ -5,8 +5,8 @@ using Log = ShardForge.Consensus.NodeLog.NodeLog;
 namespace ShardForge.Tests.Consensus.NodeLog;
 
 /// <summary>
-/// Random but valid calls on a node log, by seed, with a model beside it: for each replica all states it went through and which of them was
-/// acknowledged last.
+/// Makes seeded random valid calls on a node log and keeps a model of it. For each replica the model has every state that it went through,
+/// and knows which was acknowledged last.
 /// </summary>
 internal sealed class LogScript(int seed, ulong replicaCount, int largeBytes)
 {
@@ -19,7 +19,7 @@ internal sealed class LogScript(int seed, ulong replicaCount, int largeBytes)
     /// <summary>Calls that were made, for the report of a failure.</summary>
     public List<string> Calls { get; } = [];
 
-    /// <summary>One more call, awaited. What it throws, it throws.</summary>
+    /// <summary>Makes and awaits one more call. Its exceptions propagate.</summary>
     public async Task StepAsync(Log log)
     {
         ulong id = 1 + (ulong)_random.NextInt64((long)replicaCount);
@@ -45,7 +45,7 @@ internal sealed class LogScript(int seed, ulong replicaCount, int largeBytes)
         IReplicaLog replica = log.Replicas.Single(replica => replica.Replica.Value == id);
         ReplicaModel next;
         Func<ValueTask> call;
-        // A call that sends several records may be found half done, as long as nobody was told that it is done.
+        // A call that writes several records may be recovered half done, as long as it was not acknowledged.
         List<ReplicaModel> between = [];
         int choice = _random.Next(100);
         if (choice < 15)
@@ -117,15 +117,16 @@ internal sealed class LogScript(int seed, ulong replicaCount, int largeBytes)
         states.AddRange(between);
         states.Add(next);
         await call();
-        // A mark is not awaited; a later record is durable only with it, but a call that changes nothing sends none.
+        // A compaction mark is not awaited. It becomes durable with the next record, but a call that changes nothing writes none.
         if (!Calls[^1].StartsWith("compact", StringComparison.Ordinal) && next.Describe() != now.Describe())
             _acknowledged[id] = states.Count - 1;
     }
 
     /// <summary>
-    /// Compares a reopened log: each replica must be in its last acknowledged state, or a later one; and goes on from there.
+    /// Checks that each replica of a reopened log is in its last acknowledged state or a later one, and continues the model from that
+    /// state.
     /// </summary>
-    /// <returns>Null: all is as it must be.</returns>
+    /// <returns>A description of the mismatch, or null if there is none.</returns>
     public string? Check(Log log)
     {
         foreach (ulong id in _maybeCreated)

@@ -4,7 +4,7 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>What a replica's log must hold, in the plainest way.</summary>
+/// <summary>A simple immutable model of what a replica's log must contain.</summary>
 internal sealed record ReplicaModel(ulong Id)
 {
     public long Term { get; init; } = 1;

@@ -3,7 +3,7 @@ using ShardForge.Consensus;
 namespace ShardForge.Tests.Consensus.Scripted;
 
 /// <summary>
-/// One Raft group in memory whose elections, commits and deliveries a script decides: what the layers above are tested on.
+/// One Raft group in memory whose elections, commits and deliveries a script decides. The layers above consensus are tested on it.
 /// </summary>
 /// <remarks><code>
 /// log        | committed, fed to every replica that is not held ... | uncommitted, of the current leader |
@@ -12,8 +12,8 @@ namespace ShardForge.Tests.Consensus.Scripted;
 /// </code>
 /// What Raft guarantees holds here too: an entry of an earlier term is committed only together with one of the current term, committed
 /// entries are never lost, at most one replica leads in a term, and the lease of a leader ends with the next election.
-/// <para>Deterministic: nothing happens but by a call, and everything that a call causes has happened when it returns (as far as the state
-/// machines complete at once). With <see cref="CommitDelay"/> commits come by the clock instead. Threads: safe for concurrent use;
+/// <para>The group is deterministic: only calls cause anything, and their effects are complete when they return, provided that the state
+/// machines complete synchronously. With <see cref="CommitDelay"/> commits come by the clock instead. Threads: safe for concurrent use;
 /// callbacks run without a lock.</para>
 /// </remarks>
 internal sealed class ScriptedCluster : IDisposable
@@ -37,19 +37,19 @@ internal sealed class ScriptedCluster : IDisposable
     public ShardId Shard { get; }
 
     /// <summary>
-    /// By the last configuration in the log. The replicas themselves are those of the start: a member that is removed is fed on.
+    /// The members in the log's last configuration. The set of replica objects never changes, so a removed member still receives entries.
     /// </summary>
     public IReadOnlyList<RaftMember> Members { get; private set; }
 
-    /// <summary>True: entries are committed only by <see cref="Commit"/>.</summary>
+    /// <summary>Whether entries are committed only by calls of <see cref="Commit"/>.</summary>
     public bool HoldsCommits { get; set; }
 
-    /// <summary>How long after its proposal an entry is committed; zero: at once.</summary>
+    /// <summary>The delay between the proposal of an entry and its commit. Zero commits immediately.</summary>
     public TimeSpan CommitDelay { get; set; }
 
     public Term Term { get; private set; }
 
-    /// <summary>Who leads in <see cref="Term"/>; null before the first election.</summary>
+    /// <summary>The leader of <see cref="Term"/>, or null before the first election.</summary>
     public ReplicaId? Leader { get; private set; }
 
     public LogIndex CommitIndex
@@ -72,7 +72,9 @@ internal sealed class ScriptedCluster : IDisposable
 
     public ScriptedRaftGroup this[ReplicaId replica] => _groups.First(group => group.LocalReplica == replica);
 
-    /// <summary>Gives a replica its state machine and feeds it from where that one was recovered; again after a restart.</summary>
+    /// <summary>
+    /// Attaches a state machine to a replica, at the start or after a restart, and applies the entries after its recovered index.
+    /// </summary>
     public ScriptedRaftGroup Attach(ReplicaId replica, IRaftStateMachine stateMachine)
     {
         ScriptedRaftGroup group = this[replica];
@@ -81,7 +83,7 @@ internal sealed class ScriptedCluster : IDisposable
         return group;
     }
 
-    /// <summary>A replica stops: it is fed nothing more until it is attached again, and leads no more.</summary>
+    /// <summary>Stops a replica. It loses its leadership, and receives no entries until it is attached again.</summary>
     public void Detach(ReplicaId replica)
     {
         ScriptedRaftGroup group = this[replica];
@@ -89,11 +91,11 @@ internal sealed class ScriptedCluster : IDisposable
         Depose(replica);
     }
 
-    /// <summary>A replica is elected in the next term; its first entry is a no-op.</summary>
+    /// <summary>Elects a replica in the next term. Its first entry is a no-op.</summary>
     /// <param name="leader">The new leader. It has every committed entry.</param>
-    /// <param name="keptCount">How many of the entries not yet committed the new leader has; the rest is lost.</param>
-    /// <param name="deposeOthers">False: the leader before does not learn of it until <see cref="Depose"/>; only its lease has
-    /// ended.</param>
+    /// <param name="keptCount">The number of uncommitted entries that the new leader has. The rest are lost.</param>
+    /// <param name="deposeOthers">If false, the previous leader loses its lease but believes that it leads until
+    /// <see cref="Depose"/>.</param>
     public void Elect(ReplicaId leader, int keptCount = 0, bool deposeOthers = true)
     {
         ScriptedRaftGroup elected = this[leader];
@@ -118,11 +120,11 @@ internal sealed class ScriptedCluster : IDisposable
         CommitUnlessHeld();
     }
 
-    /// <summary>A former leader learns that it is none any more.</summary>
+    /// <summary>Tells a former leader that it no longer leads.</summary>
     public void Depose(ReplicaId replica) => this[replica].ChangeStatus(Follower());
 
     /// <summary>Commits the next entries, at least up to one of the current term.</summary>
-    /// <param name="count">How many; null: all.</param>
+    /// <param name="count">The number of entries, or null for all.</param>
     public void Commit(int? count = null)
     {
         lock (_gate)
@@ -137,7 +139,9 @@ internal sealed class ScriptedCluster : IDisposable
         FeedAll();
     }
 
-    /// <summary>Drops the log's beginning: a replica that is behind it needs <see cref="SendSnapshotAsync"/>.</summary>
+    /// <summary>
+    /// Drops the beginning of the log. A replica that has not applied those entries then needs <see cref="SendSnapshotAsync"/>.
+    /// </summary>
     public void Compact(LogIndex index)
     {
         lock (_gate)
@@ -191,7 +195,7 @@ internal sealed class ScriptedCluster : IDisposable
             }
             else
             {
-                // A leader of an earlier term that does not know it yet: into a tail that is lost.
+                // A deposed leader that does not know it yet appends to a tail that will be lost.
                 index = group.LastIndexLocked = group.LastIndexLocked.Next;
                 return true;
             }
@@ -201,7 +205,7 @@ internal sealed class ScriptedCluster : IDisposable
         return true;
     }
 
-    /// <summary>Appends another configuration and lets the leader count by it.</summary>
+    /// <summary>Appends a new configuration, which the leader uses immediately.</summary>
     internal bool TryChange(ScriptedRaftGroup group, Term term, IReadOnlyList<RaftMember> members)
     {
         lock (_gate)
@@ -217,7 +221,7 @@ internal sealed class ScriptedCluster : IDisposable
         return true;
     }
 
-    /// <summary>The next committed entries that a replica has not been fed; empty: none.</summary>
+    /// <summary>Returns the committed entries after an index, or none if that part of the log was compacted.</summary>
     internal CommittedEntry[] Take(LogIndex after)
     {
         lock (_gate)

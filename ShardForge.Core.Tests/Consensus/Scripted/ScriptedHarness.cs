@@ -5,7 +5,7 @@ using ShardForge.Consensus;
 namespace ShardForge.Tests.Consensus.Scripted;
 
 /// <summary>
-/// The scripted group under the conformance suite: this harness writes the script that a real group would follow when links are cut and
+/// Runs the scripted group under the conformance suite. The harness makes the decisions that a real group would make when links are cut and
 /// replicas die.
 /// </summary>
 internal sealed class ScriptedHarness : RaftGroupHarness
@@ -97,7 +97,7 @@ internal sealed class ScriptedHarness : RaftGroupHarness
         _cluster.Dispose();
     }
 
-    // Whoever leads and reaches no majority steps down; a replica that reaches one is elected where nobody leads.
+    // A leader that reaches no majority steps down. If there is no leader, a replica that reaches a majority is elected.
     private void Step()
     {
         for (int replica = 0; replica < Count; replica++)
@@ -139,7 +139,7 @@ internal sealed class ScriptedHarness : RaftGroupHarness
         _isUp[left] && _isUp[right] && !_cuts.Contains((Math.Min(left, right), Math.Max(left, right)));
 }
 
-/// <summary>The suite over the scripted group.</summary>
+/// <summary>Runs the conformance suite on the scripted group.</summary>
 internal sealed class ScriptedRaftGroupConformanceTests : RaftGroupConformance
 {
     protected override ValueTask<RaftGroupHarness> CreateAsync(int count) => new(new ScriptedHarness(count));

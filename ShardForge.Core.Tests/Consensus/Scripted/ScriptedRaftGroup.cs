@@ -30,10 +30,10 @@ internal sealed class ScriptedRaftGroup(ScriptedCluster cluster, ReplicaId repli
         }
     }
 
-    /// <summary>What the state machine let go of.</summary>
+    /// <summary>The index up to which the state machine has released the log.</summary>
     public LogIndex ReleasedIndex { get; private set; }
 
-    /// <summary>True: this replica is fed nothing.</summary>
+    /// <summary>Whether applying entries to this replica is suspended.</summary>
     public bool HoldsApplies
     {
         get => _holdsApplies;
@@ -44,21 +44,21 @@ internal sealed class ScriptedRaftGroup(ScriptedCluster cluster, ReplicaId repli
         }
     }
 
-    /// <summary>False: the lease has run out, though the replica may still lead. An election ends it anyway.</summary>
+    /// <summary>Set this to false to expire the lease while the replica still leads. An election always ends the lease.</summary>
     public bool LeaseIsValid { get; set; } = true;
 
-    /// <summary>False: it reaches no majority, so it gets no read barrier.</summary>
+    /// <summary>Set this to false to cut the replica off from the majority, so that it gets no read barrier.</summary>
     public bool ReachesMajority { get; set; } = true;
 
-    /// <summary>Set to false: as with a full disk.</summary>
+    /// <summary>Set this to false to simulate a full disk.</summary>
     public bool HasRoom { get; set; } = true;
 
-    /// <summary>True: nothing is appended, as when the log's disk is full, or a hand-over has begun that may yet fail.</summary>
+    /// <summary>Whether proposals are refused, as when the log's disk is full or a leadership transfer is in progress.</summary>
     public bool RefusesProposals { get; set; }
 
     internal IRaftStateMachine? StateMachine => _stateMachine;
 
-    /// <summary>End of this replica's own log, for a leader whose tail is lost. Guarded by the cluster's gate.</summary>
+    /// <summary>The last index of this replica's own log, for a leader whose tail is lost. It is guarded by the cluster's lock.</summary>
     internal LogIndex LastIndexLocked { get; set; }
 
     public bool TryPropose(Term term, ReadOnlyMemory<byte> entry, out LogIndex index)
@@ -141,7 +141,7 @@ internal sealed class ScriptedRaftGroup(ScriptedCluster cluster, ReplicaId repli
         _stateMachine?.OnStatusChanged(status);
     }
 
-    /// <summary>Feeds what is committed. One caller at a time: others leave it to the one that is at it.</summary>
+    /// <summary>Applies the committed entries. If another thread is already applying, this call leaves the work to it.</summary>
     internal void Feed()
     {
         lock (_gate)

@@ -2,49 +2,49 @@ using System.Net;
 
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>What happens to a request on its way.</summary>
+/// <summary>A fault that is injected into an HTTP request.</summary>
 public enum Fault
 {
     None,
 
-    /// <summary>There is no connection.</summary>
+    /// <summary>The connection is refused.</summary>
     Refused,
 
-    /// <summary>503, as S3 answers who is too fast.</summary>
+    /// <summary>The response is 503, which S3 sends to a client that is too fast.</summary>
     SlowDown,
 
-    /// <summary>429, as some stores do instead.</summary>
+    /// <summary>The response is 429, which some stores send instead of 503.</summary>
     TooMany,
 
-    /// <summary>There is never an answer.</summary>
+    /// <summary>No response ever arrives.</summary>
     Silence,
 
-    /// <summary>The store does what it is asked to, and nobody hears of it.</summary>
+    /// <summary>The store executes the request, but the response is lost.</summary>
     AnswerLost,
 
-    /// <summary>The request arrives twice, and the second answer counts.</summary>
+    /// <summary>The request arrives twice, and the client gets the second response.</summary>
     Twice,
 
-    /// <summary>The connection breaks after a part of the answer.</summary>
+    /// <summary>The connection breaks in the middle of the response.</summary>
     AnswerBreaks,
 
-    /// <summary>The answer ends early, and nothing says so.</summary>
+    /// <summary>The response ends early without an error.</summary>
     AnswerEnds,
 }
 
-/// <summary>A network between client and store in which things go wrong as a test says.</summary>
+/// <summary>An HTTP handler between client and store that injects the faults that a test plans.</summary>
 internal sealed class Faults(HttpMessageHandler inner) : DelegatingHandler(inner)
 {
     public const int AnswerBytes = 100_000;
 
     private int _requests;
 
-    /// <summary>For the request with this number, from 1.</summary>
+    /// <summary>Returns the fault for the request with the given number, counted from 1.</summary>
     public Func<int, Fault> Plan { get; set; } = static _ => Fault.None;
 
     public int Requests => _requests;
 
-    /// <summary>Uploads in parts that the client has given up.</summary>
+    /// <summary>The number of multipart uploads that the client has aborted.</summary>
     public int Abandoned { get; private set; }
 
     protected override async Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken)

@@ -2,7 +2,9 @@ using System.Net;
 
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>Conditions of S3 that s3rver does not know: <c>If-None-Match: *</c> for writes, and <c>If-Match</c> for reads.</summary>
+/// <summary>
+/// Emulates the conditional requests of S3 that s3rver lacks: <c>If-None-Match: *</c> for writes, and <c>If-Match</c> for reads.
+/// </summary>
 internal sealed class S3Conditions() : DelegatingHandler(new SocketsHttpHandler())
 {
     private static readonly SemaphoreSlim s_oneWriter = new(1);

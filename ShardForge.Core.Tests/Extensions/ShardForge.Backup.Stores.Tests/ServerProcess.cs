@@ -49,7 +49,7 @@ internal sealed partial class ServerProcess : IDisposable
         using CancellationTokenSource limit = new(s_startLimit);
         while (await output.ReadLineAsync(limit.Token) is { } line)
         {
-            // The first line of some names the port that was asked for, which is 0.
+            // Some servers first print the requested port, which is 0.
             if (Listening().Match(line) is { Success: true } found)
                 return new Uri($"http://{found.Value}");
         }

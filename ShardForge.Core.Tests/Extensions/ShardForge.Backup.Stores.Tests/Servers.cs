@@ -35,7 +35,7 @@ public sealed class Servers
             return;
         string modules = Path.Combine(folder, "node_modules");
 
-        // s3rver writes the marks of its pages with a cipher that Node.js knows only if it is asked to.
+        // s3rver encrypts its continuation tokens with a cipher that needs the legacy OpenSSL provider of Node.js.
         s_s3 = await ServerProcess.StartAsync("--openssl-legacy-provider", Path.Combine(modules, "s3rver/bin/s3rver.js"),
             "--silent", "--address", "127.0.0.1", "--port", "0", "--directory", Path.Combine(s_data.FullName, "s3"),
             "--configure-bucket", Bucket);

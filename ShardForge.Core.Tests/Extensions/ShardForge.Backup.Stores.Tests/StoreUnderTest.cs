@@ -16,7 +16,7 @@ public enum StoreKind
     Azure,
 }
 
-/// <summary>A store with nothing in it, the network to it, and short limits.</summary>
+/// <summary>An empty object store with short timeouts, and the fault-injecting network that leads to it.</summary>
 internal sealed class StoreUnderTest : IDisposable
 {
     private const int PageObjects = 7;
@@ -87,7 +87,7 @@ internal sealed class StoreUnderTest : IDisposable
         public override bool UseSDKHttpClientCaching(IClientConfig clientConfig) => false;
     }
 
-    /// <summary>Lists in short pages.</summary>
+    /// <summary>An S3 client that lists in short pages.</summary>
     private sealed class PagingS3(AWSCredentials credentials, AmazonS3Config config) : AmazonS3Client(credentials, config)
     {
         public override Task<ListObjectsV2Response> ListObjectsV2Async(
@@ -98,7 +98,7 @@ internal sealed class StoreUnderTest : IDisposable
         }
     }
 
-    /// <summary>As <see cref="PagingS3"/>.</summary>
+    /// <summary>Makes the Azure client list in short pages, like <see cref="PagingS3"/>.</summary>
     private sealed class Paging : HttpPipelineSynchronousPolicy
     {
         public override void OnSendingRequest(HttpMessage message)

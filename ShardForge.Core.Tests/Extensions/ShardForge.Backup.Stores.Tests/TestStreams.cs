@@ -1,6 +1,6 @@
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>A stream that can be read once, in small pieces, as what a backup is written from.</summary>
+/// <summary>A non-seekable stream that returns small pieces, like the streams from which a backup is written.</summary>
 internal class OnceStream(Stream inner) : Stream
 {
     private const int PieceBytes = 70_000;
@@ -28,7 +28,7 @@ internal class OnceStream(Stream inner) : Stream
     public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
 }
 
-/// <summary>Ends after some bytes, with an error or without one.</summary>
+/// <summary>A stream that ends early after some bytes, with or without an exception.</summary>
 internal sealed class CutStream(Stream inner, int bytes, bool breaks) : OnceStream(inner)
 {
     private int _left = bytes;

@@ -2,7 +2,7 @@ using ShardForge.Benchmarks.Backup;
 
 namespace ShardForge.Tests.Clients;
 
-/// <summary>The PostgreSQL whose answers are expected: one for all tests, which run one after the other.</summary>
+/// <summary>The PostgreSQL server that provides the expected results. All tests share it, and run one at a time.</summary>
 [SetUpFixture]
 public sealed class ReferenceServer
 {

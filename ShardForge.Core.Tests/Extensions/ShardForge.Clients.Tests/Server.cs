@@ -2,7 +2,7 @@ using System.Diagnostics;
 
 namespace ShardForge.Tests.Clients;
 
-/// <summary>A listener of the tests on loopback, ours or PostgreSQL's, with a role and a database named <c>shardforge</c>.</summary>
+/// <summary>A ShardForge or PostgreSQL server on a loopback port, with a role and a database named <c>shardforge</c>.</summary>
 internal sealed record Server(int Port)
 {
     public const string Password = "correct-horse";

@@ -4,7 +4,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Clients;
 
-/// <summary>An empty node and an empty PostgreSQL, to do the same on both.</summary>
+/// <summary>An empty ShardForge node and an empty PostgreSQL database, so that a test can run the same client against both.</summary>
 internal sealed class ServerPair(ShardForgeCluster node) : IAsyncDisposable
 {
     public ShardForgeCluster Node { get; } = node;
@@ -23,7 +23,7 @@ internal sealed class ServerPair(ShardForgeCluster node) : IAsyncDisposable
         return new ServerPair(node);
     }
 
-    /// <returns>What both have answered.</returns>
+    /// <returns>The result, which is the same on both servers.</returns>
     public async Task<string> AssertSameAsync(Func<Server, Task<string>> ask)
     {
         string expected = await ask(Postgres), actual = await ask(Ours);

@@ -6,7 +6,7 @@ using Microsoft.Extensions.Options;
 
 namespace ShardForge.Tests.WebConsole;
 
-/// <summary>Believes whoever says a name.</summary>
+/// <summary>A test authentication handler that trusts the user name in a request header.</summary>
 internal sealed class HeaderAuthentication(
     IOptionsMonitor<AuthenticationSchemeOptions> options, ILoggerFactory logger, UrlEncoder encoder)
     : AuthenticationHandler<AuthenticationSchemeOptions>(options, logger, encoder)

@@ -1,12 +1,12 @@
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// Callers that block the pool's threads, all at once: their tasks stand in the pool's queue before anything that the node queues for them.
+/// Runs callers that block all thread pool threads at once. Their tasks are queued ahead of any work that the node queues for them.
 /// </summary>
 internal static class BlockingSession
 {
-    /// <param name="args">The word that chose this session, the data directory, the number of callers.</param>
-    /// <returns>How many calls failed; the first error is printed.</returns>
+    /// <param name="args">The session name, the data directory and the number of callers.</param>
+    /// <returns>The number of failed calls. The first error is printed.</returns>
     public static async Task<int> RunAsync(string[] args)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig

@@ -3,16 +3,18 @@ using System.Globalization;
 
 namespace ShardForge.Tests.Processes;
 
-/// <summary>Work that never has to wait is on every thread of the pool, while somebody writes.</summary>
-/// <remarks>The arguments: the word that chose the session, the data directory, and what to do. The result is 0; a write that fails ends
-/// the process with its error.</remarks>
+/// <summary>Runs CPU-bound work on every thread pool thread while a client writes.</summary>
+/// <remarks>
+/// The arguments are the session name, the data directory and the work to run. The result is 0. A failed write ends the process with its
+/// error.
+/// </remarks>
 internal static class ComputingSession
 {
     private const string Table = "create table t (id int primary key); insert into t select generate_series(1, 10000)";
 
     private static readonly TimeSpan s_workMax = TimeSpan.FromSeconds(40);
 
-    /// <summary>So many loops of the host's own.</summary>
+    /// <summary>Runs the given number of busy loops, as a host application might.</summary>
     public static Task<int> RunLoopsAsync(string[] args) => RunAsync(args[1], setup: null, (_, ending) => Task.WhenAll(
         Enumerable.Range(0, int.Parse(args[2], CultureInfo.InvariantCulture)).Select(_ => Task.Factory.StartNew(
             () =>
@@ -22,10 +24,10 @@ internal static class ComputingSession
             },
             CancellationToken.None, TaskCreationOptions.PreferFairness, TaskScheduler.Default))));
 
-    /// <summary>A statement over the table t, in a pool that cannot grow.</summary>
+    /// <summary>Runs a statement on the table t, in a thread pool that cannot grow.</summary>
     public static Task<int> RunStatementAsync(string[] args)
     {
-        // Before the node is there: it may raise the minimum as it starts, and no maximum is taken below that.
+        // Set the maximum before the node starts: the node may raise the minimum, and a maximum below the minimum is rejected.
         ThreadPool.GetMaxThreads(out _, out int completionPorts);
         return ThreadPool.SetMaxThreads(Environment.ProcessorCount, completionPorts)
             ? RunAsync(args[1], Table, (node, ending) => ExecuteAsync(node, args[2], ending))

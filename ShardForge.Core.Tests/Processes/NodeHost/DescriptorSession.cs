@@ -1,14 +1,14 @@
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// An application that uses up the process' file descriptors while the thread pool needs more threads, and gives them back later.
+/// An application that uses up the file descriptors of its process while the thread pool needs more threads, and releases them later.
 /// </summary>
 internal static class DescriptorSession
 {
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(60);
 
-    /// <param name="args">The word that chose this session, the data directory.</param>
-    /// <returns>Zero: the node took a write afterwards. The process must have a low limit of descriptors.</returns>
+    /// <param name="args">The session name and the data directory.</param>
+    /// <returns>Zero if the node accepted a write afterwards. The process must run with a low descriptor limit.</returns>
     public static async Task<int> RunAsync(string[] args)
     {
         const int ThreadCount = 4;
@@ -20,17 +20,17 @@ internal static class DescriptorSession
         });
         await node.PutAsync("before", "1");
 
-        // A thread that is wanted before anybody has met the lack is beyond the node's help, so the pool has some to spare until then.
+        // The node cannot help a thread that starts before it has noticed the shortage, so create some spare pool threads first.
         using (Barrier spare = new(Environment.ProcessorCount + 2))
             await Task.WhenAll(Enumerable.Range(0, spare.ParticipantCount).Select(_ => Task.Run(() => spare.SignalAndWait())));
 
-        // Printed before they are gone: the console needs one, too.
+        // Print first, because the console needs a descriptor too.
         await Console.Error.WriteLineAsync("The descriptors are used up now.");
         List<FileStream> others = [];
         while (TryOpen(path) is { } other)
             others.Add(other);
 
-        // From here on nothing but the node can make room for new threads.
+        // From here on, only the node can free descriptors for new threads.
         if (!SpinWait.SpinUntil(() => HasRoom(path), s_patience))
             return 2;
         using ManualResetEventSlim end = new();

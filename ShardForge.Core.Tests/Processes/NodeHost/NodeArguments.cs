@@ -4,7 +4,8 @@ using System.Net;
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// The command line: <c>{data directory} {node id} {shards} [{node id}={port} ...]</c>; members are on loopback, none: alone.
+/// The command line <c>{data directory} {node id} {shards} [{node id}={port} ...]</c>. Members listen on the loopback interface. Without
+/// members, the node runs alone.
 /// </summary>
 internal sealed record NodeArguments(string DataDirectory, string NodeId, int ShardCount, IReadOnlyDictionary<string, int> PortByNode)
 {

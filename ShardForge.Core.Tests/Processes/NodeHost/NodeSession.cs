@@ -3,7 +3,7 @@ using System.Text;
 
 namespace ShardForge.Tests.Processes;
 
-/// <summary>Obeys the lines of a parent and answers on standard output, a line each, ended by a dot so that a torn one shows.</summary>
+/// <summary>Executes command lines from the parent process. Each output line ends with a dot, so that a torn line is recognised.</summary>
 /// <remarks><code>
 /// (open)                      -> ready .
 /// write {writers} {first}     -> try {writer} {number} .  before, and  ack {writer} {number} .  after each acknowledged put, until stopped
@@ -13,7 +13,8 @@ namespace ShardForge.Tests.Processes;
 /// </code>
 /// Writer w of node n puts the numbers first, first + 1, ... in turn under the keys <c>n/w/{number modulo 32}</c>, with a value that
 /// <see cref="NumberedValue"/> makes of key and number. So a key's number only rises, and a parent that has seen an ack knows the least it
-/// may hold.</remarks>
+/// may hold.
+/// </remarks>
 internal sealed class NodeSession(ShardForgeCluster node, TextWriter output) : IAsyncDisposable
 {
     private const int KeysPerWriter = 32;
@@ -82,8 +83,10 @@ internal sealed class NodeSession(ShardForgeCluster node, TextWriter output) : I
         }
     }
 
-    /// <summary>Nobody else writes the key, so a repeat of an unknown outcome is safe.</summary>
-    /// <returns>False: stopped before it was acknowledged; it may have happened.</returns>
+    /// <summary>
+    /// Retries a put until it is acknowledged. No other writer uses the key, so a retry after an unknown outcome is safe.
+    /// </summary>
+    /// <returns>False if the writer was stopped before the acknowledgement. The put may still have happened.</returns>
     private async Task<bool> PutUntilAcknowledgedAsync(byte[] key, byte[] value, CancellationToken stop)
     {
         while (!stop.IsCancellationRequested)
@@ -99,7 +102,7 @@ internal sealed class NodeSession(ShardForgeCluster node, TextWriter output) : I
             }
             catch (Exception error)
             {
-                // The end of this writer: the parent is to know why nothing comes any more.
+                // This writer ends here, so tell the parent why.
                 Say($"failed {error.GetType().Name}:{error.Message.ReplaceLineEndings(" ").Replace(' ', '_')}");
                 throw;
             }

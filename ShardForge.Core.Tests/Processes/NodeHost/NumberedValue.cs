@@ -4,7 +4,7 @@ using System.Text;
 
 namespace ShardForge.Tests.Processes;
 
-/// <summary>A value that shows which key and number it was written for, and whether all of it is there.</summary>
+/// <summary>A self-checking value that identifies its key and sequence number, and reveals truncation.</summary>
 /// <remarks><code>
 /// number 8 | XxHash3 of key and number 8, repeated 1 to 128 times, by number        little-endian
 /// </code></remarks>

@@ -1,10 +1,10 @@
 namespace ShardForge.Tests.Processes;
 
-/// <summary>Callers that await one read after the other, none of which has to wait, while another one writes.</summary>
+/// <summary>Runs readers that loop over synchronously completing reads while another client writes.</summary>
 internal static class ReadingSession
 {
-    /// <param name="args">The word that chose this session, the data directory, the number of readers.</param>
-    /// <returns>0; a write that fails ends the process with its error.</returns>
+    /// <param name="args">The session name, the data directory and the number of readers.</param>
+    /// <returns>Zero. A failed write ends the process with its error.</returns>
     public static async Task<int> RunAsync(string[] args)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
@@ -14,7 +14,7 @@ internal static class ReadingSession
         });
         await node.PutAsync("read", "often");
 
-        // The readers end by themselves, also where the writer never gets a thread.
+        // The readers stop by themselves, even if the writer never gets a thread.
         long end = Environment.TickCount64 + 40_000;
         Task[] readers = [.. Enumerable.Range(0, int.Parse(args[2], System.Globalization.CultureInfo.InvariantCulture)).Select(_ =>
             Task.Factory.StartNew(ReadAsync, CancellationToken.None, TaskCreationOptions.PreferFairness, TaskScheduler.Default).Unwrap())];

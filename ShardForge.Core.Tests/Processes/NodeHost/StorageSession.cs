@@ -4,9 +4,11 @@ using ShardForge.Tests.Storage.Lsm;
 
 namespace ShardForge.Tests.Processes;
 
-/// <summary>An engine in a process of its own that writes until it is killed: <c>storage {directory} {style}</c>.</summary>
-/// <remarks>Says <c>try {number} .</c> before, <c>ack {number} .</c> after every few writes; the last acknowledged one, and all before,
-/// survive the process.</remarks>
+/// <summary>A standalone engine in its own process that writes until it is killed: <c>storage {directory} {style}</c>.</summary>
+/// <remarks>
+/// It prints <c>try {number} .</c> before and <c>ack {number} .</c> after every few writes. All writes up to the last acknowledged one must
+/// survive the process.
+/// </remarks>
 internal static class StorageSession
 {
     private const int WritesPerLine = 10;

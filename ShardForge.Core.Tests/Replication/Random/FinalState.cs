@@ -19,7 +19,7 @@ internal static class FinalState
             ShardKey key = new(shard, Requests.Text(userKey[..length])!);
             if (!versions.TryGetValue(key, out List<FinalVersion>? list))
                 versions.Add(key, list = []);
-            // Newest first in the engine.
+            // The engine returns the newest version first.
             list.Insert(0, new FinalVersion(timestamp.Value, (int)header.Operation.Low,
                 header.IsDeleted ? null : Requests.Text(iterator.Value[headerBytes..].ToArray())));
         }

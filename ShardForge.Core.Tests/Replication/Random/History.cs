@@ -16,18 +16,19 @@ internal enum OperationOutcome
     NotDone,
 }
 
-/// <summary>What a client did and saw. Its number is the id that its versions carry.</summary>
+/// <summary>What a client did and observed. The operation's number is also the id stored in the versions that it wrote.</summary>
 internal sealed class Operation(int number, string what)
 {
     public int Number { get; } = number;
 
     public string What { get; set; } = what;
 
-    /// <summary>In a scenario: what it is called there, and all that is shown of it.</summary>
+    /// <summary>The operation's name in a scenario. Output shows only this name.</summary>
     public string? Name { get; init; }
 
     /// <summary>
-    /// Moments on one clock over all clients: of the call, of the commit's call (of a snapshot transaction), of the answer.
+    /// The time of the call, on a logical clock that all clients share. The times of the commit call and of the response use the same
+    /// clock.
     /// </summary>
     public long Begin { get; set; }
 
@@ -39,16 +40,20 @@ internal sealed class Operation(int number, string what)
 
     public List<ShardKey> Writes { get; } = [];
 
-    /// <summary>Keys with the timestamp of the version that was seen; zero: none.</summary>
+    /// <summary>The keys read, each with the timestamp of the version seen, or zero if the key had none.</summary>
     public List<(ShardKey Key, ulong Version)> Reads { get; } = [];
 
-    /// <summary>Its reads were as of this timestamp, so they must be what the final state has there.</summary>
+    /// <summary>The snapshot timestamp of the reads. They must match the final state as of this timestamp.</summary>
     public ulong? ReadAt { get; set; }
 
-    /// <summary>A compare-and-set that wrote: the version before its own must hold this (null: be absent).</summary>
+    /// <summary>
+    /// For a successful compare-and-set, the value that the preceding version must have. A null value means that the key was absent.
+    /// </summary>
     public (bool Has, string? Value) Expected { get; set; }
 
-    /// <summary>A transaction under snapshot isolation that writes reads at one moment and writes at another.</summary>
+    /// <summary>
+    /// Whether the operation reads at one time and writes at another, as a writing transaction under snapshot isolation does.
+    /// </summary>
     public bool HasTwoPoints { get; set; }
 
     public override string ToString() => Name ?? string.Create(CultureInfo.InvariantCulture, $"#{Number} {What} [{Begin}-{End}] {Outcome}");

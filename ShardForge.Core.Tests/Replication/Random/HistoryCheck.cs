@@ -1,13 +1,14 @@
 namespace ShardForge.Tests.Replication.Random;
 
 /// <summary>
-/// Checks a whole history for strict serializability (snapshot isolation where a transaction asked for it), knowing the final order of
+/// Checks a history for strict serializability, or for snapshot isolation where a transaction asked for it, using the final order of
 /// versions.
 /// </summary>
 /// <remarks>
-/// Every operation is a node, a snapshot transaction that writes two (its snapshot, its commit). Edges: version order (ww), reads of a
-/// version (wr), reads that a later version overwrote (rw), real time. A cycle is a violation (Adya's G0, G1c, G-single, G2, with real
-/// time); so are lost acknowledged writes, visible writes of operations that said no, and effects that came twice.
+/// Each operation is a node of a dependency graph. A writing snapshot transaction is two nodes, its snapshot and its commit. The edges are
+/// version order (ww), reads of a version (wr), reads that a later version overwrote (rw), and real time. A cycle is a violation (Adya's
+/// G0, G1c, G-single and G2, with real time). So are lost acknowledged writes, visible writes of operations that reported failure, and
+/// effects applied twice.
 /// </remarks>
 internal sealed class HistoryCheck
 {
@@ -25,7 +26,7 @@ internal sealed class HistoryCheck
         _byNumber = operations.ToDictionary(operation => operation.Number);
     }
 
-    /// <returns>Null: nothing is wrong; else what is.</returns>
+    /// <returns>A description of the violation, or null if there is none.</returns>
     public static string? Run(IReadOnlyList<Operation> operations, IReadOnlyDictionary<ShardKey, List<FinalVersion>> versions) =>
         new HistoryCheck(operations, versions).Run();
 
@@ -128,7 +129,7 @@ internal sealed class HistoryCheck
         return FindCycle();
     }
 
-    // One node per end, chained in time, instead of an edge between every two operations.
+    // Add one node for each end time and chain them, instead of an edge between every two operations.
     private void AddRealTime(List<Operation> counted)
     {
         List<Operation> ended = [.. counted.Where(operation => operation.Outcome == OperationOutcome.Done).OrderBy(

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication.Random;
 
-/// <summary>One client of a <see cref="RandomRun"/>: one operation after the other, each tried again as a router would.</summary>
+/// <summary>One client of a <see cref="RandomRun"/>. It runs one operation at a time, and retries each as the router would.</summary>
 internal sealed class RandomClient(RandomRun run, int number)
 {
     private const int AttemptsMax = 12;
@@ -73,7 +73,7 @@ internal sealed class RandomClient(RandomRun run, int number)
         ShardResponse? response = await WriteAsync(operation, key.Shard, CompareAndSet(key.Key, expected, $"{operation.Number}"));
         if (response is { Status: ShardStatus.ConditionFailed } && operation.Outcome == OperationOutcome.NotDone)
         {
-            // It was a read: it counts as one that was done.
+            // The operation wrote nothing, so it counts as a successful read.
             operation.Writes.Clear();
             operation.Expected = default;
             operation.Reads.Add((key, response.Timestamp.Value));
@@ -110,7 +110,7 @@ internal sealed class RandomClient(RandomRun run, int number)
                     return;
             }
 
-            // The scan has to say the same as the point reads, and it has no other way to be right.
+            // The scan is checked only by comparing it with the point reads.
             int asked = shard;
             ShardResponse? page = await ReadAsync(operation, () => Scan(readAt.Value, reverse: run.Chance(50)).To(asked));
             if (page is null)
@@ -175,7 +175,7 @@ internal sealed class RandomClient(RandomRun run, int number)
         return response;
     }
 
-    // Null: it could not be read; the operation has failed.
+    // Returns null if the read failed, which fails the operation.
     private async Task<ShardResponse?> ReadAsync(Operation operation, Func<ShardCall> request)
     {
         for (int attempt = 0; attempt < AttemptsMax; attempt++)
@@ -211,7 +211,7 @@ internal sealed class RandomClient(RandomRun run, int number)
             isRetry = true;
             if (run.Chance(8))
             {
-                // The answer does not come in time: it is tried again while the first attempt may still be on its way.
+                // The response times out, so the write is retried while the first attempt may still be in flight.
                 openCount++;
                 await run.MessageAsync();
                 continue;
@@ -222,7 +222,7 @@ internal sealed class RandomClient(RandomRun run, int number)
                 openCount++;
             if (response.Status == ShardStatus.TooOld && openCount == 0)
             {
-                // No other attempt is open, so it begins anew.
+                // No other attempt is in flight, so the request can start over.
                 request = request with { KnownTimestamp = response.Timestamp };
             }
             else if (response.Status is not (ShardStatus.NotLeader or ShardStatus.TimedOut or ShardStatus.OutcomeUnknown))
@@ -253,7 +253,7 @@ internal sealed class RandomClient(RandomRun run, int number)
         return response;
     }
 
-    // Mostly to whom leads, sometimes to whom led.
+    // Usually picks the leader, and sometimes any replica, which may be a former leader.
     private async Task<ShardReplica> SendAsync(ShardId shard)
     {
         ScriptedShard target = run.Shards[shard.Value - 1];

@@ -5,10 +5,12 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Replication.Random;
 
-/// <summary>One run of random clients against scripted shards: a seed decides every step, so the same seed gives the same run.</summary>
+/// <summary>
+/// A deterministic simulation of random clients on scripted shards. The seed decides every step, so it reproduces the run.
+/// </summary>
 /// <remarks>
-/// Everything that takes time in a cluster waits here until the run picks it: a message, an answer of the oracle, a commit, a delivery to a
-/// replica, that a deposed leader learns of it. Between two picks everything runs to its next wait, on one thread.
+/// Every event that takes time in a cluster waits until the run picks it: a message, a response of the oracle, a commit, a delivery to a
+/// replica, or a deposed leader learning its fate. Between two picks, all work runs to its next wait on one thread.
 /// </remarks>
 internal sealed class RandomRun
 {
@@ -22,7 +24,7 @@ internal sealed class RandomRun
     private readonly Dictionary<ShardKey, List<FinalVersion>> _collected = [];
     private readonly bool _hasFaults;
 
-    // Several waits for one task are not all run inline; a wait with a token of its own is a task of its own.
+    // Several continuations of one task do not all run inline. A wait with a cancellable token gets a task of its own.
     private readonly CancellationTokenSource _never = new();
     private readonly int _thread = Environment.CurrentManagedThreadId;
     private long _now;
@@ -42,7 +44,7 @@ internal sealed class RandomRun
 
     public List<string> Trace { get; } = [];
 
-    /// <returns>Null: the history keeps every promise; else what is wrong, with the operations.</returns>
+    /// <returns>A description of the violation with its operations, or null if the history is correct.</returns>
     public static string? Execute(int seed, ReplicationRules? rules = null) => InlineContinuations.Run(() => ExecuteAsync(seed, rules));
 
     private static async Task<string?> ExecuteAsync(int seed, ReplicationRules? rules)
@@ -78,10 +80,10 @@ internal sealed class RandomRun
 
     public void Log(string line) => Trace.Add($"{_now,4} {line}");
 
-    /// <summary>A message on its way.</summary>
+    /// <summary>Simulates a message in flight. The task completes when the run picks it.</summary>
     public Task MessageAsync()
     {
-        // Whatever hops to another thread would make runs differ.
+        // A continuation on another thread would make the run nondeterministic.
         if (Environment.CurrentManagedThreadId != _thread)
             throw new InvalidOperationException($"A continuation ran on another thread.{Environment.StackTrace}");
         TaskCompletionSource arrives = new();
@@ -122,7 +124,7 @@ internal sealed class RandomRun
         if (clients.Exists(client => !client.IsCompleted))
             return $"liveness: a client still waits after {steps} steps; {string.Join("; ", Shards.Select(Describe))}";
 
-        // What is still in flight comes to its end, then the final state is read.
+        // Let everything in flight finish, and then read the final state.
         _isDraining = true;
         for (int i = 0; i < 100; i++)
             Step();
@@ -170,8 +172,8 @@ internal sealed class RandomRun
             Collect(shard.Replicas[Next(ScriptedShard.ReplicaCount)]);
     }
 
-    // As a compaction that does not reach the last level: delete markers stay, by which the check knows what a read has seen. What goes was
-    // there, so the check looks at it too.
+    // Acts like a compaction above the last level. Tombstones stay, because the check needs them to know what a read saw. The dropped
+    // versions are remembered for the check too.
     private void Collect(ShardReplica replica)
     {
         Dictionary<ShardKey, List<FinalVersion>> all = [];

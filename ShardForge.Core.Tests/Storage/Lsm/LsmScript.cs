@@ -4,9 +4,10 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>A short run over a tiny engine, with what its state may be after it was cut off anywhere.</summary>
-/// <remarks>After each write the expected state is kept. What a reopened engine holds must be one of them, not before the last one that was
-/// flushed.</remarks>
+/// <summary>A short workload on a tiny engine, with the states that recovery may produce after a crash at any point.</summary>
+/// <remarks>
+/// The expected state is recorded after each write. A reopened engine must be in one of these states, and not in one before the last flush.
+/// </remarks>
 internal sealed class LsmScript(
     IFileSystem files, StorageResources resources, bool log, LsmCompactionStyle style = LsmCompactionStyle.Leveled)
 {
@@ -16,13 +17,13 @@ internal sealed class LsmScript(
     private int _flushed;
     private int _value;
 
-    /// <summary>Writes that were refused as not written: they may not show up.</summary>
+    /// <summary>The number of writes that were refused as not written. They must not appear after recovery.</summary>
     public int RefusedCount { get; private set; }
 
     public StorageEngineContext Context =>
         new() { Directory = Directory, FileSystem = files, Resources = resources, WriteAheadLog = log, Name = "script" };
 
-    /// <summary>Runs until the end, or until something fails in a way that leaves open what was written.</summary>
+    /// <summary>Runs to the end, or until a failure that leaves the outcome of a write unknown.</summary>
     public async Task RunAsync()
     {
         try
@@ -32,7 +33,7 @@ internal sealed class LsmScript(
                 await using IStorageEngine engine = await _factory.OpenAsync(Context);
                 await WriteAllAsync(engine, round);
 
-                // Without a log the dispose would forget the rest, and the next round would start from another state.
+                // Without a log, disposing would lose the unflushed writes, and the next round would start from a different state.
                 if (!log)
                     await FlushAsync(engine.FlushAsync());
             }
@@ -43,7 +44,7 @@ internal sealed class LsmScript(
         }
     }
 
-    /// <summary>Opens what is left and compares; returns how far it came.</summary>
+    /// <summary>Reopens the engine and checks that it is in one of the allowed states.</summary>
     public async Task CheckAsync(string where)
     {
         await using IStorageEngine engine = await _factory.OpenAsync(Context);
@@ -53,7 +54,7 @@ internal sealed class LsmScript(
             if (!found.SequenceEqual(_states[at]))
                 continue;
 
-            // It must also go on from there.
+            // The recovered engine must also accept new writes.
             await engine.PutAsync(Key(1000), Key(7));
             await engine.FlushAsync();
             await engine.CompactAsync();
@@ -163,7 +164,7 @@ internal sealed class LsmScript(
         }
         catch (OverloadedException)
         {
-            // Not written, it says.
+            // The engine reported that nothing was written.
             _states.RemoveAt(_states.Count - 1);
             RefusedCount++;
             return;

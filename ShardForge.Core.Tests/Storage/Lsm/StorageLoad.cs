@@ -4,15 +4,15 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
-/// Numbered writes whose every prefix has a state that can be computed: what a process does until it is killed, and what is held against
-/// what is left of it.
+/// A sequence of numbered writes in which the state after any prefix can be computed. A process runs it until it is killed, and the test
+/// compares what remains.
 /// </summary>
 internal static class StorageLoad
 {
     private const int KeyCount = 400;
     private static readonly byte[] s_counterKey = [0];
 
-    /// <summary>So small that a second of load flushes and compacts hundreds of times.</summary>
+    /// <summary>Returns options so small that a second of load causes hundreds of flushes and compactions.</summary>
     public static LsmOptions Options(LsmCompactionStyle style) => new()
     {
         CompactionStyle = style,
@@ -45,14 +45,16 @@ internal static class StorageLoad
         return batch;
     }
 
-    /// <summary>The number of the last write that an engine has; 0: none.</summary>
+    /// <summary>Returns the number of the last write that an engine contains, or 0 if it has none.</summary>
     public static long ReadCounter(IStorageEngine engine)
     {
         ArrayBufferWriter<byte> value = new();
         return engine.TryGet(s_counterKey, value) ? BitConverter.ToInt64(value.WrittenSpan) : 0;
     }
 
-    /// <summary>What is wrong in an engine that says it has so many writes; null: nothing.</summary>
+    /// <summary>
+    /// Compares an engine with the state after write <paramref name="last"/>. Returns the difference, or null if there is none.
+    /// </summary>
     public static string? Compare(IStorageEngine engine, long last)
     {
         Dictionary<int, long> expected = [];
@@ -88,7 +90,7 @@ internal static class StorageLoad
             state.Remove(key);
     }
 
-    /// <summary>Spread, and not the same keys in one write.</summary>
+    /// <summary>Spreads the keys, and keeps those of one write distinct.</summary>
     private static int Key(long number, int part) => (int)(((number * 7919) + (part * 131)) % KeyCount);
 
     private static byte[] Encode(int key) => [1, (byte)(key >> 8), (byte)key];

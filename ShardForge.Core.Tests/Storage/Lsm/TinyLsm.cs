@@ -2,7 +2,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>Engines so small that a few hundred writes go through all levels.</summary>
+/// <summary>LSM options so small that a few hundred writes reach every level.</summary>
 internal static class TinyLsm
 {
     public static LsmOptions Options { get; } = new()
