@@ -3,11 +3,13 @@ using System.Text.Json;
 
 namespace ShardForge.Sql;
 
-/// <summary>What a caller may ask for instead of the type that a value has: other numbers, other types of time.</summary>
+/// <summary>
+/// Converts a column value from its default .NET type to the type that the caller asks for, such as another numeric type.
+/// </summary>
 internal static class ClrConversions
 {
-    /// <exception cref="InvalidCastException">There is no such conversion.</exception>
-    /// <exception cref="OverflowException">The number does not fit.</exception>
+    /// <exception cref="InvalidCastException">The value cannot be converted to that type.</exception>
+    /// <exception cref="OverflowException">The number is out of the type's range.</exception>
     public static object Convert(object value, Type type)
     {
         if (type.IsEnum)
@@ -28,7 +30,7 @@ internal static class ClrConversions
         };
     }
 
-    // An array has nullable elements only where one is NULL, so who expects NULLs asks for another type.
+    // An array is read as int?[] only if it contains a NULL, so a caller that always asks for int?[] needs this conversion.
     private static Array ConvertAll(Array values, Type arrayType)
     {
         Type element = arrayType.GetElementType()!, plain = Nullable.GetUnderlyingType(element) ?? element;

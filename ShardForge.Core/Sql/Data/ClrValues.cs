@@ -11,7 +11,7 @@ using Calendar = ShardForge.Sql.Types.Times.Calendar;
 
 namespace ShardForge.Sql;
 
-/// <summary>.NET's values as SQL's, and back.</summary>
+/// <summary>Maps .NET values to SQL values for parameters, and back for results.</summary>
 /// <remarks><code>
 /// boolean, smallint, integer, bigint   bool, short, int, long       real, double precision   float, double      numeric   decimal
 /// text, varchar, char, json, jsonb     string                       bytea, uuid              byte[], Guid       date      DateOnly
@@ -25,11 +25,13 @@ internal static class ClrValues
 
     // ---- from .NET
 
-    /// <summary>A string has no type of its own: what stands around the parameter says whether it is text, a date or a number.</summary>
-    /// <exception cref="NotSupportedException">There is no such type in SQL.</exception>
+    /// <summary>
+    /// Converts a parameter. A string gets the type <c>unknown</c>, so that its SQL type is inferred from where it is used.
+    /// </summary>
+    /// <exception cref="NotSupportedException">The .NET type has no mapping to a SQL type.</exception>
     public static StatementParameter ToParameter(object? value, DbType? given) => (value, given) switch
     {
-        // Most keys. They are spared the large frame of Convert.
+        // Most keys are integers. Handling them here avoids the large stack frame of Convert.
         (long number, null or DbType.Int64) => new(SqlTypes.Int8, SqlValue.From(number)),
         (int number, null or DbType.Int32) => new(SqlTypes.Int4, SqlValue.From((long)number)),
         _ => ToAnyParameter(value, given),
@@ -96,11 +98,14 @@ internal static class ClrValues
         ArraySegment<byte> bytes => Convert(bytes.ToArray()),
         Enum member => Convert(System.Convert.ChangeType(member, Enum.GetUnderlyingType(member.GetType()), CultureInfo.InvariantCulture)),
         System.Collections.IEnumerable list => ConvertList(StackGuard.Descend(list)),
-        _ => throw new NotSupportedException($"A parameter of .NET type {value.GetType()} has no type in SQL."),
+        _ => throw new NotSupportedException($"A parameter of .NET type {value.GetType()} has no mapping to a SQL type."),
     };
 
-    /// <summary>Half a character has no UTF-8, so two such texts would be stored as one. No text of PostgreSQL has a zero.</summary>
-    /// <exception cref="SqlException">22021.</exception>
+    /// <summary>
+    /// Rejects text that PostgreSQL cannot store: a NUL character, or an unpaired surrogate, which has no UTF-8 encoding and would make
+    /// different strings equal once stored.
+    /// </summary>
+    /// <exception cref="SqlException">22021: the text contains such a character.</exception>
     public static string RequireWhole(string text)
     {
         if (text.Contains('\0', StringComparison.Ordinal))
@@ -136,7 +141,7 @@ internal static class ClrValues
         SqlType? type = elements.Find(static element => element.Type != SqlTypes.Unknown).Type ?? TypeOfElements(list.GetType());
         SqlType given = type == SqlTypes.Text ? SqlTypes.Unknown : type;
         if (type.IsArray || elements.Exists(element => !element.Value.IsNull && element.Type != given))
-            throw new NotSupportedException("The elements of an array parameter must have one type, and be no arrays themselves.");
+            throw new NotSupportedException("The elements of an array parameter must all have the same type, and cannot be arrays.");
         SqlArray array = SqlArray.Of(type, [.. elements.Select(element => element.ConvertTo(type, EvaluationContext.Default))]);
         if (list is Array { Rank: > 1, Length: > 0 } grid)
         {
@@ -150,7 +155,7 @@ internal static class ClrValues
         return new StatementParameter(type.Array, SqlValue.From(array));
     }
 
-    /// <summary>Of a list that says nothing by its elements: it has none, or only strings.</summary>
+    /// <summary>Infers the SQL element type from the list's .NET type, for a list that has no elements except strings and nulls.</summary>
     private static SqlType TypeOfElements(Type list)
     {
         Type? element = list.IsArray ? list.GetElementType() : list.IsGenericType ? list.GetGenericArguments()[0] : null;
@@ -184,7 +189,7 @@ internal static class ClrValues
         };
     }
 
-    /// <exception cref="OverflowException">.NET's type cannot hold the value; its text can be had.</exception>
+    /// <exception cref="OverflowException">The value is out of the .NET type's range. It can still be read as a string.</exception>
     public static object FromSql(SqlType type, SqlValue value, EvaluationContext context)
     {
         if (value.IsNull)
@@ -235,14 +240,14 @@ internal static class ClrValues
     {
         const int PlacesMax = 28;
         if (!value.IsFinite)
-            throw new OverflowException($"{value} is no decimal. GetString gives it as text.");
+            throw new OverflowException($"{value} cannot be represented as a decimal. Read it with GetString.");
         BigInteger digits = value.Digits;
         int places = value.DecimalPlaces;
         while (places > PlacesMax && digits % 10 == 0)
             (digits, places) = (digits / 10, places - 1);
         BigInteger magnitude = BigInteger.Abs(digits);
         if (places > PlacesMax || magnitude.GetBitLength() > 96)
-            throw new OverflowException("The number has more digits than a decimal can hold. GetString gives it as text.");
+            throw new OverflowException("The number has more digits than a decimal can hold. Read it with GetString.");
         return new decimal(
             unchecked((int)(uint)(magnitude & uint.MaxValue)), unchecked((int)(uint)((magnitude >> 32) & uint.MaxValue)),
                 unchecked((int)(uint)(magnitude >> 64)),
@@ -265,10 +270,10 @@ internal static class ClrValues
         return ticks >= 0 && ticks <= DateTime.MaxValue.Ticks ? new DateTime((long)ticks, kind) : throw BeyondYears();
     }
 
-    private static OverflowException BeyondYears() => new("The time is outside of the years 1 to 9999. GetString gives it as text.");
+    private static OverflowException BeyondYears() => new("The date is outside the years 1 to 9999. Read it with GetString.");
 
     private static TimeSpan ToSpan(SqlInterval interval) => interval.Months == 0
         ? new TimeSpan(checked((interval.Days * TimeSpan.TicksPerDay) + (interval.Microseconds * TimeSpan.TicksPerMicrosecond)))
         : throw new InvalidCastException(
-            "An interval with months is no TimeSpan, since months differ in length. GetString gives it as text.");
+            "An interval with months cannot be read as a TimeSpan, because months differ in length. Read it with GetString.");
 }

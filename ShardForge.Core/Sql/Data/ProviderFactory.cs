@@ -2,8 +2,10 @@ using System.Data.Common;
 
 namespace ShardForge.Sql;
 
-/// <summary>What <c>DbProviderFactories.GetFactory(connection)</c> gives. There is one for each data source, because no connection string
-/// can name a database in the process.</summary>
+/// <summary>
+/// The factory that <c>DbProviderFactories.GetFactory(connection)</c> returns. Each data source has its own, because a connection string
+/// cannot identify an in-process database.
+/// </summary>
 internal sealed class ProviderFactory(ShardForgeDataSource source) : DbProviderFactory
 {
     public override bool CanCreateBatch => true;

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql;
 
-/// <summary>A column of a result, in the terms of ADO.NET.</summary>
+/// <summary>Describes a result column for ADO.NET's <c>GetColumnSchema</c>.</summary>
 internal sealed class ResultDbColumn : DbColumn
 {
     public ResultDbColumn(ResultColumn column, int ordinal)
@@ -19,7 +19,7 @@ internal sealed class ResultDbColumn : DbColumn
         IsReadOnly = true;
         IsLong = false;
 
-        // Modifiers are PostgreSQL's: four more than the length, or than precision and scale in 16 bits each.
+        // Type modifiers use PostgreSQL's encoding (typmod): the length plus 4, or (precision << 16 | scale) plus 4.
         int declared = column.Modifier - 4;
         ColumnSize = declared >= 0 && column.Type.IsString ? declared : column.Type.Length > 0 ? column.Type.Length : null;
         if (declared >= 0 && column.Type == SqlTypes.Numeric)
@@ -29,7 +29,7 @@ internal sealed class ResultDbColumn : DbColumn
 
 internal static class SchemaTable
 {
-    /// <summary>The older form of the same, which some libraries ask for.</summary>
+    /// <summary>Builds the result of <c>GetSchemaTable</c>, the older form of the column schema, which some libraries still use.</summary>
     public static DataTable Create(ReadOnlyCollection<DbColumn> columns)
     {
         DataTable table = new("SchemaTable") { Locale = System.Globalization.CultureInfo.InvariantCulture };
@@ -43,7 +43,7 @@ internal static class SchemaTable
         table.Columns.Add(SchemaTableColumn.NumericScale, typeof(int));
         foreach (DbColumn column in columns)
         {
-            // No size: a DataTable would count an emoji twice, and refuse a text that fits its column.
+            // The size is left out, because a DataTable counts an emoji as two characters and would reject text that fits the column.
             table.Rows.Add(column.ColumnName, column.ColumnOrdinal, -1, column.DataType, true, column.DataTypeName, column.NumericPrecision,
                 column.NumericScale);
         }

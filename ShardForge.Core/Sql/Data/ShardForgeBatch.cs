@@ -4,18 +4,23 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Sql;
 
-/// <summary>Commands that run one after the other as one transaction, unless one is open already.</summary>
+/// <summary>
+/// A batch of SQL commands that run in order. Outside an explicit transaction, the whole batch runs as one transaction. Not thread-safe.
+/// </summary>
 public sealed class ShardForgeBatch : DbBatch
 {
     private StatementTexts? _running;
 
-    /// <summary>The commands.</summary>
+    /// <summary>The commands of the batch, in execution order.</summary>
     public new ShardForgeBatchCommandCollection BatchCommands { get; } = new();
 
     /// <inheritdoc/>
     protected override DbBatchCommandCollection DbBatchCommands => BatchCommands;
 
-    /// <summary>Seconds until the batch is ended with 57014; 0: none. Default 30.</summary>
+    /// <summary>
+    /// The seconds to wait for a result or for more rows before the batch is cancelled with SQLSTATE 57014. The default is 30, and 0 means
+    /// no limit.
+    /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is negative.</exception>
     public override int Timeout
     {
@@ -27,10 +32,10 @@ public sealed class ShardForgeBatch : DbBatch
         }
     } = 30;
 
-    /// <summary>The session in which it runs.</summary>
+    /// <summary>The connection on which the batch runs.</summary>
     public new ShardForgeConnection? Connection { get; set; }
 
-    /// <summary>Gives each run a session of its own, where there is no connection.</summary>
+    /// <summary>The data source that opens a new connection for each execution, if the batch has no connection.</summary>
     internal ShardForgeDataSource? Source { get; init; }
 
     /// <inheritdoc/>
@@ -49,7 +54,7 @@ public sealed class ShardForgeBatch : DbBatch
     /// <inheritdoc/>
     public override void Prepare()
     {
-        // Plans are kept by their text, prepared or not.
+        // Plans are cached by SQL text, so there is nothing to prepare.
     }
 
     /// <inheritdoc/>
@@ -110,14 +115,14 @@ public sealed class ShardForgeBatch : DbBatch
 /// <summary>One command of a batch.</summary>
 public sealed class ShardForgeBatchCommand : DbBatchCommand
 {
-    /// <summary>Creates a command.</summary>
+    /// <summary>Creates a batch command with the given SQL text.</summary>
     public ShardForgeBatchCommand(string commandText = "") => CommandText = commandText;
 
     /// <inheritdoc/>
     [AllowNull]
     public override string CommandText { get; set => field = value ?? ""; }
 
-    /// <summary>Text is all there is.</summary>
+    /// <summary>Always <c>CommandType.Text</c>. Setting another value throws <see cref="NotSupportedException"/>.</summary>
     public override CommandType CommandType
     {
         get => CommandType.Text;
@@ -128,12 +133,12 @@ public sealed class ShardForgeBatchCommand : DbBatchCommand
         }
     }
 
-    /// <summary>Rows that its statements changed when the batch last ran; -1: none of them could.</summary>
+    /// <summary>The number of rows that this command changed in the last execution, or -1 if it has no data-modifying statement.</summary>
     public override int RecordsAffected => (int)Math.Min(ChangedCount, int.MaxValue);
 
     internal long ChangedCount { get; set; } = -1;
 
-    /// <summary>The values for the statement.</summary>
+    /// <summary>The values of the command's parameters.</summary>
     public new ShardForgeParameterCollection Parameters { get; } = new();
 
     /// <inheritdoc/>
@@ -146,7 +151,7 @@ public sealed class ShardForgeBatchCommand : DbBatchCommand
     public override DbParameter CreateParameter() => new ShardForgeParameter();
 }
 
-/// <summary>The commands of a batch, in their order.</summary>
+/// <summary>The commands of a batch, in execution order.</summary>
 public sealed class ShardForgeBatchCommandCollection : DbBatchCommandCollection
 {
     private readonly List<ShardForgeBatchCommand> _commands = [];

@@ -6,8 +6,16 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-/// <summary>One or more statements, with their parameters. Several of them, separated by semicolons, are one transaction unless one is
-/// open already.</summary>
+/// <summary>
+/// One or more SQL statements with their parameters. Outside an explicit transaction, statements separated by semicolons run as one
+/// transaction (autocommit). Not thread-safe, except for <c>Cancel</c>.
+/// </summary>
+/// <example><code>
+/// await using ShardForgeCommand command = connection.CreateCommand();
+/// command.CommandText = "select name from users where id = @id";
+/// command.Parameters.AddWithValue("id", 42);
+/// string? name = await command.ExecuteScalarAsync() as string;
+/// </code></example>
 public sealed class ShardForgeCommand : DbCommand
 {
     private readonly bool _ownsConnection;
@@ -20,7 +28,7 @@ public sealed class ShardForgeCommand : DbCommand
     {
     }
 
-    /// <summary>Creates a command of a session.</summary>
+    /// <summary>Creates a command that runs on the given connection.</summary>
     public ShardForgeCommand(string commandText, ShardForgeConnection connection) : this(commandText, connection, ownsConnection: false)
     {
     }
@@ -36,8 +44,10 @@ public sealed class ShardForgeCommand : DbCommand
     [AllowNull]
     public override string CommandText { get; set => field = value ?? ""; } = "";
 
-    /// <summary>Seconds that a caller waits for a result, or for its next rows, before the statement is ended with 57014; 0: as long as
-    /// it takes. Default 30.</summary>
+    /// <summary>
+    /// The seconds to wait for a result or for more rows before the statement is cancelled with SQLSTATE 57014. The default is 30, and 0
+    /// means no limit.
+    /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The value is negative.</exception>
     public override int CommandTimeout
     {
@@ -49,7 +59,7 @@ public sealed class ShardForgeCommand : DbCommand
         }
     } = 30;
 
-    /// <summary>Text is all there is.</summary>
+    /// <summary>Always <c>CommandType.Text</c>. Setting another value throws <see cref="NotSupportedException"/>.</summary>
     public override CommandType CommandType
     {
         get => CommandType.Text;
@@ -66,7 +76,7 @@ public sealed class ShardForgeCommand : DbCommand
     /// <inheritdoc/>
     public override UpdateRowSource UpdatedRowSource { get; set; }
 
-    /// <summary>The values for the statement.</summary>
+    /// <summary>The values of the command's parameters.</summary>
     public new ShardForgeParameterCollection Parameters { get; } = new();
 
     /// <inheritdoc/>
@@ -79,14 +89,16 @@ public sealed class ShardForgeCommand : DbCommand
         set => _connection = (ShardForgeConnection?)value;
     }
 
-    /// <summary>A session has one transaction, and every command is in it: this is for those who want to be told.</summary>
+    /// <summary>Has no effect: a command always runs in its connection's current transaction.</summary>
     protected override DbTransaction? DbTransaction { get; set; }
 
-    /// <summary>Ends the statement that runs, with 57014. Does nothing where none does.</summary>
+    /// <summary>
+    /// Cancels the running statement, which fails with SQLSTATE 57014. Does nothing if none is running. Any thread may call it.
+    /// </summary>
     public override void Cancel() => _running?.Cancel();
 
     /// <inheritdoc/>
-    /// <remarks>Plans are kept by their text, prepared or not.</remarks>
+    /// <remarks>Calling this method is optional, because plans are always cached by SQL text.</remarks>
     public override void Prepare() => RequireText(CommandText);
 
     internal static string RequireText(string text) =>
@@ -98,8 +110,9 @@ public sealed class ShardForgeCommand : DbCommand
     /// <inheritdoc/>
     public override int ExecuteNonQuery() => Synchronous.Run(() => ExecuteNonQueryAsync(CancellationToken.None));
 
-    /// <summary>Runs all statements.</summary>
-    /// <returns>How many rows were changed; -1: no statement could.</returns>
+    /// <summary>Runs all statements of the command.</summary>
+    /// <returns>The number of rows changed, or -1 if the command has no data-modifying statement.</returns>
+    /// <exception cref="ShardForgeSqlException">A statement failed.</exception>
     public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken) =>
         _connection is { } connection && !cancellationToken.IsCancellationRequested && FindPrepared(connection)?.RowChange is not null
             ? ChangeRowAsync(connection, cancellationToken) : CountChangesAsync(cancellationToken);
@@ -136,8 +149,9 @@ public sealed class ShardForgeCommand : DbCommand
     /// <inheritdoc/>
     public override object? ExecuteScalar() => Synchronous.Run(() => ExecuteScalarAsync(CancellationToken.None));
 
-    /// <summary>Runs all statements.</summary>
-    /// <returns>The first column of the first row; null: there is no row.</returns>
+    /// <summary>Runs all statements of the command and returns one value.</summary>
+    /// <returns>The first column of the first row (<c>DBNull.Value</c> for NULL), or null if there is no row.</returns>
+    /// <exception cref="ShardForgeSqlException">A statement failed.</exception>
     public override async Task<object?> ExecuteScalarAsync(CancellationToken cancellationToken)
     {
         ShardForgeDataReader reader = await ExecuteAsync(CommandBehavior.Default, cancellationToken).ConfigureAwait(false);
@@ -150,7 +164,11 @@ public sealed class ShardForgeCommand : DbCommand
         }
     }
 
-    /// <summary>Runs the first statement, and the others as their results are asked for.</summary>
+    /// <summary>
+    /// Runs the statements up to the first one that returns rows. The rest run as the reader moves to their results or is closed. The
+    /// connection accepts no other command while the reader is open.
+    /// </summary>
+    /// <exception cref="ShardForgeSqlException">A statement failed.</exception>
     public new Task<ShardForgeDataReader> ExecuteReaderAsync(CancellationToken cancellationToken = default) =>
         ExecuteAsync(CommandBehavior.Default, cancellationToken).AsTask();
 
@@ -182,7 +200,7 @@ public sealed class ShardForgeCommand : DbCommand
             return ValueTask.FromCanceled<ShardForgeDataReader>(cancellationToken);
         if (_ownsConnection)
         {
-            // Each run has a session of its own, so a command of the data source can be run again while an earlier result is read.
+            // Each execution gets its own connection, so a data source's command can run again while an earlier reader is open.
             connection = connection.Source.OpenConnection();
             behavior |= CommandBehavior.CloseConnection;
         }
@@ -202,7 +220,7 @@ public sealed class ShardForgeCommand : DbCommand
     private PreparedText? FindPrepared(ShardForgeConnection connection) =>
         connection is { State: ConnectionState.Open, Reader: null } ? connection.Source.Texts.Find(CommandText, Parameters) : null;
 
-    /// <summary>Runs texts up to the first result that has rows, or the last one.</summary>
+    /// <summary>Runs the commands up to the first result that has rows, or to the end, and returns the reader.</summary>
     internal static async ValueTask<ShardForgeDataReader> RunAsync(
         ShardForgeConnection connection, (string Text, ShardForgeParameterCollection Parameters)[] commands, int timeoutSeconds,
         CommandBehavior behavior, Action<StatementTexts> started, ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)

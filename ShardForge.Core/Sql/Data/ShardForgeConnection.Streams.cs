@@ -5,13 +5,14 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-// What a session exchanges with the application besides commands and their rows: COPY, notifications, notices.
+// COPY, LISTEN/NOTIFY and notices: the data that a connection exchanges with the application outside commands and readers.
 public sealed partial class ShardForgeConnection
 {
     private EventHandler<ShardForgeNotice>? _notice;
 
-    /// <summary>Raised for each notice or warning, within the call that runs its statement. A handler must not throw, nor use the
-    /// connection.</summary>
+    /// <summary>
+    /// Raised for each notice or warning, inside the call that runs the statement. A handler must not throw or use the connection.
+    /// </summary>
     public event EventHandler<ShardForgeNotice>? Notice
     {
         add
@@ -23,25 +24,32 @@ public sealed partial class ShardForgeConnection
         remove => _notice -= value;
     }
 
-    /// <summary>Loads rows from a stream while it is read: all of them or none, in the connection's transaction if one is open.</summary>
+    /// <summary>
+    /// Bulk-loads rows from a stream with <c>COPY FROM</c>. Either all rows are inserted or none. The load is part of the connection's
+    /// transaction, if one is open.
+    /// </summary>
     /// <param name="statement">One <c>COPY … FROM STDIN</c>, for example <c>copy users from stdin (format csv, header)</c>.</param>
-    /// <param name="source">Read to its end and left open. If it throws, the statement fails with that exception.</param>
-    /// <param name="cancellationToken">Ends the statement with 57014.</param>
+    /// <param name="source">The data, which is read to its end and left open. If the stream throws, the statement fails with that
+    /// exception.</param>
+    /// <param name="cancellationToken">Cancels the statement, which fails with SQLSTATE 57014.</param>
     /// <returns>The number of rows that were inserted.</returns>
-    /// <exception cref="ArgumentException"><paramref name="statement"/> is something else.</exception>
-    /// <exception cref="ShardForgeSqlException"><see cref="ShardForgeSqlException.Where"/> names the line and column.</exception>
+    /// <exception cref="ArgumentException"><paramref name="statement"/> is not a single <c>COPY … FROM STDIN</c>.</exception>
+    /// <exception cref="ShardForgeSqlException">The statement failed. <see cref="ShardForgeSqlException.Where"/> names the line and column
+    /// of invalid data.</exception>
     public Task<long> CopyFromAsync(string statement, Stream source, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(source);
         return CopyAsync(statement, source, isFrom: true, cancellationToken);
     }
 
-    /// <summary>Writes a table or the result of a query to a stream, from one snapshot, while the rows are read.</summary>
+    /// <summary>
+    /// Exports a table or a query result to a stream with <c>COPY TO</c>. The rows come from one snapshot and are streamed.
+    /// </summary>
     /// <param name="statement">One <c>COPY … TO STDOUT</c>, for example <c>copy (select * from users) to stdout (format csv)</c>.</param>
-    /// <param name="destination">Flushed and left open. After an error it may hold a part of the rows.</param>
-    /// <param name="cancellationToken">Ends the statement with 57014.</param>
+    /// <param name="destination">The output, which is flushed and left open. After an error it may hold some of the rows.</param>
+    /// <param name="cancellationToken">Cancels the statement, which fails with SQLSTATE 57014.</param>
     /// <returns>The number of rows that were written.</returns>
-    /// <exception cref="ArgumentException"><paramref name="statement"/> is something else.</exception>
+    /// <exception cref="ArgumentException"><paramref name="statement"/> is not a single <c>COPY … TO STDOUT</c>.</exception>
     /// <exception cref="ShardForgeSqlException">The statement failed.</exception>
     public Task<long> CopyToAsync(string statement, Stream destination, CancellationToken cancellationToken = default)
     {
@@ -49,12 +57,15 @@ public sealed partial class ShardForgeConnection
         return CopyAsync(statement, destination, isFrom: false, cancellationToken);
     }
 
-    /// <summary>Takes the next notification of the channels that the session has named in <c>LISTEN</c>, in the order of their commits,
-    /// and waits if there is none. Up to 16 MiB are kept between calls. The connection runs no commands meanwhile.</summary>
-    /// <param name="cancellationToken">Ends the wait; no notification is lost by that.</param>
-    /// <exception cref="InvalidOperationException">The session listens on no channel, or a transaction is open.</exception>
-    /// <exception cref="ShardForgeSqlException">Notifications are missing from here on: too many were waiting (54000), or the node has
-    /// stopped or was cut off for too long (57P03). The session listens no more.</exception>
+    /// <summary>
+    /// Returns the next notification on the channels that the connection has subscribed to with <c>LISTEN</c>, and waits if there is none.
+    /// Notifications arrive in commit order, and up to 16 MiB are buffered between calls. Do not run commands on the connection during the
+    /// wait.
+    /// </summary>
+    /// <param name="cancellationToken">Cancels the wait without losing a notification.</param>
+    /// <exception cref="InvalidOperationException">The connection is not listening on any channel, or a transaction is open.</exception>
+    /// <exception cref="ShardForgeSqlException">Notifications were lost, because the buffer overflowed (54000), or the node stopped or was
+    /// disconnected for too long (57P03). The connection is no longer listening.</exception>
     public async ValueTask<ShardForgeNotification> WaitForNotificationAsync(CancellationToken cancellationToken = default)
     {
         if (Session.Transaction.Status != TransactionStatus.Idle)

@@ -8,7 +8,17 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql;
 
-/// <summary>A session: its settings, its transaction, its sequences. Cheap to open. Not for concurrent use.</summary>
+/// <summary>
+/// An in-process ADO.NET connection: one SQL session with its settings, transaction and sequence state. Opening one is cheap, so there is
+/// no pool. Not thread-safe.
+/// </summary>
+/// <example><code>
+/// await using ShardForgeConnection connection = await cluster.Sql.OpenConnectionAsync();
+/// await using ShardForgeDbTransaction transaction = await connection.BeginTransactionAsync();
+/// await using ShardForgeCommand command = new("update accounts set balance = balance - 10 where id = 1", connection);
+/// await command.ExecuteNonQueryAsync();
+/// await transaction.CommitAsync();
+/// </code></example>
 public sealed partial class ShardForgeConnection : DbConnection
 {
     private static readonly StateChangeEventArgs s_opened = new(ConnectionState.Closed, ConnectionState.Open);
@@ -19,7 +29,9 @@ public sealed partial class ShardForgeConnection : DbConnection
 
     internal ShardForgeConnection(ShardForgeDataSource source) => _source = source;
 
-    /// <summary>Empty: the database is in this process.</summary>
+    /// <summary>
+    /// Always empty, because the database runs in this process. Setting a non-empty value throws <see cref="NotSupportedException"/>.
+    /// </summary>
     [AllowNull]
     public override string ConnectionString
     {
@@ -27,20 +39,20 @@ public sealed partial class ShardForgeConnection : DbConnection
         set
         {
             if (!string.IsNullOrEmpty(value))
-                throw new NotSupportedException("A connection belongs to the data source that made it.");
+                throw new NotSupportedException("The connection string cannot be set: a connection belongs to its data source.");
         }
     }
 
-    /// <summary>Makes commands, parameters, and further connections to the same database.</summary>
+    /// <summary>The factory that creates commands, parameters and more connections for the same database.</summary>
     protected override DbProviderFactory DbProviderFactory => _source.Factory;
 
-    /// <summary>The cluster's name.</summary>
+    /// <summary>The name of the database, which is the cluster's name.</summary>
     public override string Database => _source.Engine.DatabaseName;
 
-    /// <summary>Empty: the database is in this process.</summary>
+    /// <summary>Always empty, because the database runs in this process.</summary>
     public override string DataSource => "";
 
-    /// <summary>The version of PostgreSQL whose answers these are.</summary>
+    /// <summary>The PostgreSQL version that ShardForge is compatible with.</summary>
     public override string ServerVersion => "16.0";
 
     /// <inheritdoc/>
@@ -56,13 +68,15 @@ public sealed partial class ShardForgeConnection : DbConnection
 
     internal CancellationTimer Clock { get; } = new();
 
-    /// <summary>For values as text.</summary>
+    /// <summary>The session settings, such as the time zone, with which values are formatted as text.</summary>
     internal Types.EvaluationContext EvaluationContext => _session?.Context ?? Types.EvaluationContext.Default;
 
-    /// <summary>The reader whose rows are still to come; another command would take them away.</summary>
+    /// <summary>The open reader, if any. No other command may run until it is closed.</summary>
     internal ShardForgeDataReader? Reader { get; set; }
 
-    /// <summary>For the row of a query by key. A reader lets go of it before there is another one.</summary>
+    /// <summary>
+    /// A reusable list for the result of a primary-key lookup. Sharing it is safe, because only one reader is open at a time.
+    /// </summary>
     internal List<Types.SqlValue[]> RoomForRows => field ??= new(1);
 
     /// <inheritdoc/>
@@ -76,7 +90,7 @@ public sealed partial class ShardForgeConnection : DbConnection
         OnStateChange(s_opened);
     }
 
-    /// <summary>Ends the session. A transaction that is open is rolled back.</summary>
+    /// <summary>Closes the connection and ends its session. An open transaction is rolled back.</summary>
     public override void Close()
     {
         if (_session is null)
@@ -89,11 +103,15 @@ public sealed partial class ShardForgeConnection : DbConnection
         OnStateChange(s_closed);
     }
 
-    /// <summary>There is one database in a cluster.</summary>
+    /// <summary>Always throws <see cref="NotSupportedException"/>, because a cluster has one database.</summary>
     public override void ChangeDatabase(string databaseName) =>
         throw new NotSupportedException("A cluster has one database.");
 
-    /// <summary>Begins a transaction of the given level; <see cref="System.Data.IsolationLevel.Unspecified"/>: READ COMMITTED.</summary>
+    /// <summary>
+    /// Begins a transaction. <see cref="System.Data.IsolationLevel.Unspecified"/> selects the session's default level, normally READ
+    /// COMMITTED, and <c>Snapshot</c> selects REPEATABLE READ.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">The connection is closed, or a transaction is already open.</exception>
     public new ShardForgeDbTransaction BeginTransaction(
         System.Data.IsolationLevel isolationLevel = System.Data.IsolationLevel.Unspecified) =>
         Synchronous.Run(() => BeginTransactionAsync(isolationLevel).AsTask());
@@ -141,28 +159,28 @@ public sealed partial class ShardForgeConnection : DbConnection
         System.Data.IsolationLevel isolationLevel, CancellationToken cancellationToken) =>
         await BeginTransactionAsync(isolationLevel, cancellationToken).ConfigureAwait(false);
 
-    /// <summary>A command of this session.</summary>
+    /// <summary>Creates a command that runs on this connection.</summary>
     public new ShardForgeCommand CreateCommand() => new("", this, ownsConnection: false);
 
     /// <inheritdoc/>
     protected override DbCommand CreateDbCommand() => CreateCommand();
 
-    /// <summary>Commands that are sent together.</summary>
+    /// <summary>Creates a batch of commands that runs on this connection.</summary>
     public new ShardForgeBatch CreateBatch() => new() { Connection = this };
 
     /// <inheritdoc/>
     protected override DbBatch CreateDbBatch() => CreateBatch();
 
-    /// <summary>The collections that <see cref="GetSchema(string, string[])"/> gives.</summary>
+    /// <summary>Lists the metadata collections that <see cref="GetSchema(string, string[])"/> can return.</summary>
     public override DataTable GetSchema() => GetSchema(DbMetaDataCollectionNames.MetaDataCollections);
 
     /// <inheritdoc cref="GetSchema(string, string[])"/>
     public override DataTable GetSchema(string collectionName) => GetSchema(collectionName, []);
 
-    /// <summary>Describes the database: its tables, columns, indexes and so on, as Npgsql does.</summary>
-    /// <param name="collectionName">For example <c>Tables</c>; <see cref="GetSchema()"/> lists them.</param>
-    /// <param name="restrictionValues">For example the database, schema and name of a table; null: any. The collection
-    /// <c>Restrictions</c> lists them.</param>
+    /// <summary>Returns schema information, such as tables, columns or indexes, in the same form as Npgsql.</summary>
+    /// <param name="collectionName">The metadata collection, for example <c>Tables</c>. <see cref="GetSchema()"/> lists them.</param>
+    /// <param name="restrictionValues">Filters such as the database, schema and name of a table, where null matches anything. The
+    /// collection <c>Restrictions</c> lists them.</param>
     public override DataTable GetSchema(string collectionName, string?[] restrictionValues) =>
         Synchronous.Run(() => GetSchemaAsync(collectionName, restrictionValues, CancellationToken.None));
 

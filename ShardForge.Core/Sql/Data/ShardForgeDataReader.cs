@@ -8,15 +8,17 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql;
 
-/// <summary>Reads the results of a command, row by row as they come. Closing it runs the statements that are left.</summary>
+/// <summary>
+/// Streams the rows of a command's results, forward only. Closing the reader runs the command's remaining statements. Not thread-safe.
+/// </summary>
 public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerator
 {
     private static readonly List<SqlValue[]> s_noRows = [];
 
     private readonly ShardForgeConnection _connection;
-    private readonly StatementTexts? _texts;        // null: the one result was there at once
+    private readonly StatementTexts? _texts;        // Null if the only result was computed up front.
     private readonly CommandBehavior _behavior;
-    private ResultColumn[]? _columns;               // null: it stands on no result
+    private ResultColumn[]? _columns;               // Null if there is no current result.
     private IAsyncEnumerator<List<SqlValue[]>>? _batches;
     private List<SqlValue[]> _rows = s_noRows;
     private int _at = -1;
@@ -50,7 +52,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     /// <inheritdoc/>
     public override bool IsClosed => _isClosed;
 
-    /// <summary>Rows that the statements have changed so far; -1: none of them could.</summary>
+    /// <summary>The number of rows changed so far, or -1 if no data-modifying statement has run.</summary>
     public override int RecordsAffected => (int)Math.Min(_changedCount, int.MaxValue);
 
     /// <inheritdoc/>
@@ -67,7 +69,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     internal ValueTask<bool> StartAsync() => MoveToResultAsync();
 
-    /// <summary>Computes the rows that nobody reads, too: they may fail, or take numbers and locks.</summary>
+    /// <summary>Runs all statements and computes even the unread rows, because they may fail, advance sequences or take locks.</summary>
     internal async ValueTask RunToEndAsync()
     {
         while (!_hasEnded)
@@ -82,8 +84,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     /// <inheritdoc/>
     public override bool NextResult() => Synchronous.Run(() => NextResultAsync(CancellationToken.None));
 
-    /// <summary>Runs statements up to the next one that gives rows.</summary>
-    /// <returns>False: there is none; all have run.</returns>
+    /// <summary>Runs statements up to the next one that returns rows.</summary>
+    /// <returns>True if there is another result, or false if all statements have run.</returns>
     public override async Task<bool> NextResultAsync(CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
@@ -112,7 +114,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
             _columns = ColumnsOf(result);
             _batches = result.Rows.GetAsyncEnumerator();
 
-            // The first rows tell whether there are any, and an error comes before the reader is handed out.
+            // Fetch the first batch now, so that HasRows is known and an early error is thrown before the caller gets the reader.
             await FetchAsync().ConfigureAwait(false);
             _texts.StopClock();
             _hasRows = _rows.Count > 0;
@@ -207,7 +209,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         throw new IndexOutOfRangeException($"The result has no column {name}.");
     }
 
-    /// <summary>As PostgreSQL shows it: <c>character varying(20)</c>.</summary>
+    /// <summary>Returns the column's type name as PostgreSQL formats it, for example <c>character varying(20)</c>.</summary>
     public override string GetDataTypeName(int ordinal) => TypeModifier.Format(Columns[ordinal].Type, Columns[ordinal].Modifier);
 
     /// <inheritdoc/>
@@ -224,7 +226,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
 
     private SqlValue Value(int ordinal) => _at >= 0 && _at < _rows.Count
         ? _rows[_at][ordinal]
-        : throw new InvalidOperationException("There is no row here: Read was not called, or has said that there is no more.");
+        : throw new InvalidOperationException("There is no current row: Read has not been called, or has returned false.");
 
     /// <inheritdoc/>
     public override bool IsDBNull(int ordinal) => Value(ordinal).IsNull;
@@ -271,7 +273,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
             : (T)ClrConversions.Convert(value, typeof(T));
     }
 
-    /// <summary>Every value has a text, also one that no .NET type can hold.</summary>
+    /// <summary>Returns a value of any type in PostgreSQL's text format. This also works for values that no .NET type can hold.</summary>
     public override string GetString(int ordinal)
     {
         SqlValue value = Value(ordinal);
@@ -289,7 +291,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     /// <inheritdoc/>
     public override char GetChar(int ordinal) => GetString(ordinal) is { Length: 1 } text
         ? text[0]
-        : throw new InvalidCastException($"Column {GetName(ordinal)} is no single character.");
+        : throw new InvalidCastException($"Column {GetName(ordinal)} is not a single character.");
 
     /// <inheritdoc/>
     public override short GetInt16(int ordinal) => Get<short>(ordinal);
@@ -326,7 +328,9 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     public override long GetChars(int ordinal, long dataOffset, char[]? buffer, int bufferOffset, int length) =>
         CopyPart<char>(GetString(ordinal), dataOffset, buffer, bufferOffset, length);
 
-    /// <summary>Without a buffer: the whole length.</summary>
+    /// <summary>
+    /// Copies a slice to the buffer and returns its length. If the buffer is null, returns the length of the whole value.
+    /// </summary>
     private static long CopyPart<T>(ReadOnlySpan<T> all, long offset, T[]? buffer, int bufferOffset, int length)
     {
         if (buffer is null)
@@ -340,15 +344,15 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     /// <inheritdoc/>
     public override IEnumerator GetEnumerator() => new DbEnumerator(this, closeReader: false);
 
-    // ---- the end
+    // ---- closing
 
-    /// <summary>The connection closes: what is left of the statements does not run.</summary>
+    /// <summary>Closes the reader without running the remaining statements, because the connection is closing.</summary>
     internal void Abandon()
     {
         (_isClosed, _hasEnded) = (true, true);
         _texts?.Cancel();
 
-        // Scans that read ahead end in the background. Rows that are being waited for end by the cancellation.
+        // Read-ahead scans are disposed in the background. A fetch that is in progress is ended by the cancellation.
         if (!_isFetching)
             _connection.Session.Engine.Client.Context.Background.Track(EndRowsAsync().AsTask());
         _texts?.Dispose();
@@ -361,7 +365,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
             Synchronous.Run(CloseAsync);
     }
 
-    /// <summary>Runs the statements that are left. An error of theirs comes here.</summary>
+    /// <summary>Closes the reader after running the command's remaining statements, and throws if one of them fails.</summary>
     public override Task CloseAsync()
     {
         if (_isClosed)
@@ -379,7 +383,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         {
             while (!_hasEnded && await MoveToResultAsync().ConfigureAwait(false))
             {
-                // Rows that nobody reads.
+                // The unread rows are discarded.
             }
         }
         finally

@@ -3,8 +3,14 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-/// <summary>SQL on this node, for all data of the cluster. Commands that are made here run on their own; <c>OpenConnection</c> gives a
-/// session. Safe for concurrent use.</summary>
+/// <summary>
+/// The ADO.NET entry point of a node, which runs SQL over all data of the cluster. Use <c>OpenConnection</c> for transactions and session
+/// state, or <c>CreateCommand</c> for a single autocommit command. Thread-safe.
+/// </summary>
+/// <example><code>
+/// await using ShardForgeCommand command = cluster.Sql.CreateCommand("select count(*) from users");
+/// long count = (long)(await command.ExecuteScalarAsync())!;
+/// </code></example>
 public sealed class ShardForgeDataSource : DbDataSource
 {
     private readonly SqlEngine _engine;
@@ -17,13 +23,13 @@ public sealed class ShardForgeDataSource : DbDataSource
 
     internal RecentTexts Texts { get; } = new();
 
-    /// <summary>Empty: the database is in this process.</summary>
+    /// <summary>Always empty, because the database runs in this process.</summary>
     public override string ConnectionString => "";
 
-    /// <summary>Makes a session that is not open yet.</summary>
+    /// <summary>Creates a connection that is not open yet.</summary>
     public new ShardForgeConnection CreateConnection() => new(this);
 
-    /// <summary>Opens a session. That costs next to nothing, so there is no pool.</summary>
+    /// <summary>Opens a connection with a new session. Opening is cheap, so connections are not pooled.</summary>
     public new ShardForgeConnection OpenConnection()
     {
         ShardForgeConnection connection = CreateConnection();
@@ -31,14 +37,14 @@ public sealed class ShardForgeDataSource : DbDataSource
         return connection;
     }
 
-    /// <summary>Opens a session. That costs next to nothing, so there is no pool.</summary>
+    /// <summary>Opens a connection with a new session. Opening is cheap, so connections are not pooled.</summary>
     public new ValueTask<ShardForgeConnection> OpenConnectionAsync(CancellationToken cancellationToken = default)
     {
         cancellationToken.ThrowIfCancellationRequested();
         return new(OpenConnection());
     }
 
-    /// <summary>A command that runs in a session of its own.</summary>
+    /// <summary>Creates a command that opens its own connection for each execution.</summary>
     public new ShardForgeCommand CreateCommand(string? commandText = null) =>
         new(commandText ?? "", CreateConnection(), ownsConnection: true);
 
@@ -55,6 +61,6 @@ public sealed class ShardForgeDataSource : DbDataSource
     /// <inheritdoc/>
     protected override DbCommand CreateDbCommand(string? commandText = null) => CreateCommand(commandText);
 
-    /// <summary>A batch that runs in a session of its own.</summary>
+    /// <summary>Creates a batch that opens its own connection for each execution.</summary>
     protected override DbBatch CreateDbBatch() => new ShardForgeBatch { Source = this };
 }

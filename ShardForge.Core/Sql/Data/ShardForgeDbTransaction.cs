@@ -3,7 +3,7 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-/// <summary>A transaction of a session. Disposed without a commit, it is rolled back.</summary>
+/// <summary>A SQL transaction on a connection. Disposing it without a commit rolls it back. Not thread-safe.</summary>
 public sealed class ShardForgeDbTransaction : DbTransaction
 {
     private readonly ShardForgeConnection _connection;
@@ -19,8 +19,8 @@ public sealed class ShardForgeDbTransaction : DbTransaction
     }
 
     /// <summary>
-    /// Keys and values beside tables: what is written here is committed with the rows, or not at all. Reads see the begin of the
-    /// transaction. It ends with this one: do not commit it by itself.
+    /// The key-value view of this transaction: keys written here commit atomically with the SQL rows. Reads use the snapshot from the start
+    /// of the transaction. The view ends with the SQL transaction, so do not commit it separately.
     /// </summary>
     public ShardForgeTransaction KeyValues
     {
@@ -43,9 +43,9 @@ public sealed class ShardForgeDbTransaction : DbTransaction
     /// <inheritdoc/>
     public override void Commit() => Synchronous.Run(() => CommitAsync());
 
-    /// <summary>Writes everything that the transaction did, or nothing.</summary>
-    /// <exception cref="ShardForgeSqlException">40001: another transaction changed the same. 40003: whether it was written is not
-    /// known.</exception>
+    /// <summary>Commits the transaction atomically.</summary>
+    /// <exception cref="ShardForgeSqlException">The commit failed. After a conflict with another transaction (40001), nothing was written
+    /// and the transaction can be retried. After 40003, the outcome is unknown.</exception>
     public override async Task CommitAsync(CancellationToken cancellationToken = default)
     {
         CheckOpen();
@@ -83,21 +83,21 @@ public sealed class ShardForgeDbTransaction : DbTransaction
     /// <inheritdoc/>
     public override void Save(string savepointName) => Synchronous.Run(() => SaveAsync(savepointName));
 
-    /// <summary>Marks a point to which the transaction can go back.</summary>
+    /// <summary>Creates a savepoint to which the transaction can be rolled back.</summary>
     public override Task SaveAsync(string savepointName, CancellationToken cancellationToken = default) =>
         RunAsync($"savepoint {Language.Identifiers.Quote(savepointName)}", cancellationToken);
 
     /// <inheritdoc/>
     public override void Rollback(string savepointName) => Synchronous.Run(() => RollbackAsync(savepointName));
 
-    /// <summary>Takes back what was done since the savepoint. A transaction in which a statement has failed goes on with that.</summary>
+    /// <summary>Rolls back to the savepoint. This also makes the transaction usable again after a failed statement.</summary>
     public override Task RollbackAsync(string savepointName, CancellationToken cancellationToken = default) =>
         RunAsync($"rollback to savepoint {Language.Identifiers.Quote(savepointName)}", cancellationToken);
 
     /// <inheritdoc/>
     public override void Release(string savepointName) => Synchronous.Run(() => ReleaseAsync(savepointName));
 
-    /// <summary>Forgets a savepoint; what was done since stays.</summary>
+    /// <summary>Releases the savepoint and keeps the changes that were made after it.</summary>
     public override Task ReleaseAsync(string savepointName, CancellationToken cancellationToken = default) =>
         RunAsync($"release savepoint {Language.Identifiers.Quote(savepointName)}", cancellationToken);
 

@@ -1,17 +1,17 @@
 namespace ShardForge.Sql;
 
-/// <summary>What a committed transaction has sent by <c>NOTIFY</c> or <c>pg_notify</c>, on any node.</summary>
+/// <summary>A notification that a committed transaction on any node has sent with <c>NOTIFY</c> or <c>pg_notify</c>.</summary>
 public sealed class ShardForgeNotification
 {
     internal ShardForgeNotification(int processId, string channel, string payload) =>
         (ProcessId, Channel, Payload) = (processId, channel, payload);
 
-    /// <summary><c>pg_backend_pid()</c> of the sender.</summary>
+    /// <summary>The process id of the sending session, as returned by <c>pg_backend_pid()</c>.</summary>
     public int ProcessId { get; }
 
-    /// <summary>The name given to <c>LISTEN</c>.</summary>
+    /// <summary>The name of the channel, as given to <c>LISTEN</c>.</summary>
     public string Channel { get; }
 
-    /// <summary>Empty if the sender gave none; less than 8,000 bytes in UTF-8.</summary>
+    /// <summary>The payload, which is shorter than 8,000 bytes in UTF-8, and empty if the sender gave none.</summary>
     public string Payload { get; }
 }

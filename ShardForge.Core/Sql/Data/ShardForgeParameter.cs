@@ -5,9 +5,11 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-/// <summary>A value for a command: by name (<c>@name</c>, <c>:name</c>), or by its place (<c>$1</c>) where it has no name.</summary>
-/// <remarks>Its type follows from the .NET value, unless <see cref="DbType"/> is set. A string takes the type that the statement
-/// needs.</remarks>
+/// <summary>A command parameter, either named (<c>@name</c>, <c>:name</c>) or, if it has no name, positional (<c>$1</c>).</summary>
+/// <remarks>
+/// The SQL type is inferred from the .NET value, unless <see cref="DbType"/> is set. A string is converted to the type that the statement
+/// expects.
+/// </remarks>
 public sealed class ShardForgeParameter : DbParameter
 {
     private DbType? _type;
@@ -18,9 +20,9 @@ public sealed class ShardForgeParameter : DbParameter
     {
     }
 
-    /// <summary>Creates a parameter.</summary>
-    /// <param name="parameterName">With or without the sign before it; null: it is meant by its place.</param>
-    /// <param name="value">Null: NULL.</param>
+    /// <summary>Creates a parameter with a value.</summary>
+    /// <param name="parameterName">The name, with or without its <c>@</c> or <c>:</c> prefix, or null for a positional parameter.</param>
+    /// <param name="value">The value. Both null and <c>DBNull.Value</c> mean SQL NULL.</param>
     public ShardForgeParameter(string? parameterName, object? value)
     {
         ParameterName = parameterName;
@@ -34,7 +36,7 @@ public sealed class ShardForgeParameter : DbParameter
         set => _type = value;
     }
 
-    /// <summary>Parameters go into a statement, and do not come out of it.</summary>
+    /// <summary>Always <c>ParameterDirection.Input</c>. Setting another value throws <see cref="NotSupportedException"/>.</summary>
     public override ParameterDirection Direction
     {
         get => ParameterDirection.Input;
@@ -69,7 +71,7 @@ public sealed class ShardForgeParameter : DbParameter
     /// <inheritdoc/>
     public override object? Value { get; set; }
 
-    /// <summary>Without the sign before it.</summary>
+    /// <summary>The name without its <c>@</c>, <c>:</c> or <c>$</c> prefix.</summary>
     internal string PlainName => _name.TrimStart('@', ':', '$');
 
     /// <inheritdoc/>

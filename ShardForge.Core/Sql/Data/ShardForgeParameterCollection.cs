@@ -4,7 +4,7 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-/// <summary>The parameters of a command, in the order of <c>$1</c>, <c>$2</c>.</summary>
+/// <summary>The parameters of a command. The first is <c>$1</c>, the second <c>$2</c>, and so on.</summary>
 public sealed class ShardForgeParameterCollection : DbParameterCollection
 {
     private readonly List<ShardForgeParameter> _parameters = [];
@@ -22,13 +22,16 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection
 
     internal IReadOnlyList<ShardForgeParameter> All => _parameters;
 
-    /// <summary>What the command ran last.</summary>
+    /// <summary>The cache entry of the SQL text that the command ran last.</summary>
     internal RecentTexts.Entry? LastRun { get; set; }
 
     internal StatementParameter[] ToStatement() => Fill(_parameters.Count == 0 ? [] : new StatementParameter[_parameters.Count]);
 
-    /// <summary>For a statement that keeps nothing of the array: the next call fills it again.</summary>
-    /// <returns>Null: a value is left to <see cref="ToStatement"/>, since it has no type in SQL or may be readable only once.</returns>
+    /// <summary>
+    /// Converts the values into a reused array. The statement must not keep the array, because the next call overwrites it.
+    /// </summary>
+    /// <returns>Null if the caller must use <see cref="ToStatement"/>, because a value cannot be converted or may be enumerable only
+    /// once.</returns>
     internal StatementParameter[]? TryLend()
     {
         foreach (ShardForgeParameter parameter in _parameters)

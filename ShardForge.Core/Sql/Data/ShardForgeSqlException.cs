@@ -4,10 +4,11 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql;
 
-/// <summary>A statement was refused or failed, with the code that PostgreSQL has for it.</summary>
-/// <remarks>Unless <see cref="SqlState"/> is 40003, nothing of the statement was written. A transaction that it was in takes no more
-/// statements until it is rolled back, or goes back to a
-/// savepoint.</remarks>
+/// <summary>A SQL statement failed. <see cref="SqlState"/> holds PostgreSQL's error code (SQLSTATE).</summary>
+/// <remarks>
+/// The statement wrote nothing, unless the code is 40003 (outcome unknown). An enclosing transaction is aborted: it accepts no more
+/// statements until it is rolled back, entirely or to a savepoint.
+/// </remarks>
 public sealed class ShardForgeSqlException : DbException
 {
     private readonly SqlException _error;
@@ -19,33 +20,35 @@ public sealed class ShardForgeSqlException : DbException
     /// <summary>The command of a batch that failed, or null outside a batch.</summary>
     protected override DbBatchCommand? DbBatchCommand { get; }
 
-    /// <summary>Five characters: <c>23505</c> for a duplicate key.</summary>
+    /// <summary>The five-character SQLSTATE code, for example <c>23505</c> for a unique violation.</summary>
     public override string SqlState => _error.SqlState;
 
-    /// <summary>The same work may succeed if it is tried again: conflicts (40001, 40P01), overload (53xxx), a leader that is missing
-    /// (57P03), time-outs (57014).</summary>
+    /// <summary>
+    /// Whether a retry may succeed. This is true for conflicts (40001, 40P01), overload (53xxx), a missing leader (57P03) and timeouts
+    /// (57014).
+    /// </summary>
     public override bool IsTransient =>
         _error.SqlState is RuntimeState.SerializationFailure or RuntimeState.Deadlock or RuntimeState.Cancelled
         or RuntimeState.CannotConnectNow || _error.SqlState.StartsWith("53", StringComparison.Ordinal);
 
-    /// <summary>Where in the text the fault is, in characters from 1; 0: nowhere in particular.</summary>
+    /// <summary>The 1-based character position of the error in the SQL text, or 0 if the error has no position.</summary>
     public int Position => _error.Position;
 
-    /// <summary>More about it, such as the key that was there already.</summary>
+    /// <summary>More detail about the error, such as the duplicate key, or null.</summary>
     public string? Detail => _error.Detail;
 
-    /// <summary>What may help.</summary>
+    /// <summary>A suggestion for fixing the error, or null.</summary>
     public string? Hint => _error.Hint;
 
-    /// <summary>What was being done, such as <c>COPY users, line 3, column age: "x"</c>.</summary>
+    /// <summary>The context in which the error occurred, such as <c>COPY users, line 3, column age: "x"</c>, or null.</summary>
     public string? Where => _error.Where;
 
-    /// <summary>The table, if the error is about one.</summary>
+    /// <summary>The table that the error concerns, or null.</summary>
     public string? TableName => _error.TableName;
 
-    /// <summary>The column, if the error is about one.</summary>
+    /// <summary>The column that the error concerns, or null.</summary>
     public string? ColumnName => _error.ColumnName;
 
-    /// <summary>The constraint that the data violates.</summary>
+    /// <summary>The name of the violated constraint, or null.</summary>
     public string? ConstraintName => _error.ConstraintName;
 }

@@ -6,7 +6,9 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-/// <summary>The texts of a command or batch while they run, with what ends them early: the caller, or the clock.</summary>
+/// <summary>
+/// One execution of a command or batch. It runs the SQL texts in order, and cancels them on a timeout or at the caller's request.
+/// </summary>
 internal sealed class StatementTexts : IDisposable
 {
     [SuppressMessage("Usage", "CA2213", Justification = "It has no timer, and other threads may cancel it at any time.")]
@@ -21,7 +23,10 @@ internal sealed class StatementTexts : IDisposable
     private int _current, _describedCount;
     private bool _isCancelledByCaller;
 
-    /// <summary><paramref name="timeoutSeconds"/>: for each wait of the caller; 0: none. The session's own limit counts for all.</summary>
+    /// <summary>
+    /// Starts an execution. <paramref name="timeoutSeconds"/> limits each wait of the caller (0 means no limit), while the session's
+    /// <c>statement_timeout</c> limits the whole execution.
+    /// </summary>
     public StatementTexts(
         ShardForgeConnection connection, ReadOnlySpan<(string Text, ShardForgeParameterCollection Parameters)> commands, int timeoutSeconds,
         ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)
@@ -54,7 +59,9 @@ internal sealed class StatementTexts : IDisposable
         }
     }
 
-    /// <summary>Nothing runs: results have their columns and no rows.</summary>
+    /// <summary>
+    /// Whether the statements are only described (<c>CommandBehavior.SchemaOnly</c>), so that results have columns but no rows.
+    /// </summary>
     public bool OnlyDescribes { get; init; }
 
     private ScriptRun Start(RecentTexts recent, string text, ShardForgeParameterCollection given, bool isFirst, bool isLast)
@@ -71,20 +78,20 @@ internal sealed class StatementTexts : IDisposable
         return script;
     }
 
-    /// <summary>The caller begins to wait for a result or for rows.</summary>
+    /// <summary>Starts the timeout, because the caller begins to wait for a result or for rows.</summary>
     public void StartClock() => _clock.Start(_cancel, Math.Min(_endsAt, CancellationTimer.After(_waitMax)));
 
-    /// <summary>What the caller does with its rows is no time of the command.</summary>
+    /// <summary>Stops the timeout, so that the time the caller spends processing rows does not count.</summary>
     public void StopClock() => _clock.Stop();
 
-    /// <summary>Also for the command's own Cancel.</summary>
+    /// <summary>Cancels the execution, for a cancellation token or for the command's <c>Cancel</c> method.</summary>
     public void Cancel()
     {
         _isCancelledByCaller = true;
         _cancel.Cancel();
     }
 
-    /// <returns>Null: all have run.</returns>
+    /// <returns>The result of the next statement, or null when all statements have run.</returns>
     public async ValueTask<StatementResult?> NextAsync()
     {
         try
@@ -125,8 +132,8 @@ internal sealed class StatementTexts : IDisposable
         return new StatementResult { Tag = "", Columns = description.Columns ?? [], HasRows = description.Columns is not null };
     }
 
-    /// <summary>For an error that comes while rows are read.</summary>
-    /// <returns>What the caller is told; null: the error as it is.</returns>
+    /// <summary>Ends the execution after an error that occurred while rows were being read.</summary>
+    /// <returns>The exception to throw, or null to rethrow the original.</returns>
     public ShardForgeSqlException? Fail(Exception error)
     {
         if (_current < _scripts.Length)
@@ -134,7 +141,7 @@ internal sealed class StatementTexts : IDisposable
         return End(error);
     }
 
-    /// <summary>No further text runs after an error.</summary>
+    /// <summary>Skips the remaining texts after an error, and translates the error if it has a SQLSTATE.</summary>
     private ShardForgeSqlException? End(Exception error)
     {
         ShardForgeBatchCommand? failed = _batch?.ElementAtOrDefault(_current);

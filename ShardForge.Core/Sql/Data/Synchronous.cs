@@ -2,7 +2,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Sql;
 
-/// <summary>The members of ADO.NET that have no other choice than to block their caller.</summary>
+/// <summary>Blocks on asynchronous work, for the synchronous members of ADO.NET.</summary>
 internal static class Synchronous
 {
     public static void Run(Func<Task> work) => Blocking.Run(async () =>

@@ -20,7 +20,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
     private TransactionStore? _store;
 
-    // All attempts of DDL share one job, so that an index which was filled by one of them only has to catch up in the next.
+    // All attempts of a DDL statement share one job, so that an index built by one attempt only has to catch up in the next.
     private SchemaJob? _job;
 
     public async ValueTask<StatementResult> RunAsync()
@@ -63,13 +63,13 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         }
         catch (SqlException error) when (error.SqlState == RuntimeState.Deadlock && store.Schema is { HasLetWritersIn: true })
         {
-            // The cycle has a writer that PostgreSQL would not have let in, so the change gives way and tries again.
-            throw new TransactionConflictException("The change of the table had to give way to a writer. Nothing was written.", error);
+            // The deadlock involves a writer that PostgreSQL's stronger lock would have blocked, so the DDL yields and is retried.
+            throw new TransactionConflictException("The schema change deadlocked with a concurrent writer. Nothing was written.", error);
         }
         catch (SqlException error) when (store.SkipsLocks && error.SqlState != RuntimeState.Cancelled
             && (error.SqlState == RuntimeState.UniqueViolation || transaction.Writes.Count > 0))
         {
-            // The duplicate may be about to go, or an earlier row may be locked. Only an attempt with locks can tell.
+            // The duplicate row may be about to be deleted, or an earlier row may be locked. Only a retry with locks can tell.
             throw new TransactionConflictException("The statement has to be run with locks. Nothing was written.", error);
         }
     }

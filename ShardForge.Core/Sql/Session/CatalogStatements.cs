@@ -11,7 +11,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Statements about the session that need to know the tables: PREPARE, DECLARE and LOCK TABLE.</summary>
+/// <summary>Runs the session statements that need the catalog: PREPARE, DECLARE and LOCK TABLE.</summary>
 internal sealed class CatalogStatements(SqlSession session, ScriptRun script, TransactionStore store, CatalogImage catalog,
     EvaluationContext evaluation)
 {
@@ -46,7 +46,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         StatementPlan plan = StatementPlan.CreateToRun(declare.Query, planning);
         await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
 
-        // The cursor goes on seeing the rows as they are now, and locks each when it is fetched.
+        // The cursor keeps seeing the rows as of now, and locks each row only when it is fetched.
         IRowStore? frozen = declare.IsHeld ? null : store.Freeze();
         CursorSource source = new(plan, stop =>
         {
@@ -107,7 +107,10 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         return view?.Id ?? table!.Id;
     }
 
-    /// <summary>A view brings the relations that it reads, and its owner needs the privilege on them.</summary>
+    /// <summary>
+    /// Expands views into the relations that they read, and checks privileges. A view's owner needs the privilege on those relations,
+    /// unless the view is <c>security_invoker</c>.
+    /// </summary>
     private List<RelationEntry> FindRelations(List<(long Id, EvaluationContext User)> relations, Privileges enough)
     {
         List<RelationEntry> found = [];

@@ -6,10 +6,12 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Tells a transaction what its commit has to validate besides the keys that it writes. Used once.</summary>
-/// <remarks>Locks can be lost, so this is what keeps the data right: every key and range is validated from the moment at which it was read
-/// (R62). The shards validate from one start, which is the latest of those moments. What was read earlier is validated up to that start
-/// first.</remarks>
+/// <summary>Registers the keys and ranges that a commit must validate besides the keys that it writes. Used once.</summary>
+/// <remarks>
+/// Locks can be lost, so correctness rests on validation: each key and range must be unchanged since the timestamp at which it was read
+/// (R62). The shards validate from a single start timestamp, the latest of those. For example, with keys read at 50 and at 60, the first
+/// key is validated from 50 to 60 here, and the commit validates both from 60.
+/// </remarks>
 internal readonly struct CommitChecks(TransactionStore store)
 {
     private const int ParallelValidationsMax = 64;
@@ -68,7 +70,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         }
     }
 
-    /// <summary>Publishes the changes of the catalog, and starts a new epoch of each table whose writers were kept out (R47).</summary>
+    /// <summary>Publishes the catalog changes, and starts a new epoch for each table whose writers were locked out (R47).</summary>
     private async ValueTask PrepareDefinitionsAsync(CancellationToken cancellationToken)
     {
         if (store.Schema is { } schema)
@@ -79,7 +81,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         foreach (byte[] prefix in store.DroppedKeys)
             store.Write(DroppedRows.NoteOf(prefix), prefix);
 
-        // Nodes of older builds compare the stored epoch with that of their plan. Newer ones only look whether the key was written.
+        // Older versions compare the stored epoch with their plan's epoch. Newer ones only check whether the key was written.
         CatalogImage catalog = await store.Session!.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         foreach ((Table table, Timestamp since) in exclusive)
         {

@@ -10,18 +10,22 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>CREATE and DROP DATABASE for the one database of a cluster, as tools use them to start afresh.</summary>
-/// <remarks>DROP removes every schema and writes a marker row (table 60) in one commit. While the marker is there, nobody logs in by the
-/// cluster's name; CREATE deletes it. Roles and the keys of the key-value side stay.</remarks>
+/// <summary>
+/// Runs CREATE DATABASE and DROP DATABASE for the cluster's only database. Tools use them to start with an empty database.
+/// </summary>
+/// <remarks>
+/// DROP removes every schema and writes a marker row (table 60) in one commit. While the marker exists, clients cannot connect with the
+/// cluster's name as the database. CREATE deletes the marker. Roles and key-value data are kept.
+/// </remarks>
 internal sealed class DatabaseRunner(
     SqlSession session, TransactionStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
 {
-    /// <summary>The name by which tools connect when they mean no database in particular.</summary>
+    /// <summary>The name of PostgreSQL's maintenance database, to which tools connect by default.</summary>
     public const string CommonName = "postgres";
 
     private const string DuplicateDatabase = "42P04";
 
-    // Clients that are leaving get five seconds, as in PostgreSQL.
+    // DROP DATABASE waits five seconds for clients to disconnect, as in PostgreSQL.
     private const int LooksMax = 50;
 
     private static readonly TimeSpan s_lookPause = TimeSpan.FromMilliseconds(100);
@@ -105,7 +109,7 @@ internal sealed class DatabaseRunner(
             .Where(static schema => !schema.StartsWith("pg_", StringComparison.Ordinal)))
             await DefineAsync($"drop schema if exists {Identifiers.Quote(schema)} cascade").ConfigureAwait(false);
 
-        // Without a row of its own, the schema "public" is that of a new database.
+        // Deleting the catalog row of the schema "public" resets the schema to its state in a new database.
         store.Put(CatalogRows.OfSchema(CatalogImage.PublicSchema, 0).Key, null);
         CatalogImage emptied = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         new DefinitionContext(store, emptied, evaluation, cancellationToken).Change.Finish();

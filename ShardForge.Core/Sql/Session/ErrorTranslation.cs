@@ -3,10 +3,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>What the store reports, in the terms of SQL.</summary>
+/// <summary>Translates exceptions of the key-value layer and of .NET into SQL errors with a SQLSTATE.</summary>
 internal static class ErrorTranslation
 {
-    /// <returns>Null: no error of a statement; whoever caused it is told as it is.</returns>
+    /// <returns>The SQL error, or null if the exception has no SQLSTATE and must be rethrown unchanged.</returns>
     public static SqlException? Translate(Exception error) => error switch
     {
         SqlException sql => sql,
@@ -19,7 +19,7 @@ internal static class ErrorTranslation
             RuntimeState.SerializationFailure, "could not serialize access due to concurrent update", innerException: error)
         { Detail = error.Message },
 
-        // Not 08007, although it fits: clients take that for transient, and would write a second time.
+        // 08007 would fit too, but clients treat it as transient and would retry, which could write twice.
         OutcomeUnknownException => new SqlException(RuntimeState.OutcomeUnknown, error.Message, innerException: error),
         TransactionTimeoutException => new SqlException(
             RuntimeState.TransactionTimeout, "terminating transaction due to transaction timeout", innerException: error)

@@ -7,8 +7,8 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>AS OF SYSTEM TIME: a query or a transaction reads rows and definitions as they were at an earlier moment.</summary>
-/// <remarks>Rights are definitions too, and one that was revoked must not come back this way. So it is for superusers.</remarks>
+/// <summary>Runs AS OF SYSTEM TIME (time travel): a query or transaction reads the rows and the catalog as of an earlier time.</summary>
+/// <remarks>Only superusers may do this, because the old catalog would otherwise bring back privileges that have been revoked.</remarks>
 internal static class PastRead
 {
     public static async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, int index, string moment)
@@ -32,7 +32,7 @@ internal static class PastRead
             : SessionStatements.Done(statement is SetTransaction ? "SET" : "BEGIN");
     }
 
-    /// <summary><paramref name="moment"/>: a timestamp, or a negative interval from now.</summary>
+    /// <summary>Begins a historical transaction. <paramref name="moment"/> is a timestamp, or a negative interval from now.</summary>
     private static async ValueTask<ClientTransaction> BeginAsync(SqlSession session, string moment, CancellationToken cancellationToken)
     {
         StoreClient client = session.Engine.Client;

@@ -3,7 +3,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Tells something to all other nodes that can be reached, for what need not reach them all.</summary>
+/// <summary>Sends best-effort messages and requests to all other reachable nodes.</summary>
 internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<ClusterState> state, CancellationToken stopping)
 {
     private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(2);
@@ -21,11 +21,11 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
             network.TrySend(node, service, PeerBuffer.Copy(message), PeerPriority.Request);
     }
 
-    /// <returns>The answers; null in the place of one that did not come.</returns>
+    /// <returns>The answers of the connected nodes, with null for each node that did not answer.</returns>
     public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(
         State.NodesBut(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
 
-    /// <summary>Asks the nodes whose builds have a fitting feature level.</summary>
+    /// <summary>Asks the connected nodes whose supported feature level satisfies <paramref name="fitsLevel"/>.</summary>
     public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(State.NodesBut(nodeId)
         .Where(node => fitsLevel(node.SupportedFeatureLevel) && network.IsConnected(node.NodeId))
         .Select(node => AskAsync(node.NodeId, service, request)));

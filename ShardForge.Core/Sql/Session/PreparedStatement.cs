@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A statement that a client has sent to run it later, by PREPARE or by the protocol's Parse.</summary>
+/// <summary>A prepared statement, created by PREPARE or by the wire protocol's Parse message.</summary>
 internal sealed class PreparedStatement(string name, string source, PreparedText text, IReadOnlyList<SqlType> givenTypes)
 {
     public string Name { get; } = name;
@@ -14,20 +14,23 @@ internal sealed class PreparedStatement(string name, string source, PreparedText
 
     public bool IsFromSql { get; init; }
 
-    /// <summary>Microseconds since 2000-01-01 UTC.</summary>
+    /// <summary>When the statement was prepared, in microseconds since 2000-01-01 UTC.</summary>
     public long PreparedAt { get; set; }
 
-    /// <summary>Null: nobody has asked yet.</summary>
+    /// <summary>The parameter types and result columns, or null until the statement is first described.</summary>
     public StatementDescription? Description { get; private set; }
 
     public bool IsEmpty => Text.Statements.Count == 0;
 
     public bool IsPlanned => Text.Statements is [{ Statement: Query or Insert or Update or Delete or Merge }];
 
-    /// <summary>The types of the parameters as far as they are known; <see cref="SqlTypes.Unknown"/>: the statement will say it.</summary>
+    /// <summary>The parameter types known so far. <see cref="SqlTypes.Unknown"/> marks a type that is still to be inferred.</summary>
     public IReadOnlyList<SqlType> ParameterTypes => Description?.ParameterTypes ?? givenTypes;
 
-    /// <summary>A planned statement keeps its first description; that of FETCH or EXECUTE depends on what the name means now.</summary>
+    /// <summary>
+    /// Describes the statement. A query or DML statement keeps its first description. FETCH and EXECUTE are described anew, because their
+    /// cursor or statement may have been replaced.
+    /// </summary>
     public async ValueTask<StatementDescription> DescribeAsync(SqlSession session, CancellationToken cancellationToken) =>
         Description = IsEmpty ? new StatementDescription(givenTypes, Columns: null)
             : IsPlanned && Description is not null ? Description

@@ -10,7 +10,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>What PREPARE or the protocol has given a name, for as long as the session lasts.</summary>
+/// <summary>The named prepared statements of a session.</summary>
 internal sealed class PreparedStatements
 {
     private const int StatementsMax = 65_536;
@@ -30,7 +30,7 @@ internal sealed class PreparedStatements
         statement.PreparedAt = SqlSession.ToMicroseconds(clock.GetUtcNow());
     }
 
-    /// <exception cref="SqlException">The statement is wrong; there is one of that name.</exception>
+    /// <exception cref="SqlException">The statement is invalid, or the name is already in use.</exception>
     public void Add(Prepare prepare, string source, CatalogImage catalog, EvaluationContext evaluation)
     {
         TypeBinder types = new PlanContext(catalog, evaluation, new ParameterTable([], names: null)).Types;
@@ -48,7 +48,7 @@ internal sealed class PreparedStatements
             throw Missing(name);
     }
 
-    /// <summary>A run of the statement in the place of EXECUTE. <paramref name="explain"/>: around that; null: none.</summary>
+    /// <summary>Starts the prepared statement that EXECUTE names. <paramref name="explain"/> is the enclosing EXPLAIN, if any.</summary>
     public ScriptRun Open(SqlSession session, Execute execute, Explain? explain, CancellationToken cancellationToken)
     {
         PreparedStatement prepared = Find(execute.Name) ?? throw Missing(execute.Name);

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Turns the rows of a plan, which have places for everything, into those that a client sees.</summary>
+/// <summary>Projects a plan's internal rows, which have a slot for every value, to the result columns that a client sees.</summary>
 internal static class ResultRows
 {
     public static ResultColumn[] Describe(StatementPlan plan) => plan.Description ??= ColumnsOf(plan);
@@ -15,7 +15,9 @@ internal static class ResultRows
         [.. plan.Rows.Columns.Select((column, i) => new ResultColumn(
             column.Name, column.Value.Type, plan.Modifiers[i], (column.Value as SlotValue)?.Origin ?? default))];
 
-    /// <summary>Of a statement that does not run yet: see <see cref="Plan.Expressions.ConstantChoices"/>.</summary>
+    /// <summary>
+    /// Describes a statement that is not running yet. See <see cref="Plan.Expressions.ConstantChoices"/> for why this differs.
+    /// </summary>
     public static IReadOnlyList<ResultColumn> DescribeAsWritten(StatementPlan plan) =>
         [.. Describe(plan).Select((column, i) => column with { Modifier = plan.Rows.Columns[i].Value.Modifier })];
 
@@ -33,7 +35,7 @@ internal static class ResultRows
         await using ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         await foreach (List<SqlValue[]> rows in plan.Rows.Node.ReadAsync(run, new SqlValue[run.Width]).ConfigureAwait(false))
         {
-            // Computed columns can be far larger than the rows that they come from, so a batch is handed on in parts.
+            // Computed columns can be far larger than their input rows, so a large batch is returned in parts.
             (int first, long bytes) = (0, 0);
             for (int r = 0; r < rows.Count; r++)
             {

@@ -2,7 +2,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Advisory;
 
-/// <summary>What an advisory lock is for: a number, or two small ones, which never mean the same.</summary>
+/// <summary>The key of an advisory lock: one <c>bigint</c> or a pair of <c>integer</c> values. The two key spaces do not overlap.</summary>
 internal readonly record struct AdvisoryKey(long Value, bool IsPair)
 {
     public static AdvisoryKey Of(ReadOnlySpan<SqlValue> arguments) => arguments.Length == 2

@@ -6,15 +6,17 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Advisory;
 
-/// <summary>The advisory locks of the cluster, as the sessions of one node use them. Safe for concurrent use.</summary>
-/// <remarks>A lock is a row with its holders and its queue, so it outlives any leader. The transaction that releases a lock also grants it
-/// to those who are next (R70), and then tells their nodes. That message may be lost, so a waiter also reads the row now and then.
-/// Whatever stands in a row under a lease that has ended does not count.</remarks>
+/// <summary>A node's access to the cluster's advisory locks. Thread-safe.</summary>
+/// <remarks>
+/// Each lock is a replicated row with its holders and its wait queue, so it survives leader changes. The transaction that releases a lock
+/// also grants it to the next waiters (R70), and then notifies their nodes. The message may be lost, so waiters also poll the row. Holders
+/// and waiters whose node lease has expired are ignored.
+/// </remarks>
 internal sealed class AdvisoryLocks : IPeerRequestHandler
 {
     private const int KeysPerTransactionMax = 64;
 
-    // Older builds tell nobody of a release.
+    // Nodes of older versions do not announce grants, so waiters poll more often while such nodes may exist.
     private static readonly TimeSpan s_poll = TimeSpan.FromMilliseconds(500), s_pollBesideOlderBuilds = TimeSpan.FromMilliseconds(50);
 
     private static readonly TransactionOptions s_options = new() { MaxAttempts = 1_000, FailsOnFullDisk = true };
@@ -31,8 +33,10 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
 
     private bool AreGrantsAnnounced => _client.Context.Features.AreKnown(FeatureLevels.Locks);
 
-    /// <summary>Lists every holder and then every waiter of each lock, the waiters in the order of the queue. The list is that of one
-    /// moment during the call, on whichever node it is made.</summary>
+    /// <summary>
+    /// Lists each lock's holders, and then its waiters in queue order. The list is a consistent snapshot of the whole cluster, taken during
+    /// the call.
+    /// </summary>
     public async Task<List<AdvisoryLockEntry>> ListAsync(CancellationToken cancellationToken)
     {
         List<AdvisoryLockEntry> entries = [];
@@ -47,8 +51,9 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         return entries;
     }
 
-    /// <summary>Takes the lock or a place in its queue. After an exception the caller has to <see cref="ReleaseAsync"/>.</summary>
-    /// <exception cref="OperationCanceledException">Also if the lease turns out to have ended, which is noted in it.</exception>
+    /// <summary>Acquires the lock or joins its queue. After an exception the caller must call <see cref="ReleaseAsync"/>.</summary>
+    /// <exception cref="OperationCanceledException">The call was cancelled, or the lease has expired and is now marked as
+    /// ended.</exception>
     public async Task<AdvisoryOutcome> RequestAsync(
         AdvisoryKey key, AdvisoryRequest request, NodeLease lease, bool waits, CancellationToken cancellationToken)
     {
@@ -59,7 +64,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         return outcome;
     }
 
-    /// <summary>Waits until a queued request is granted. After an exception the caller has to <see cref="ReleaseAsync"/>.</summary>
+    /// <summary>Waits until a queued request is granted. After an exception the caller must call <see cref="ReleaseAsync"/>.</summary>
     public async Task<AdvisoryOutcome> WaitAsync(
         AdvisoryKey key, AdvisoryRequest request, NodeLease lease, CancellationToken cancellationToken)
     {
@@ -82,8 +87,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         }
     }
 
-    /// <summary>Releases locks and withdraws requests. It is repeated until it succeeds or the lease has ended, which frees them too.
-    /// </summary>
+    /// <summary>Releases locks and withdraws requests. Retries until it succeeds or the lease ends, which also frees them.</summary>
     public async Task ReleaseAsync(IEnumerable<(AdvisoryKey Key, AdvisoryRequest Request)> locks, NodeLease lease)
     {
         ILookup<AdvisoryKey, AdvisoryRequest> byKey = locks.ToLookup(static each => each.Key, static each => each.Request);
@@ -92,7 +96,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         {
             try
             {
-                // The row is written even if the request is not in it: a commit that is still under way with it then conflicts.
+                // Write the row even if it lacks the request, so that a commit which is still in flight with the request conflicts.
                 await ChangeAsync(keys, (key, queue) => queue.Remove(byKey[key].Contains), alwaysWrites: true, lease.Ended)
                     .ConfigureAwait(false);
                 parts.Dequeue();
@@ -108,7 +112,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     public Task PromoteAsync(AdvisoryKey key, int processId, CancellationToken cancellationToken) =>
         ChangeAsync([key], (_, queue) => queue.Promote(processId), alwaysWrites: false, cancellationToken);
 
-    /// <summary>Rewrites the locks in which something stands under a lease that has ended.</summary>
+    /// <summary>Removes the holders and waiters whose lease has expired from all locks.</summary>
     public async Task RemoveEndedAsync(CancellationToken cancellationToken)
     {
         Dictionary<Guid, bool> isAlive = [];
@@ -123,7 +127,9 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
             await ChangeAsync(keys, static (_, _) => { }, alwaysWrites: false, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>The message is the text of a request that was granted. It only makes the waiter read the row.</summary>
+    /// <summary>
+    /// Handles another node's message that a request was granted. The message only wakes the waiter, which then reads the row.
+    /// </summary>
     public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         TryWake(AdvisoryRequest.Parse(System.Text.Encoding.ASCII.GetString(request.Payload.Span)));
@@ -150,7 +156,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         }
         catch (ShardForgeException error) when (error.IsTransient || error is OutcomeUnknownException)
         {
-            // The wait outlasts an election. A longer outage ends the lease, and the wait with it.
+            // Keep waiting through a leader election. A longer outage ends the lease, which cancels the wait.
             return AdvisoryOutcome.Queued;
         }
     }
@@ -193,7 +199,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         }
     }
 
-    /// <returns>Whether anything stood in the queue under a lease that has ended.</returns>
+    /// <returns>Whether the queue had a holder or waiter whose lease has expired.</returns>
     private async ValueTask<bool> RemoveEndedAsync(AdvisoryQueue queue, Dictionary<Guid, bool> isAlive, CancellationToken cancellationToken)
     {
         bool hasEnded = false;

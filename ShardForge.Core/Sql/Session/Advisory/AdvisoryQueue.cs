@@ -21,26 +21,28 @@ internal enum AdvisoryOutcome
     Granted,
     Queued,
 
-    /// <summary>The request would have had to wait, and does not.</summary>
+    /// <summary>The lock is not available, and the request does not want to wait.</summary>
     Refused,
 
     /// <summary>Two holders of the shared lock both want the exclusive one.</summary>
     Deadlock,
 }
 
-/// <summary>The holders and waiters of one advisory lock, and PostgreSQL's rules for who is next (R70). It does no I/O.</summary>
-/// <remarks>A holds the lock shared, and B waits for it exclusively. C asks for it shared and queues behind B, although it could share
-/// with A; otherwise B might starve. A asks for it exclusively and is granted it at once, because B waits for A in any case.</remarks>
+/// <summary>The holders and waiters of one advisory lock, and PostgreSQL's rules for granting it (R70). It does no I/O.</summary>
+/// <remarks>
+/// A holds the lock shared, and B waits for it exclusively. C asks for it shared and queues behind B, although it could share with A;
+/// otherwise B might starve. A asks for it exclusively and is granted it at once, because B waits for A in any case.
+/// </remarks>
 internal sealed class AdvisoryQueue(List<AdvisoryRequest> holders, List<AdvisoryRequest> waiters)
 {
     public IReadOnlyList<AdvisoryRequest> Holders => holders;
 
-    /// <summary>In the order in which they are served.</summary>
+    /// <summary>The waiting requests, in the order in which they are granted.</summary>
     public IReadOnlyList<AdvisoryRequest> Waiters => waiters;
 
     public IEnumerable<AdvisoryRequest> All => holders.Concat(waiters);
 
-    /// <summary>Repeating a request changes nothing, so it may be sent again after an unknown outcome.</summary>
+    /// <summary>Grants, queues or refuses a request. Requests are idempotent, so one may be retried after an unknown outcome.</summary>
     public AdvisoryOutcome Request(AdvisoryRequest request, bool waits)
     {
         if (holders.Contains(request))
@@ -50,7 +52,7 @@ internal sealed class AdvisoryQueue(List<AdvisoryRequest> holders, List<Advisory
         if (!waits && All.Any(request.ConflictsWith))
             return AdvisoryOutcome.Refused;
 
-        // A holder goes ahead of the first waiter that waits for it.
+        // A session that already holds the lock goes ahead of the first waiter that it blocks.
         int place = waiters.FindIndex(waiter => WaitsFor(waiter, request));
         if (place >= 0 && WaitsFor(request, waiters[place]))
             return AdvisoryOutcome.Deadlock;
@@ -59,7 +61,7 @@ internal sealed class AdvisoryQueue(List<AdvisoryRequest> holders, List<Advisory
         return holders.Contains(request) ? AdvisoryOutcome.Granted : AdvisoryOutcome.Queued;
     }
 
-    /// <summary>Removes holders and waiters, and grants the lock to those who are next.</summary>
+    /// <summary>Removes holders and waiters, and grants the lock to the next waiters.</summary>
     public void Remove(Predicate<AdvisoryRequest> isGone)
     {
         holders.RemoveAll(isGone);

@@ -9,13 +9,14 @@ namespace ShardForge.Sql.Session.Advisory;
 /// 25 locks    (is pair, number)    holders, waiters; there is no row while nobody holds the lock
 /// 27          retired: older builds note their waits there
 /// </code>
-/// An older build knows only the holders, and drops the waiters when it writes the row. They notice that and queue again.</remarks>
+/// An older version knows only the holders, and drops the waiters when it writes the row. The waiters notice and queue again.
+/// </remarks>
 internal static class AdvisoryRows
 {
     private static readonly TableStorage s_locks = SystemTables.Define(25, "advisory_locks", 2, ("is_pair", SqlTypes.Boolean),
         ("number", SqlTypes.Int8), ("holders", SqlTypes.Text.Array), ("waiters", SqlTypes.Text.Array)).Storage;
 
-    // The claims of jobs have the same table id. Their keys begin with a uuid, so they are longer.
+    // The claims of schema jobs use the same table id. Their keys start with a uuid and are longer, which tells them apart.
     private static readonly int s_keyBytesMax = KeyOf(new AdvisoryKey(long.MaxValue, IsPair: true)).Length;
 
     public static byte[] KeyOf(AdvisoryKey key) => s_locks.KeyOf([SqlValue.From(key.IsPair), SqlValue.From(key.Value)]);

@@ -5,9 +5,11 @@ using ShardForge.Sql.Session.Locks;
 
 namespace ShardForge.Sql.Session.Advisory;
 
-/// <summary>The advisory locks of one session: those that last as long as it does, and those of its transaction.</summary>
-/// <remarks>A session may take a lock several times, and must release it as often; other sessions see it once. A release runs in the
-/// background, and <see cref="Released"/> is awaited before the client hears of the statement that caused it.</remarks>
+/// <summary>The session-level and transaction-level advisory locks of one session.</summary>
+/// <remarks>
+/// A session may take a lock several times and must release it as often, but other sessions see one holder. A release runs in the
+/// background, and <see cref="Released"/> is awaited before the client gets the result of the releasing statement.
+/// </remarks>
 internal sealed class SessionLocks(SqlSession session)
 {
     private readonly Dictionary<(AdvisoryKey Key, bool IsShared), HeldLock> _held = [];
@@ -42,7 +44,7 @@ internal sealed class SessionLocks(SqlSession session)
     {
         if (!_held.TryGetValue((key, isShared), out HeldLock? held))
         {
-            // This enters the session in its node's list, by which an administrator finds the holder.
+            // Reading this property registers the session with its node, so that an administrator can find the holder.
             _ = session.TableLocks;
             await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
             NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
@@ -87,7 +89,7 @@ internal sealed class SessionLocks(SqlSession session)
         return true;
     }
 
-    /// <summary>Releases the locks of the session. Its transaction keeps its own.</summary>
+    /// <summary>Releases all session-level locks. Transaction-level locks are kept.</summary>
     public ValueTask ReleaseAllAsync()
     {
         foreach (HeldLock held in _held.Values)
@@ -106,7 +108,9 @@ internal sealed class SessionLocks(SqlSession session)
         return new(Released);
     }
 
-    /// <summary>The same for a caller that cannot wait. <see cref="Released"/> tells when it is done.</summary>
+    /// <summary>
+    /// Like <see cref="ReleaseSinceAsync"/>, for a caller that cannot wait. <see cref="Released"/> completes when the locks are free.
+    /// </summary>
     public void ReleaseSince(int mark)
     {
         if (mark >= _ofTransaction.Count)
@@ -140,7 +144,9 @@ internal sealed class SessionLocks(SqlSession session)
         return outcome;
     }
 
-    /// <summary>All waiting for other sessions happens here. If it is cancelled, the request has left the queue when it throws.</summary>
+    /// <summary>
+    /// Waits for other sessions to release the lock. On cancellation, the request is withdrawn before the exception is thrown.
+    /// </summary>
     private Task<AdvisoryOutcome> WaitAsync(HeldLock wanted, CancellationToken cancellationToken) => RunOrWithdrawAsync(
         wanted, cancellation => Cluster.WaitAsync(wanted.Key, wanted.Request, wanted.Lease, cancellation), cancellationToken);
 
@@ -154,7 +160,7 @@ internal sealed class SessionLocks(SqlSession session)
         }
         catch
         {
-            // The request may stand in the queue, or may even have been granted.
+            // The request may be queued, or may even have been granted.
             Release([wanted]);
             await Released.ConfigureAwait(false);
             if (wanted.Lease.Ended.IsCancellationRequested)

@@ -5,7 +5,7 @@ namespace ShardForge.Sql.Session.Clients;
 /// <summary>A row of <c>pg_stat_activity</c>. Times are microseconds since 2000-01-01 UTC.</summary>
 internal sealed record ClientReport(int ProcessId, string User, string Database, string Application)
 {
-    /// <summary>Null: the client is connected to this node.</summary>
+    /// <summary>The node to which the client is connected, or null for this node.</summary>
     [JsonIgnore]
     public string? Node { get; init; }
 
@@ -29,7 +29,7 @@ internal sealed record ClientReport(int ProcessId, string User, string Database,
     public string? Query { get; init; }
 }
 
-/// <summary>Sent between nodes: never give a number a second meaning.</summary>
+/// <summary>A signal to a client's session. The numbers are sent between nodes, so never reuse one.</summary>
 internal enum ClientSignal
 {
     None = 0,
@@ -37,8 +37,8 @@ internal enum ClientSignal
     Terminate = 2,
 }
 
-/// <summary>Selects the clients of a node that match every part that is not null, to report or signal them.</summary>
-/// <remarks>A node of an older version does not know <paramref name="UserOid"/>, and goes by <paramref name="User"/>.</remarks>
+/// <summary>Selects the clients of a node that match every field that is not null, to report or signal them.</summary>
+/// <remarks>A node of an older version does not know <paramref name="UserOid"/>, and matches by <paramref name="User"/>.</remarks>
 internal sealed record ClientRequest(
     int? ProcessId = null, int? CancelKey = null, string? User = null, ClientSignal Signal = default, uint? UserOid = null);
 

@@ -3,10 +3,10 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Session.Clients;
 
-/// <summary>What a role may learn about other clients, and do to them.</summary>
+/// <summary>Checks a role's privileges to see other clients in <c>pg_stat_activity</c>, and to cancel or terminate them.</summary>
 internal static class ClientRights
 {
-    /// <summary>What clients of other roles do, and where they are, is hidden.</summary>
+    /// <summary>Hides the query, state and address of another role's client, unless the user has the privilege to see them.</summary>
     public static ClientReport Restrict(ServerView server, ClientReport client) =>
         IsIn(server, RoleOf(server, client)) || IsIn(server, "pg_read_all_stats") || IsIn(server, "pg_monitor")
             ? client
@@ -16,7 +16,7 @@ internal static class ClientRights
                 Query = "<insufficient privilege>",
             };
 
-    /// <returns>Null: the role was dropped.</returns>
+    /// <returns>The client's login role, or null if the role was dropped.</returns>
     public static Role? RoleOf(ServerView server, ClientReport client) =>
         client.UserOid is { } oid ? server.Catalog.Security.Find(oid) : server.Catalog.Security.Find(client.User);
 

@@ -4,19 +4,23 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Clients;
 
-/// <summary>The other nodes of the cluster, as far as they know SQL.</summary>
+/// <summary>Sends requests about SQL clients to the other nodes that support them.</summary>
 internal interface ISqlPeers
 {
     IEnumerable<string> Nodes { get; }
 
-    /// <summary>Calls <see cref="ClusterClients.Answer"/> on a node. Empty: the node did not answer in time.</summary>
+    /// <summary>Calls <see cref="ClusterClients.Answer"/> on a node. The result is empty if the node did not answer in time.</summary>
     Task<byte[]> AskAsync(string node, byte[] request, CancellationToken cancellationToken);
 }
 
-/// <summary>The clients of all listeners of the cluster. Each node keeps its own and asks the others; a node that cannot be reached counts
-/// as having none. Safe for concurrent use.</summary>
-/// <remarks>Process ids of clients have bit 30 set, which those of sessions in the process have not. Each node counts from a random
-/// number, so two nodes rarely use one id at a time; a signal names the cancel key, or node and role, as well.</remarks>
+/// <summary>
+/// Lists and signals the wire-protocol clients of the whole cluster. Each node tracks its own clients and asks the other nodes for theirs.
+/// An unreachable node counts as having none. Thread-safe.
+/// </summary>
+/// <remarks>
+/// Process ids of wire clients have bit 30 set, and those of in-process sessions do not. Each node counts from a random offset, so two
+/// nodes rarely use the same id at once. To be safe, a signal also names the cancel key, or the node and role.
+/// </remarks>
 internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
 {
     public const int FirstProcessId = 1 << 30;
@@ -45,7 +49,7 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
         return reports;
     }
 
-    /// <summary>Runs a request on every node; one about a single client that is here goes no further.</summary>
+    /// <summary>Runs a request on every node. A request for one process id is not forwarded if that client is on this node.</summary>
     public async Task<List<ClientReport>> RunAsync(ClientRequest request, CancellationToken cancellationToken)
     {
         List<ClientReport> reports = RunHere(request);
@@ -56,7 +60,7 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
         return [.. reports, .. others.SelectMany(static some => some)];
     }
 
-    /// <returns>False: the client has left, or its node did not answer.</returns>
+    /// <returns>False if the client has disconnected or its node did not answer.</returns>
     public async Task<bool> SignalAsync(ClientReport client, ClientSignal signal, CancellationToken cancellationToken)
     {
         ClientRequest request = new(client.ProcessId, User: client.User, Signal: signal, UserOid: client.UserOid);

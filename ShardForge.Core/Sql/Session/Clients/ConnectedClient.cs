@@ -4,8 +4,8 @@ using ShardForge.Sql.Security;
 
 namespace ShardForge.Sql.Session.Clients;
 
-/// <summary>A session of the listener as other sessions see it.</summary>
-/// <remarks>The session's own thread writes and any thread reads, without a lock: a report may mix two neighbouring moments.</remarks>
+/// <summary>The state of a wire-protocol session that other sessions see in <c>pg_stat_activity</c>.</summary>
+/// <remarks>The session writes it and any thread reads it without a lock, so a report may mix an old and a new state.</remarks>
 internal sealed class ConnectedClient(SqlSession session, string database, IPEndPoint? address, Action<ClientSignal> signal)
 {
     private const int QueryLengthMax = 1_023;
@@ -19,7 +19,7 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
 
     public int ProcessId => session.ProcessId;
 
-    /// <summary>The name by which the client has asked for the database.</summary>
+    /// <summary>The database name that the client sent at startup.</summary>
     public string Database { get; } = database;
 
     /// <summary>The secret with which the client cancels a statement, through another connection.</summary>

@@ -6,8 +6,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Cursors;
 
-/// <summary>A query whose rows are taken a few at a time. It stands before the first row, on one, or behind the last.</summary>
-/// <remarks>Rows are read when they are first wanted, and kept for the way back: all of them with SCROLL, else the last ones.</remarks>
+/// <summary>A SQL cursor. It is positioned before the first row, on a row, or after the last row.</summary>
+/// <remarks>
+/// Rows are read on demand and cached for backward fetches. A SCROLL cursor keeps all rows, and others keep only the most recent.
+/// </remarks>
 internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource source, bool? canScroll) : IAsyncDisposable
 {
     private const long KeptBytesMax = 16 * 1024 * 1024;
@@ -22,40 +24,43 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
 
     public IReadOnlyList<ResultColumn> Columns { get; } = columns;
 
-    /// <summary>The transaction in which it was declared, and with which it ends; null: it stays.</summary>
+    /// <summary>The transaction with which the cursor ends, or null for a WITH HOLD cursor whose transaction has committed.</summary>
     public TransactionStore? Transaction { get; set; }
 
-    /// <summary>WITH HOLD: it stays if its transaction is committed.</summary>
+    /// <summary>Whether the cursor was declared WITH HOLD, and so outlives the commit of its transaction.</summary>
     public bool IsHeld { get; init; }
 
-    /// <summary>The transaction went back to a savepoint from before it.</summary>
+    /// <summary>Whether the transaction was rolled back to a savepoint that is older than the cursor.</summary>
     public bool IsRolledBack { get; set; }
 
     public bool CanScroll => canScroll != false;
 
     public required string Name { get; init; }
 
-    /// <summary>The statement that declared it.</summary>
+    /// <summary>The text of the DECLARE statement.</summary>
     public required string Source { get; init; }
 
-    /// <summary>In microseconds, as a timestamp.</summary>
+    /// <summary>When the cursor was declared, as a SQL timestamp in microseconds.</summary>
     public required long DeclaredAt { get; init; }
 
-    /// <summary>Its rows have the primary key of this table behind their <see cref="Columns"/>; null: they have nothing there.</summary>
+    /// <summary>
+    /// The table whose primary key follows the <see cref="Columns"/> in each row, for WHERE CURRENT OF. Null if the cursor is not
+    /// updatable.
+    /// </summary>
     public Table? Table { get; init; }
 
-    /// <summary>It has FOR UPDATE or its kin.</summary>
+    /// <summary>Whether the query has a locking clause such as FOR UPDATE.</summary>
     public bool LocksRows { get; init; }
 
     public Timestamp ReadAt { get; init; }
 
-    /// <summary>The ids of the relations that it reads.</summary>
+    /// <summary>The ids of the relations that the query reads.</summary>
     public required long[] Relations { get; init; }
 
     private long KnownCount => _droppedCount + _rows.Count;
 
-    /// <returns>The rows that it has passed, and how many these are. MOVE may only count them.</returns>
-    /// <exception cref="SqlException">55000: it cannot go back that far, or its query has failed before.</exception>
+    /// <returns>The fetched rows and their count. For MOVE, the list may be empty.</returns>
+    /// <exception cref="SqlException">55000: the cursor cannot move back that far, or its query has failed earlier.</exception>
     public async ValueTask<(List<SqlValue[]> Rows, long Count)> FetchAsync(Fetch fetch, CancellationToken cancellationToken)
     {
         if (source.HasFailed)
@@ -81,8 +86,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
 
     public SqlValue[] Show(SqlValue[] row) => Table is null ? row : row[..Columns.Count];
 
-    /// <summary>The primary key of the row that it stands on, for WHERE CURRENT OF.</summary>
-    /// <exception cref="SqlException">24000: there is no such row in that table.</exception>
+    /// <summary>Returns the primary key of the current row, for WHERE CURRENT OF.</summary>
+    /// <exception cref="SqlException">24000: the cursor is not positioned on a row of that table.</exception>
     public ReadOnlySpan<SqlValue> KeyIn(Table table)
     {
         if (Table is null && LocksRows)
@@ -152,7 +157,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
         }
     }
 
-    /// <summary>The last row always stays.</summary>
+    /// <summary>Evicts cached rows before the given position once the cache is too large. The last row is always kept.</summary>
     private void DropRows(long before)
     {
         if (canScroll == true || _keptBytes <= _keptBytesMax)

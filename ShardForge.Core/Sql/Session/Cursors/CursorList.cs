@@ -4,7 +4,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Cursors;
 
-/// <summary>The open cursors of a session. Those of a transaction end with it.</summary>
+/// <summary>The open cursors of a session. A cursor ends with its transaction, unless it is WITH HOLD.</summary>
 internal sealed class CursorList(SessionTransaction transaction)
 {
     private readonly Dictionary<string, Cursor> _cursors = new(StringComparer.Ordinal);
@@ -21,7 +21,9 @@ internal sealed class CursorList(SessionTransaction transaction)
 
     public IEnumerable<Cursor> All => _cursors.Keys.Select(Find).OfType<Cursor>();
 
-    /// <summary>Comes before a new one is declared. A rollback cannot wait, so the cursors that it has ended still have their rows.</summary>
+    /// <summary>
+    /// Frees the cursors that a rollback has ended, since a rollback cannot await their disposal. Called before each DECLARE.
+    /// </summary>
     public async ValueTask DisposeEndedAsync()
     {
         foreach (Cursor ended in _cursors.Values.Where(cursor => Find(cursor.Name) is null).ToArray())
@@ -33,7 +35,7 @@ internal sealed class CursorList(SessionTransaction transaction)
 
     public void Add(Cursor cursor) => _cursors.Add(cursor.Name, cursor);
 
-    /// <returns>Ends the cursors that are declared from now on.</returns>
+    /// <returns>The rollback action, which ends all cursors that were declared after this call.</returns>
     public Action SetSavepoint()
     {
         Cursor[] before = [.. _cursors.Values];
@@ -65,7 +67,7 @@ internal sealed class CursorList(SessionTransaction transaction)
             };
     }
 
-    /// <summary><paramref name="name"/>: null: all.</summary>
+    /// <summary>Closes the named cursor, or all cursors if <paramref name="name"/> is null.</summary>
     public async ValueTask CloseAsync(string? name)
     {
         if (name is not null)
@@ -81,7 +83,7 @@ internal sealed class CursorList(SessionTransaction transaction)
         _cursors.Clear();
     }
 
-    /// <summary>Comes before the transaction ends.</summary>
+    /// <summary>Closes the transaction's cursors just before it ends. WITH HOLD cursors survive a commit.</summary>
     public async ValueTask EndTransactionAsync(bool isCommitted)
     {
         foreach ((string name, Cursor cursor) in _cursors.ToArray())

@@ -6,7 +6,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Cursors;
 
-/// <summary>The query of a cursor. It outlives the statement that began it, and is cancelled with whichever one reads from it.</summary>
+/// <summary>
+/// The running query of a cursor. It outlives the DECLARE statement, and is cancelled if a statement that fetches from it is.
+/// </summary>
 internal sealed class CursorSource : IAsyncDisposable
 {
     private readonly CancellationTokenSource _stop = new();
@@ -23,10 +25,10 @@ internal sealed class CursorSource : IAsyncDisposable
 
     public StatementMemory Memory => _run.Memory;
 
-    /// <summary>The query has ended with an error, so the rows that are left are not known.</summary>
+    /// <summary>Whether the query has failed, so that no more rows can be read.</summary>
     public bool HasFailed { get; private set; }
 
-    /// <returns>Null: there are no more rows.</returns>
+    /// <returns>The next batch of rows, or null at the end.</returns>
     public async ValueTask<List<SqlValue[]>?> ReadAsync(CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
@@ -41,8 +43,9 @@ internal sealed class CursorSource : IAsyncDisposable
         return hasMore ? _batches.Current : null;
     }
 
-    /// <summary>Runs the query to its end now, since what it reads from will not stay. What exceeds <c>work_mem</c> waits in a
-    /// file.</summary>
+    /// <summary>
+    /// Materializes all rows of a WITH HOLD cursor, which outlives its snapshot. Rows beyond <c>work_mem</c> spill to a file.
+    /// </summary>
     /// <exception cref="SqlException">The query has failed.</exception>
     public async ValueTask HoldAsync(CancellationToken cancellationToken)
     {

@@ -13,7 +13,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>ALTER TABLE: one action after the other (<see cref="AlterSteps"/>), each on what the one before has left.</summary>
+/// <summary>Runs ALTER TABLE. The actions run in the order of <see cref="AlterSteps"/>, each on the result of the previous one.</summary>
 internal sealed class AlterRunner(DefinitionContext context)
 {
     private readonly TableChange _change = new(context);
@@ -25,7 +25,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         Table? table = context.CreatePlan().FindTable(alter.Name);
         if (table is null)
         {
-            // For reasons of history, ALTER TABLE renames indexes and sequences too.
+            // As in PostgreSQL, ALTER TABLE also works on indexes and sequences.
             NameRunner names = new(context);
             bool isIndex = names.FindIndexOwner(alter.Name) is not null;
             if (isIndex || names.FindSequence(alter.Name, ifExists: true) is not null)
@@ -40,7 +40,7 @@ internal sealed class AlterRunner(DefinitionContext context)
 
         AlterAction[] actions = [.. alter.Actions.SelectMany(action => WithGenerated(table, action))];
 
-        // Views and routines go first, in steps of their own.
+        // CASCADE first drops the dependent views and routines, and then runs the statement again on the new catalog.
         RoutineColumns routines = new(context, table.Id);
         NamedObject[] views = [.. actions.OfType<DropColumn>().Where(drop => drop.IsCascade && table.FindColumn(drop.Column) >= 0)
             .SelectMany(drop => new ViewBuilder(context).FindUsers(table.Id, drop.Column))
@@ -66,12 +66,12 @@ internal sealed class AlterRunner(DefinitionContext context)
             table = await RunAsync(table, action, column, steps).ConfigureAwait(false);
         context.Change.Finish();
 
-        // What could not be rewritten, as a renamed column in USING of a routine's body, refuses the change.
+        // Reject the rename if a routine could not be rewritten for it, for example because the column is in a USING clause.
         if (actions is [RenameColumn] && routines.HasUsers)
             StoredTexts.Verify(context, await context.ReloadAsync().ConfigureAwait(false));
     }
 
-    /// <summary>CASCADE takes the columns along that are computed from the dropped one.</summary>
+    /// <summary>Adds the generated columns that depend on a column to its DROP COLUMN CASCADE.</summary>
     private static IEnumerable<AlterAction> WithGenerated(Table table, AlterAction action) => action is DropColumn { IsCascade: true } drop
         ? [.. GeneratedFrom(table, drop.Column).Select(each => drop with { Column = each.Name, IfExists = true }), drop] : [action];
 
@@ -94,7 +94,7 @@ internal sealed class AlterRunner(DefinitionContext context)
                 new StoredTexts(context).Follow(new NewName(CatalogObjects.OidOf(table.Id), table.Schema, rename.NewName));
                 table = context.Change.GetCurrent(table.Id);
 
-                // Where no column has the table's name, that name means the whole row.
+                // In expressions, the table's name is a whole-row reference, unless a column has the same name.
                 Table renamed = table.FindColumn(table.Name) < 0 ? RenameInExpressions(table, table.Name, rename.NewName) : table;
                 return Replace(table, renamed with { Name = rename.NewName });
             case SetSchema set:
@@ -134,7 +134,7 @@ internal sealed class AlterRunner(DefinitionContext context)
 
     private Table Replace(Table old, Table table) => _change.Replace(old, table);
 
-    /// <summary>With its indexes and sequences.</summary>
+    /// <summary>Moves the table to another schema, together with its indexes and sequences.</summary>
     private Table Move(Table table, SetSchema set)
     {
         if (!context.Catalog.HasSchema(set.Schema))
@@ -183,7 +183,9 @@ internal sealed class AlterRunner(DefinitionContext context)
 
     // ---- columns
 
-    /// <summary>Rows that are there get the value by not having it: the default as it is now is kept with the column.</summary>
+    /// <summary>
+    /// Adds a column. A constant default needs no table rewrite: it is stored with the column, as the value for rows that lack it.
+    /// </summary>
     private async ValueTask<Table> AddAsync(Table table, AddColumn add, AlterSteps steps)
     {
         if (table.FindColumn(add.Column.Name) >= 0)
@@ -219,7 +221,9 @@ internal sealed class AlterRunner(DefinitionContext context)
         return changed;
     }
 
-    /// <summary><paramref name="differs"/>: each row gets another value.</summary>
+    /// <summary>
+    /// Returns a function that evaluates the column's default. <paramref name="differs"/> is true if each row gets its own value.
+    /// </summary>
     private Func<ValueTask<SqlValue>> BindDefault(Column column, out bool differs)
     {
         PlanContext plan = context.CreatePlan();
@@ -273,7 +277,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         if (users.Length > 0)
             throw Dependents.StillNeeded(what, users);
 
-        // What needs the column goes with it; only foreign keys of others have to be asked for.
+        // Indexes and constraints on the column are dropped with it. Only foreign keys that reference it need CASCADE.
         TableIndex[] gone = [.. table.Indexes.Where(index => index.DependsOn(table.Columns[ordinal]))];
         table = Constraints.DropReferences(table, gone, drop.IsCascade, what, what);
         if (gone.Contains(table.PrimaryKey))

@@ -3,8 +3,9 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>The actions of one ALTER TABLE in the order in which PostgreSQL runs them, whatever the order in which they were
-/// written.</summary>
+/// <summary>
+/// Sorts the actions of one ALTER TABLE into the passes in which PostgreSQL runs them, regardless of their written order.
+/// </summary>
 internal sealed class AlterSteps
 {
     private readonly PriorityQueue<(AlterAction Action, string? Column), (Pass, bool IsWritten, int Number)> _steps = new();
@@ -33,10 +34,14 @@ internal sealed class AlterSteps
         Other,
     }
 
-    /// <summary>They are one step, for which the first of them stands, so that the table is rewritten once.</summary>
+    /// <summary>
+    /// All ALTER COLUMN TYPE actions. They run as one step, queued under the first of them, so that the table is rewritten only once.
+    /// </summary>
     public SetColumnType[] TypeChanges { get; }
 
-    /// <summary>The constraints of a new column wait for the other new columns, which they may name.</summary>
+    /// <summary>
+    /// Queues a new column's constraints. They run after all columns are added, because they may refer to the other new columns.
+    /// </summary>
     public void AddConstraintsOf(ColumnDefinition column)
     {
         foreach (Constraint constraint in column.Constraints.Where(
@@ -47,7 +52,7 @@ internal sealed class AlterSteps
         }
     }
 
-    /// <summary>The next action, with the new column that it came with; null at the end.</summary>
+    /// <summary>Returns the next action, with the name of the new column if it is a column constraint, or null at the end.</summary>
     public (AlterAction Action, string? Column)? Take() => _steps.Count > 0 ? _steps.Dequeue() : null;
 
     private Pass PassOf(AlterAction action) => action switch

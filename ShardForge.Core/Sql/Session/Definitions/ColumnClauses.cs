@@ -3,7 +3,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Refuses the definition of a column whose clauses contradict each other.</summary>
+/// <summary>Rejects a column definition whose clauses contradict each other.</summary>
 internal static class ColumnClauses
 {
     public static void RequireFreeName(string name, int position)
@@ -12,7 +12,7 @@ internal static class ColumnClauses
             throw new SqlException(SqlState.DuplicateColumn, $"column name \"{name}\" conflicts with a system column name", position);
     }
 
-    /// <summary><paramref name="isSerial"/>: its type brings a default and NOT NULL.</summary>
+    /// <summary>Checks the clauses. <paramref name="isSerial"/> is true for a serial type, which implies a default and NOT NULL.</summary>
     public static void Check(ColumnDefinition column, bool isSerial, string table)
     {
         RequireFreeName(column.Name, column.Position);

@@ -12,10 +12,12 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>ALTER COLUMN … TYPE. Rows are written anew, unless the old values are good ones of the new type.</summary>
+/// <summary>Runs ALTER COLUMN … TYPE. The table is rewritten, unless the stored values are already valid in the new type.</summary>
 internal sealed class ColumnTypeChange(DefinitionContext context, TableChange change)
 {
-    /// <summary>Makes all changes of one statement at once: each USING reads the old row, and a check sees all new types.</summary>
+    /// <summary>
+    /// Applies all type changes of one statement together: each USING reads the old row, and CHECK constraints see all new types.
+    /// </summary>
     public async ValueTask<Table> RunAsync(Table table, IReadOnlyList<SetColumnType> sets)
     {
         PlanContext plan = context.CreatePlan();
@@ -59,7 +61,7 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
         await change.RebuildAsync(table, after, new RowRewrite(Convert) { IsRepeatable = !values.Values.Any(VolatilityCheck.IsVolatile) })
             .ConfigureAwait(false);
 
-        // Values may have changed, so the foreign keys of the column are checked as new ones are.
+        // The values may have changed, so the column's foreign keys are validated again.
         foreach (Reference reference in references.Where(static reference => reference.Key.IsValidated))
         {
             Table owner = context.Change.GetCurrent(reference.Table.Id);
@@ -99,7 +101,10 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
         };
     }
 
-    /// <summary>A default keeps its value, and is converted by an assignment cast: <c>'007'</c> of an integer becomes the text 7.</summary>
+    /// <summary>
+    /// Converts the column's default by an assignment cast from the old type. For example, the default <c>'007'</c> of an integer column
+    /// becomes the text <c>7</c>.
+    /// </summary>
     private Column ConvertDefault(Column column, Column changed)
     {
         if (column.SequenceId is { } id)
@@ -123,7 +128,7 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
                 $"default for column \"{column.Name}\" cannot be cast automatically to type {changed.DeclaredType}");
         }
 
-        // An interval's fields decide what '5' means.
+        // The fields of an interval type, such as "interval day", decide what '5' means, so the cast keeps them.
         SqlType single = type.Element ?? type;
         return written is not StringLiteral ? changed : changed with
         {
@@ -132,8 +137,10 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
         };
     }
 
-    /// <summary>Spells out the casts and the types of literals in checks and indexes, as PostgreSQL does before it binds them again.
-    /// <c>code &gt; '10'</c> of a varchar stays a comparison of text when the column becomes an integer.</summary>
+    /// <summary>
+    /// Makes the casts and literal types in CHECK constraints and indexes explicit, as PostgreSQL does before it binds them again. For
+    /// example, <c>code &gt; '10'</c> on a varchar column stays a text comparison when the column becomes an integer.
+    /// </summary>
     private Table KeepTypesInExpressions(Table table, int[] ordinals)
     {
         EvaluationContext neutral = EvaluationContext.Default with { Server = context.Evaluation.Server, SearchPath = [] };
@@ -148,13 +155,13 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
                 StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral)));
     }
 
-    /// <summary>An expression means the same with either type.</summary>
+    /// <summary>Whether an expression means the same with either type.</summary>
     private static bool AreAlike(SqlType old, SqlType type) =>
         old == type || (WidthOf(old) > 0 && WidthOf(type) > 0) || (IsText(old) && IsText(type));
 
     private static bool IsText(SqlType type) => type == SqlTypes.VarChar || type == SqlTypes.Text;
 
-    /// <summary>The foreign keys that lead from or to a column. They must fit its new type.</summary>
+    /// <summary>Returns the foreign keys from or to a column, after checking that they are compatible with its new type.</summary>
     private Reference[] FindReferences(Table table, int column)
     {
         Reference[] references =
@@ -185,10 +192,10 @@ internal sealed class ColumnTypeChange(DefinitionContext context, TableChange ch
             Hint = "You might need to add an explicit cast.",
         };
 
-    /// <summary>Every value of the old type is stored in the same way in the new one.</summary>
+    /// <summary>Whether every value of the old type is valid, and stored identically, in the new type.</summary>
     private static bool IsWider(Column column, Column changed)
     {
-        // A domain has rules of its own.
+        // A domain has its own constraints, which the rows must be checked against.
         if (changed.DeclaredType != changed.Type)
             return column.DeclaredType == changed.DeclaredType;
         if (column.Type == changed.Type && column.Modifier == changed.Modifier)

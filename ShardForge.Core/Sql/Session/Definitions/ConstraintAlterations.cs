@@ -7,12 +7,14 @@ using ShardForge.Sql.Session.SchemaChanges;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>What ALTER TABLE does to constraints. Each step takes a table and gives it back changed.</summary>
+/// <summary>The ALTER TABLE actions on constraints. Each method takes a table definition and returns the changed one.</summary>
 internal sealed class ConstraintAlterations(DefinitionContext context, TableChange change)
 {
     private readonly ForeignKeyBuilder _references = new(context);
 
-    /// <summary><paramref name="columnName"/>: of the new column that it came with; null: it came alone.</summary>
+    /// <summary>
+    /// Adds a constraint. <paramref name="columnName"/> is the new column of a column constraint, or null for a table constraint.
+    /// </summary>
     public async ValueTask<Table> AddAsync(Table table, Constraint constraint, string? columnName = null)
     {
         switch (constraint)
@@ -72,7 +74,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
                     .ConfigureAwait(false);
         }
 
-        // The hidden key gives way, so every row gets another key, and every entry that names it.
+        // The primary key replaces the hidden key, so all rows and all index entries are rewritten.
         Table changed = table with
         {
             Columns = [.. table.Columns.SkipLast(1).Select((column, i) => ordinals.Contains(i)
@@ -83,7 +85,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         return await change.RebuildAsync(table, changed, new RowRewrite(static (row, _) => new(row[..^1]))).ConfigureAwait(false);
     }
 
-    /// <summary>The statement may have dropped an index of that name.</summary>
+    /// <summary>Checks that an index name is free. The name of an index that this statement has dropped counts as free.</summary>
     private void RequireFreeIndex(Table table, string name)
     {
         if (table.Indexes.Any(index => index.Name == name) || context.IsTaken(table.Schema, name))
@@ -93,7 +95,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
     private static SqlException MultiplePrimaryKeys(Table table, int position) => new(RuntimeState.InvalidTableDefinition,
         $"multiple primary keys for table \"{table.Name}\" are not allowed", position);
 
-    /// <summary>An index that is there becomes the constraint's own, under its name.</summary>
+    /// <summary>Runs ADD CONSTRAINT … USING INDEX: the constraint takes over an existing index, which gets the constraint's name.</summary>
     private async ValueTask<Table> UseIndexAsync(Table table, KeyConstraint key, string indexName)
     {
         TableIndex index = table.Indexes.FirstOrDefault(index => index.Name == indexName)
@@ -118,7 +120,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
 
         if (key.IsPrimary || key.IsDeferrable)
         {
-            // These are stored in another way, so the index gives way to a new one.
+            // Primary keys and deferrable constraints are stored differently, so the index is dropped and a new one is built.
             if (key.IsDeferrable)
                 DropReferences(table, [index], isCascade: false, $"index {indexName}", $"index {indexName}");
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
@@ -139,7 +141,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         return change.Replace(table, table with { Indexes = [.. table.Indexes.Select(each => each == index ? used : each)] });
     }
 
-    // ---- what is there
+    // ---- existing constraints
 
     public async ValueTask<Table> DropAsync(Table table, DropConstraint drop)
     {
@@ -164,7 +166,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         return change.Replace(table, table with { Indexes = [.. table.Indexes.Where(other => other != index)] });
     }
 
-    /// <summary>Rows have a hidden key from now on.</summary>
+    /// <summary>Drops the primary key, and rewrites the table with a hidden key.</summary>
     public ValueTask<Table> DropPrimaryAsync(Table table)
     {
         (Column column, TableIndex index) = TableBuilder.CreateHiddenKey(table.NextPartId);
@@ -178,8 +180,8 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             new RowRewrite(static (row, run) => new([.. row, Types.SqlValue.From(run.Store.NextRowId())])) { IsRepeatable = false });
     }
 
-    /// <summary>Foreign keys that lead to indexes which go: they go too, or are in the way.</summary>
-    /// <returns>The table, which may have referred to itself.</returns>
+    /// <summary>Drops the foreign keys that depend on indexes being dropped, or fails if there are some and CASCADE is missing.</summary>
+    /// <returns>The table's current definition, which has changed if it had a self-referencing foreign key.</returns>
     public Table DropReferences(Table table, IReadOnlyList<TableIndex> indexes, bool isCascade, string what, string part)
     {
         Reference[] references = [.. context.Change.GetReferences(table.Id)
@@ -199,7 +201,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         return context.Change.GetCurrent(table.Id);
     }
 
-    /// <summary>Without some of its foreign keys, and without indexes that only they have needed.</summary>
+    /// <summary>Returns the table without the given foreign keys, and without the hidden indexes that only they needed.</summary>
     public Table WithoutReferences(Table table, Func<ForeignKey, bool> isGone)
     {
         Table changed = table with { ForeignKeys = [.. table.ForeignKeys.Where(key => !isGone(key))] };
@@ -239,7 +241,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
                 $"constraint \"{alter.Constraint}\" of relation \"{table.Name}\" is not a foreign key constraint");
     }
 
-    /// <summary>Looks at the rows that are older than the constraint.</summary>
+    /// <summary>Runs VALIDATE CONSTRAINT, which checks the existing rows against a NOT VALID constraint.</summary>
     public async ValueTask<Table> ValidateAsync(Table table, ValidateConstraint validate)
     {
         if (table.Indexes.Any(index => index.IsConstraint && index.Name == validate.Constraint))
@@ -257,7 +259,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         return await change.RebuildAsync(table, changed).ConfigureAwait(false);
     }
 
-    /// <returns>Null: there is a constraint of the name, but it is no foreign key.</returns>
+    /// <returns>The changed table, or null if the named constraint is not a foreign key.</returns>
     private static Table? ReplaceReference(Table table, string name, Func<ForeignKey, ForeignKey> replace)
     {
         if (!ForeignKeyBuilder.NamesOf(table).Contains(name))

@@ -11,7 +11,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>What one change of definitions works with.</summary>
+/// <summary>The state of one DDL statement: its transaction, the catalog that it started from, and its pending catalog changes.</summary>
 internal sealed class DefinitionContext(TransactionStore store, CatalogImage catalog, EvaluationContext evaluation,
     CancellationToken cancellationToken)
 {
@@ -36,15 +36,17 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
 
     public DefinitionLocks Locks => new(this);
 
-    /// <summary>The statement only validates constraints, which every writer knows already.</summary>
+    /// <summary>
+    /// Whether the statement only validates constraints that all writers already enforce, so that writers need not be blocked.
+    /// </summary>
     public bool OnlyValidates { get; set; }
 
     public ObjectFinder Finder => new(CreatePlan());
 
-    /// <summary>An expression as the catalog keeps it.</summary>
-    /// <param name="expression">As it was written.</param>
-    /// <param name="columns">What it may name.</param>
-    /// <param name="type">Of its value, where it is assigned.</param>
+    /// <summary>Returns the text under which the catalog stores an expression, with qualified names and fixed literals.</summary>
+    /// <param name="expression">The expression as parsed.</param>
+    /// <param name="columns">The columns that the expression may reference.</param>
+    /// <param name="type">The target type, if the value is assigned to a column.</param>
     public string Write(Expression expression, IEnumerable<Column> columns, SqlType? type = null)
     {
         string text = ExpressionText.Write(expression);
@@ -52,7 +54,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
         return Change.FixLiterals(Change.Qualify(text), columns, type);
     }
 
-    /// <summary>The context for another change, which sees those that were finished so far.</summary>
+    /// <summary>Returns a context for a further DDL step, whose catalog includes the changes that were finished so far.</summary>
     public async ValueTask<DefinitionContext> ReloadAsync(bool checksNothing = false)
     {
         await CompleteAsync().ConfigureAwait(false);
@@ -63,7 +65,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
         return new DefinitionContext(Store, current, Evaluation with { Server = server, ChecksNothing = checksNothing }, Cancellation);
     }
 
-    /// <summary>Runs a statement that this one brings about, whoever owns what it changes.</summary>
+    /// <summary>Runs a DDL statement that this one implies, without privilege or ownership checks.</summary>
     public async ValueTask RunStepAsync(Statement step) =>
         await new DefinitionRunner(await ReloadAsync(checksNothing: true).ConfigureAwait(false)).RunAsync(step).ConfigureAwait(false);
 
@@ -73,16 +75,16 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
             Evaluation.Server?.Session.Notices.Add("NOTICE", state, message);
     }
 
-    /// <summary>Throws the error, or makes a notice of it under IF EXISTS and IF NOT EXISTS.</summary>
+    /// <summary>Throws the error, or reports it as a "skipping" notice under IF EXISTS or IF NOT EXISTS.</summary>
     public void Skip(SqlException error, bool isAllowed) => Notice(isAllowed ? $"{error.Message}, skipping" : throw error,
         error.Message.EndsWith("exists", StringComparison.Ordinal) ? error.SqlState : SessionNotices.Success);
 
     public SchemaWork Schema => Store.Schema ??= new SchemaWork(Evaluation.Server!.Session, Store);
 
-    /// <summary>As messages and the view of progress call the statement.</summary>
+    /// <summary>The name of the command, as shown in messages and in the progress view.</summary>
     public string Command { get; set; } = "ALTER TABLE";
 
-    /// <summary>Comes after a finished change, before anybody reads the catalog that it has made.</summary>
+    /// <summary>Completes a finished catalog change. Must be called before the resulting catalog is read.</summary>
     public ValueTask CompleteAsync()
     {
         if (_isComplete || !Change.IsFinished)
@@ -91,7 +93,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
         return SchemaFence.CompleteAsync(this);
     }
 
-    /// <summary>For expressions that were bound with the plan.</summary>
+    /// <summary>Creates the runtime state for evaluating expressions that were bound with <paramref name="plan"/>.</summary>
     public StatementRun CreateRun(PlanContext plan) => new()
     {
         Parameters = [],
@@ -105,7 +107,7 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
 
     public PlanContext CreatePlan() => new(Catalog, Evaluation, new ParameterTable([], names: null));
 
-    /// <summary>Where something new goes.</summary>
+    /// <summary>Resolves the schema in which a new object is created, and checks the CREATE privilege on it.</summary>
     public string SchemaOf(ObjectName name)
     {
         string schema = Evaluation.ResolveSchema(name.Schema ?? Evaluation.CurrentSchema
@@ -118,8 +120,10 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
             : throw new SqlException(RuntimeState.UndefinedSchema, $"schema \"{schema}\" does not exist", name.Position);
     }
 
-    /// <summary><c>table_column_key</c>, shortened to fit, with a number where that is taken: as PostgreSQL chooses, since migrations
-    /// rely on it.</summary>
+    /// <summary>
+    /// Generates a name such as <c>table_column_key</c>, truncated to fit and numbered if it is taken. The rules are PostgreSQL's, because
+    /// migrations rely on the generated names.
+    /// </summary>
     public string ChooseName(string schema, IReadOnlyList<string> parts, IEnumerable<string> alsoTaken)
     {
         HashSet<string> taken = [.. alsoTaken];
@@ -133,13 +137,13 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
         }
     }
 
-    /// <summary>The name of an index or a sequence is free again once this statement has dropped it.</summary>
+    /// <summary>Whether a relation name is in use. The name of an index or sequence that this statement has dropped is free.</summary>
     public bool IsTaken(string schema, string name) => Catalog.TryGetIndexOwner(schema, name, out Table? owner)
         ? Change.AllTables.Any(table => table.Id == owner.Id && table.Indexes.Any(index => index.Name == name))
         : Catalog.TryGetSequence(schema, name, out Sequence? sequence) ? Change.AllSequences.Any(each => each.Id == sequence.Id)
         : Catalog.IsTaken(schema, name);
 
-    /// <summary>The longer of table and columns gives way first.</summary>
+    /// <summary>Joins the parts of a generated name. The longer of the table part and the column part is truncated first.</summary>
     private static string Join(IReadOnlyList<string> parts, string label)
     {
         string first = parts[0];

@@ -14,15 +14,18 @@ using ShardForge.Sql.SystemCatalog;
 namespace ShardForge.Sql.Session.Definitions;
 
 /// <summary>Takes the locks of a DDL statement, in PostgreSQL's modes (R63).</summary>
-/// <remarks>The relations that a statement names are locked before it runs. What it turns out to change besides, as by CASCADE, is locked
-/// when the change is finished. Either may find that the catalog has changed, and then the statement begins again with its locks.</remarks>
+/// <remarks>
+/// The relations that a statement names are locked before it runs. Other objects that it turns out to change, for example by CASCADE, are
+/// locked when it has finished. If the catalog changed before a lock was granted, the statement restarts and keeps its locks.
+/// </remarks>
 internal sealed class DefinitionLocks(DefinitionContext context)
 {
     private TransactionTables Tables => context.Store.Tables!;
 
     private CatalogImage Catalog => context.Catalog;
 
-    /// <exception cref="StatementOutdatedException">The catalog has to be read again.</exception>
+    /// <summary>Locks the relations that the statement names.</summary>
+    /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
         TableLockMode ofCatalog = ConcernsAnyObject(statement) ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
@@ -33,7 +36,7 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             if (relation is { } id)
                 await TakeAsync(id, mode).ConfigureAwait(false);
 
-            // Two changes of one list of privileges take turns.
+            // Two changes to the privileges on one relation are serialized.
             if (statement is Grant && relation is { } granted)
                 await TakeAsync(DefinitionOf(granted)).ConfigureAwait(false);
         }
@@ -85,7 +88,8 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             throw new SqlException(RuntimeState.ObjectInUse, $"cannot {command} \"{name.Name}\" because it has pending trigger events");
     }
 
-    /// <summary>Whether the statement drops or changes something that any table, view or function may use without a lock of its own.
+    /// <summary>
+    /// Whether the statement drops or alters an object, such as a type, that tables, views and functions use without locking it.
     /// </summary>
     private static bool ConcernsAnyObject(Statement statement) => statement switch
     {
@@ -138,9 +142,11 @@ internal sealed class DefinitionLocks(DefinitionContext context)
         _ => TableLockMode.AccessExclusive,
     };
 
-    /// <summary>The relation of that name, or the table of the index of that name. The statement itself reports one that is missing.
-    /// </summary>
-    /// <remarks>A role that may not change the relation gets no lock on it, so it cannot hold up those who use it.</remarks>
+    /// <summary>Returns the id of the named relation, or of the named index's table, or null if there is nothing to lock.</summary>
+    /// <remarks>
+    /// The statement itself reports a missing relation. A role that may not change the relation gets no lock on it, so that it cannot block
+    /// the relation's users.
+    /// </remarks>
     private long? Find(ObjectName name)
     {
         PlanContext plan = context.CreatePlan();
@@ -161,8 +167,8 @@ internal sealed class DefinitionLocks(DefinitionContext context)
         && (Catalog.Security.Owns(user, CatalogObjects.OidOf(relation)) || (Catalog.Objects.GetRelation(relation) is var entry
             && Catalog.Security.May(user, NamedObject.Of(entry), Privileges.Truncate | Privileges.References)));
 
-    /// <summary>Locks what a finished change has touched, and the names that it has taken.</summary>
-    /// <exception cref="StatementOutdatedException">The catalog has to be read again.</exception>
+    /// <summary>Locks the objects that a finished catalog change has touched, and the names that it has created.</summary>
+    /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
     public async ValueTask TakeForChangeAsync()
     {
         CatalogChange change = context.Change;
@@ -206,7 +212,9 @@ internal sealed class DefinitionLocks(DefinitionContext context)
 
     private static TableLock DefinitionOf(long table) => new(table, TableLockMode.Exclusive, LockTargetKind.Definition);
 
-    /// <summary>Makes sure that nobody else writes the table from now on, and that the statement sees all that was written.</summary>
+    /// <summary>
+    /// Blocks other writers of the table from now on, and advances the statement's snapshot so that it sees all their commits.
+    /// </summary>
     public async ValueTask KeepWritersOutAsync(Table table)
     {
         if (Tables.IsOwn(table))
@@ -222,8 +230,11 @@ internal sealed class DefinitionLocks(DefinitionContext context)
         context.Schema.Checked.Add(table.Id);
     }
 
-    /// <summary>Lets writers in during a long copy, if this statement is what keeps them out and has not relied on that yet.</summary>
-    /// <returns>Whether others may write the table now.</returns>
+    /// <summary>
+    /// Downgrades the table lock so that writers can run during a long copy. This is only done if the current statement took the lock and
+    /// has not relied on it yet.
+    /// </summary>
+    /// <returns>Whether other transactions may write the table now.</returns>
     public async ValueTask<bool> LetWritersInAsync(Table table)
     {
         if (!HoldsAgainstDefinitions(table) && !Tables.KeepsWritersOutOf(table.Id))
@@ -235,7 +246,7 @@ internal sealed class DefinitionLocks(DefinitionContext context)
         if (held.FindIndex(keepsOut) is >= 0 and int first && (first < Tables.StatementMark || context.Schema.Checked.Contains(table.Id)))
             return false;
 
-        // A writer that is let in could go on to wait for what an earlier statement has locked, while the last step waits for it.
+        // An admitted writer could wait for a lock of an earlier statement while the final step waits for that writer: a deadlock.
         if (held.Exists(keepsOut) && (!context.Store.Transaction.Rows.IsEmpty
             || held.Take(Tables.StatementMark).Any(static each => each.Kind == LockTargetKind.Relation && each.Mode.KeepsWritersOut())))
         {

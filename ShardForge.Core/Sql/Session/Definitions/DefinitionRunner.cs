@@ -7,7 +7,7 @@ using ShardForge.Sql.Security;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Runs CREATE, ALTER and DROP, within the transaction of the statement.</summary>
+/// <summary>Runs a DDL statement (CREATE, ALTER, DROP and the like) inside the session's transaction.</summary>
 internal sealed class DefinitionRunner(DefinitionContext context)
 {
     public static bool CanRun(Statement statement) =>
@@ -15,7 +15,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
         or AlterSequence or Alter or Drop or Truncate or Reindex
         || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
 
-    /// <returns>The tag for the client.</returns>
+    /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)
     {
         context.Command = statement switch
@@ -41,7 +41,7 @@ internal sealed class DefinitionRunner(DefinitionContext context)
 
     private async ValueTask<string> ChangeAsync(Statement statement)
     {
-        // For reasons of history, ALTER TABLE is for views too.
+        // As in PostgreSQL, ALTER TABLE also works on views.
         if (statement is Alter { Kind: ObjectKind.Table } ofView && context.CreatePlan().FindView(ofView.Name) is not null)
         {
             await ChangeAsync(ofView with { Kind = ObjectKind.View }).ConfigureAwait(false);

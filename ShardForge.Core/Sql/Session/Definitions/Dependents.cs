@@ -5,7 +5,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>How PostgreSQL says that something cannot go, since something else needs it.</summary>
+/// <summary>Builds PostgreSQL's error for an object that cannot be dropped because other objects depend on it.</summary>
 internal static class Dependents
 {
     public static SqlException StillNeeded(string what, IEnumerable<string> dependents) =>
@@ -18,7 +18,7 @@ internal static class Dependents
     public static string Describe(Reference reference, EvaluationContext evaluation) =>
         $"constraint {reference.Key.Name} on table {NameOf(reference.Table.Schema, reference.Table.Name, evaluation)}";
 
-    /// <summary>Views that read <paramref name="what"/>, and those that read them.</summary>
+    /// <summary>Returns a detail line for each view that depends on <paramref name="what"/>, directly or through other views.</summary>
     public static IEnumerable<string> Describe(IReadOnlyList<View> views, string what, DefinitionContext context)
     {
         List<(View View, string Source)> found = [.. views.Select(view => (view, what))];
@@ -32,7 +32,7 @@ internal static class Dependents
         }
     }
 
-    /// <summary>With its schema, where the name alone would not find it.</summary>
+    /// <summary>Quotes a name, and qualifies it if its schema is not on the search path.</summary>
     public static string NameOf(string schema, string name, EvaluationContext evaluation) => evaluation.SearchPath.Contains(schema)
         ? Identifiers.Quote(name) : $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
 }

@@ -6,7 +6,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>DROP of tables, indexes, sequences and schemas.</summary>
+/// <summary>Runs DROP for tables, views, indexes, sequences and schemas.</summary>
 internal sealed class DropRunner(DefinitionContext context)
 {
     private readonly List<Table> _tables = [];
@@ -44,7 +44,7 @@ internal sealed class DropRunner(DefinitionContext context)
             ? inSchema(context.Evaluation.ResolveSchema(schema))
                 : context.Evaluation.SearchPath.Select(inSchema).FirstOrDefault(static found => found is not null);
 
-    /// <returns>False: nothing has changed.</returns>
+    /// <returns>Always false, which tells the caller that nothing was dropped.</returns>
     private bool SkipMissing(Drop drop, SqlException error)
     {
         context.Skip(error, drop.IfExists);
@@ -90,7 +90,7 @@ internal sealed class DropRunner(DefinitionContext context)
         return true;
     }
 
-    /// <summary>Tables and views go together: what needs one of them and goes itself is not in the way.</summary>
+    /// <summary>Drops the collected tables and views together, so that dependencies among them do not need CASCADE.</summary>
     private void DropAll(string what, string? schema, bool isCascade)
     {
         List<string> dependents = [];
@@ -114,7 +114,7 @@ internal sealed class DropRunner(DefinitionContext context)
             }
         }
 
-        // The list grows while it is walked, by views of views.
+        // The list grows during the loop, as views on these views are found.
         for (int i = 0; i < _views.Count; i++)
             FindViews(_views[i].Id, $"view {NameOf(_views[i])}", dropped, dependents);
         if (dependents.Count > 0 && !isCascade)
@@ -173,7 +173,7 @@ internal sealed class DropRunner(DefinitionContext context)
         Table current = new ConstraintAlterations(context, new TableChange(context)).DropReferences(
             context.Change.GetCurrent(table.Id), [index], drop.IsCascade, $"index {index.Name}", $"index {index.Name}");
 
-        // Foreign keys go on using it, out of sight.
+        // If foreign keys still need the index, it is kept as a hidden index.
         Table without = current with { Indexes = [.. current.Indexes.Where(other => other != index)] };
         bool isNeeded = !index.IsUnique && current.ForeignKeys.Any(key => ReferenceLink.FindIndex(current, key.Columns) is not null
             && ReferenceLink.FindIndex(without, key.Columns) is null);

@@ -6,13 +6,15 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>FOREIGN KEY and REFERENCES, for a new table and for one that is there.</summary>
+/// <summary>Builds a foreign key from a FOREIGN KEY or REFERENCES clause, for a new or an existing table.</summary>
 internal sealed class ForeignKeyBuilder(DefinitionContext context)
 {
-    /// <summary>The table with one more foreign key, and with an index that finds the rows that refer to another one.</summary>
-    /// <param name="table">With all its columns and unique indexes.</param>
-    /// <param name="constraint">As it was written.</param>
-    /// <param name="columnName">Of the column behind which it stands; null: it names its columns.</param>
+    /// <summary>
+    /// Returns the table with the foreign key added, and with a hidden index on the referencing columns if it has no suitable one.
+    /// </summary>
+    /// <param name="table">The referencing table, which must already have all its columns and unique indexes.</param>
+    /// <param name="constraint">The constraint as parsed.</param>
+    /// <param name="columnName">The column of a column constraint, or null for a table constraint.</param>
     public Table Add(Table table, ForeignKeyConstraint constraint, string? columnName)
     {
         IReadOnlyList<string> names = constraint.Columns.Count > 0 ? constraint.Columns : [columnName!];
@@ -60,14 +62,14 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
         return changed with { Indexes = [.. changed.Indexes, finder], NextPartId = changed.NextPartId + 1 };
     }
 
-    /// <summary>Of all constraints.</summary>
+    /// <summary>Returns the names of all constraints of a table.</summary>
     public static IEnumerable<string> NamesOf(Table table) =>
     [
         .. table.Checks.Select(static check => check.Name), .. table.ForeignKeys.Select(static key => key.Name),
         .. table.Indexes.Where(static index => index.IsConstraint).Select(static index => index.Name),
     ];
 
-    /// <summary>Writers of the table that do not know yet that others refer to it are kept out.</summary>
+    /// <summary>Starts a new epoch of the referenced table, so that writers who do not know the new foreign key cannot commit.</summary>
     public void AnnounceTo(long tableId)
     {
         Table table = context.Change.GetCurrent(tableId);

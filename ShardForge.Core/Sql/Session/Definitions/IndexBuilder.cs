@@ -7,7 +7,7 @@ using ShardForge.Sql.SystemCatalog.Texts;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Makes indexes: for CREATE INDEX, and for the constraints that have one.</summary>
+/// <summary>Builds the index definitions for CREATE INDEX and for PRIMARY KEY and UNIQUE constraints.</summary>
 internal sealed class IndexBuilder(DefinitionContext context)
 {
     public async ValueTask CreateAsync(CreateIndex create)
@@ -42,7 +42,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
             throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
         if (FindHidden(table, index) is { } hidden)
         {
-            // Foreign keys have it already; now it has a name.
+            // An equal hidden index already exists for a foreign key, so it only gets the name.
             TableIndex named = hidden with { Name = index.Name, Options = index.Options };
             context.Change.Replace(table, table with
             {
@@ -58,7 +58,10 @@ internal sealed class IndexBuilder(DefinitionContext context)
         context.Change.Finish();
     }
 
-    /// <summary>The index of PRIMARY KEY or UNIQUE, not placed yet. Of <paramref name="table"/> only names and columns are used.</summary>
+    /// <summary>
+    /// Builds the index of a PRIMARY KEY or UNIQUE constraint, without its placement. Only the names and columns of
+    /// <paramref name="table"/> are used.
+    /// </summary>
     public TableIndex Build(Table table, KeyConstraint key, int id)
     {
         if (key is { IsPrimary: true, IsDeferrable: true })
@@ -87,7 +90,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
         };
     }
 
-    /// <summary>Expressions and types must make sense now, not when the first row comes.</summary>
+    /// <summary>Binds the index's expressions and checks its key types, so that errors appear now and not with the first row.</summary>
     public static void Verify(Table table, TableIndex index)
     {
         foreach (KeyColumn column in table.Storage.KeyColumnsOf(index))

@@ -7,7 +7,7 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>ALTER of what has no rows: indexes, views and sequences get another name, another schema, other options.</summary>
+/// <summary>Runs the ALTER INDEX, ALTER VIEW and ALTER SEQUENCE actions that change a name, a schema or options.</summary>
 internal sealed class NameRunner(DefinitionContext context)
 {
     public void Run(Alter alter)

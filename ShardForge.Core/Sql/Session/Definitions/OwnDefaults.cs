@@ -4,11 +4,13 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Defaults of a new table that name the table or one of its sequences, as <c>'O-' || currval('orders_id_seq')</c> does. They
-/// can only be bound when those exist.</summary>
+/// <summary>
+/// Defers the defaults that refer to the table being created or to one of its sequences, such as <c>'O-' || currval('orders_id_seq')</c>.
+/// They can only be bound once those objects exist.
+/// </summary>
 internal static class OwnDefaults
 {
-    /// <returns>The statement without them. <paramref name="later"/> sets them.</returns>
+    /// <returns>The statement without such defaults. The actions in <paramref name="later"/> set them afterwards.</returns>
     public static CreateTable TakeOut(CreateTable create, out AlterAction[] later)
     {
         later = [.. create.Columns.SelectMany(column => column.Constraints.OfType<DefaultConstraint>().Where(IsOwn)

@@ -7,7 +7,7 @@ using ShardForge.Sql.Plan;
 namespace ShardForge.Sql.Session.Definitions;
 
 /// <summary>
-/// REINDEX: fills indexes anew from the rows, in other key ranges. A primary key is the rows, and has nothing to rebuild.
+/// Runs REINDEX, which rebuilds indexes into new key ranges. The primary key is skipped, because it stores the rows themselves.
 /// </summary>
 internal sealed class ReindexRunner(DefinitionContext context)
 {

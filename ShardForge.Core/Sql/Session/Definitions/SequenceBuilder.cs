@@ -5,11 +5,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Applies the options that say which numbers a sequence gives.</summary>
+/// <summary>Applies and validates the options of CREATE SEQUENCE and ALTER SEQUENCE that determine the generated numbers.</summary>
 internal static class SequenceBuilder
 {
     /// <summary>
-    /// Bounds follow from type and direction, the start from the bounds. A sequence that is there keeps what is not named.
+    /// Applies the options. The default bounds follow from the type and direction, and the default start from the bounds. An existing
+    /// sequence keeps the options that are not given.
     /// </summary>
     public static Sequence Apply(Sequence old, IReadOnlyList<SequenceOption> options, bool isNew)
     {
@@ -47,7 +48,7 @@ internal static class SequenceBuilder
         long? ValueOf(SequenceOptionKind kind) => given.GetValueOrDefault(kind)?.Value;
     }
 
-    /// <summary>Bounds that were those of the old type become those of the new one.</summary>
+    /// <summary>Changes the sequence's type. A bound that was the limit of the old type becomes the limit of the new one.</summary>
     public static Sequence WithType(Sequence sequence, SqlType type) => sequence with
     {
         Type = type,

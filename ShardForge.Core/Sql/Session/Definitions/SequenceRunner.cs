@@ -9,14 +9,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Creates and alters sequences, and ties them to columns: as an identity, as a default, or as their property.</summary>
+/// <summary>Creates and alters sequences, and links them to columns: as an identity, as a default, or by OWNED BY.</summary>
 internal sealed class SequenceRunner(DefinitionContext context)
 {
     public void Create(string schema, CreateSequence create) => Store(SequenceBuilder.Apply(
         new Sequence { Id = context.Change.TakeId(), Schema = schema, Name = create.Name.Name }, create.Options, isNew: true),
             create.Options);
 
-    /// <summary>That of an identity or serial column. Of <paramref name="table"/> only id and names are used.</summary>
+    /// <summary>Creates the sequence of an identity or serial column. Only the id and names of <paramref name="table"/> are used.</summary>
     public long CreateFor(Table table, Column column, IReadOnlyList<SequenceOption> options)
     {
         string[] taken = [.. context.Change.AllSequences.Where(each => each.Schema == table.Schema).Select(static each => each.Name)];
@@ -45,7 +45,9 @@ internal sealed class SequenceRunner(DefinitionContext context)
         context.Change.Finish();
     }
 
-    /// <summary>A default that is just the next number is kept as a tie to the sequence, which holds when that is renamed.</summary>
+    /// <summary>
+    /// Sets a column's default. A plain <c>nextval('s')</c> is stored as the sequence's id, so that it survives a rename.
+    /// </summary>
     public Column WithDefault(Column column, Expression? value)
     {
         bool isInteger = column.Type == SqlTypes.Int2 || column.Type == SqlTypes.Int4 || column.Type == SqlTypes.Int8;
@@ -60,7 +62,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
         return column with { Default = value is null ? null : ExpressionText.Write(value), SequenceId = null };
     }
 
-    /// <summary>ADD, SET or DROP of a column's identity.</summary>
+    /// <summary>Runs ADD GENERATED, SET GENERATED or DROP IDENTITY on a column.</summary>
     public async ValueTask<Column> AlterIdentityAsync(Table table, Column column, AlterAction action)
     {
         bool isIdentity = column.Identity != IdentityKind.None;
@@ -90,7 +92,10 @@ internal sealed class SequenceRunner(DefinitionContext context)
         }
     }
 
-    /// <summary>Comes at the end of a statement: columns whose sequences it has dropped lose their defaults, or are in the way.</summary>
+    /// <summary>
+    /// Handles the columns that use a sequence which the statement has dropped: with CASCADE they lose their default, and otherwise the
+    /// statement fails. Called at the end of the statement.
+    /// </summary>
     public void ReleaseDropped(bool isCascade)
     {
         if (context.Change.OldStates.Count == 0)
@@ -145,7 +150,9 @@ internal sealed class SequenceRunner(DefinitionContext context)
         context.Change.Restart(sequence, restart.Value);
     }
 
-    /// <summary><paramref name="column"/>: schema, table and column, in the places of database, schema and name.</summary>
+    /// <summary>
+    /// Applies OWNED BY. In <paramref name="column"/>, the catalog, schema and name parts hold the schema, table and column.
+    /// </summary>
     private Sequence WithOwner(Sequence sequence, ObjectName? column)
     {
         if (context.Catalog.Tables.SelectMany(static table => table.Columns)

@@ -4,8 +4,10 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>The options behind WITH of a table or an index, and the placement that follows from them.</summary>
-/// <remarks>PostgreSQL's own options tune pages and vacuuming and change no answer. They are kept, so that a dump shows them.</remarks>
+/// <summary>The storage parameters (<c>WITH (...)</c>) of a table or index, and the placement of its keys on shards.</summary>
+/// <remarks>
+/// PostgreSQL's own parameters tune pages and vacuuming, and have no effect here. They are stored so that a dump shows them.
+/// </remarks>
 internal static class StorageOptions
 {
     public const string PlacedBy = "placed_by";
@@ -32,7 +34,9 @@ internal static class StorageOptions
             ? $"{PlacedBy}={string.Join(", ", names.Select(name => Identifiers.Quote(name == column ? newName : name)))}" : option),
     ];
 
-    /// <summary>Decides the placement of the rows and entries of a table that has no rows yet, or whose rows are written anew.</summary>
+    /// <summary>
+    /// Chooses the columns that decide the slots of a table's rows and index entries. The table must be new or about to be rewritten.
+    /// </summary>
     public static Table Place(Table table, Func<long, Table> getTable)
     {
         TableIndex key = table.PrimaryKey;
@@ -41,14 +45,18 @@ internal static class StorageOptions
         return table with { Indexes = [key, .. table.Indexes.Skip(1).Select(index => Place(placed, index))] };
     }
 
-    /// <summary>A unique index that begins with the placing columns of the rows stays with them.</summary>
+    /// <summary>
+    /// Chooses an index's placement. A unique index that starts with the table's placement columns is co-located with the rows.
+    /// </summary>
     public static TableIndex Place(Table table, TableIndex index)
     {
         int[] withRows = index.IsUnique || index.IsDeferrable ? FindLeading(index, PlacingColumnsOf(table)) : [];
         return index with { PlacedBy = FindNamed(table, index, index.Options) ?? (index.IsHash ? [0] : withRows) };
     }
 
-    /// <summary>A key that begins with a foreign key puts its row into the slot of the parent row.</summary>
+    /// <summary>
+    /// If the primary key starts with a foreign key, returns the key positions that co-locate each row with its parent row.
+    /// </summary>
     private static int[] FindParent(Table table, Func<long, Table> getTable)
     {
         foreach (ForeignKey key in table.ForeignKeys.Where(key => key.ReferencedTable != table.Id))
@@ -66,14 +74,14 @@ internal static class StorageOptions
         ? [.. table.PrimaryKey.Columns.Select(static column => column.ColumnId)]
         : [.. table.PrimaryKey.PlacedBy.Select(position => table.PrimaryKey.Columns[position].ColumnId)];
 
-    /// <returns>The positions of the columns in the index; empty: it does not begin with them.</returns>
+    /// <returns>The positions of the columns in the index, or an empty array if the index does not start with them.</returns>
     private static int[] FindLeading(TableIndex index, int[] columns)
     {
         List<int> leading = [.. index.Columns.Take(columns.Length).Select(static column => column.ColumnId)];
         return Array.TrueForAll(columns, leading.Contains) ? Array.ConvertAll(columns, leading.IndexOf) : [];
     }
 
-    /// <returns>Null: the options name no columns, or the table has no key yet for them to apply to.</returns>
+    /// <returns>The index positions of the <c>placed_by</c> columns, or null if the option is absent or the key is hidden.</returns>
     private static int[]? FindNamed(Table table, TableIndex index, IReadOnlyList<string> options)
     {
         List<int> ids = [.. index.Columns.Select(static column => column.ColumnId)];

@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Makes a table's definition from CREATE TABLE. Decides everything before anything is written.</summary>
+/// <summary>Builds and validates a table definition from CREATE TABLE, before the table is stored.</summary>
 internal sealed class TableBuilder
 {
     private readonly DefinitionContext _context;
@@ -30,13 +30,13 @@ internal sealed class TableBuilder
         _id = id;
     }
 
-    /// <summary>The table as far as it is known.</summary>
+    /// <summary>The definition with the columns and indexes that have been added so far.</summary>
     private Table SoFar => new() { Id = _id, Schema = _schema, Name = _table, Columns = _columns, Indexes = _indexes };
 
     public Table Build(CreateTable create)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_context.Cancellation);
-        // In the order in which they were written.
+        // Columns and LIKE clauses are added in their written order.
         foreach (SyntaxNode part in create.Columns.Concat<SyntaxNode>(create.Likes).OrderBy(static part => part.Position))
         {
             if (part is LikeTable like)
@@ -87,7 +87,9 @@ internal sealed class TableBuilder
         return table;
     }
 
-    /// <summary>Defaults and conditions must make sense now, not when the first row comes.</summary>
+    /// <summary>
+    /// Binds the defaults, CHECK constraints and index expressions, so that errors appear now and not with the first row.
+    /// </summary>
     public static void Verify(DefinitionContext context, Table table)
     {
         PlanContext plan = context.CreatePlan();
@@ -102,7 +104,7 @@ internal sealed class TableBuilder
             IndexBuilder.Verify(table, index);
     }
 
-    /// <summary>Generated columns are computed side by side, so none may need another.</summary>
+    /// <summary>Rejects a generated column that references another generated column, since they are computed independently.</summary>
     public static void RequirePlainSources(Table table)
     {
         Column[] generated = [.. table.Columns.Where(static column => column.Generated is not null)];
@@ -126,7 +128,7 @@ internal sealed class TableBuilder
         _columns.Add(BuildColumn(definition, _nextPartId++));
     }
 
-    /// <summary>Columns of another table, and what else of it is asked for.</summary>
+    /// <summary>Applies a LIKE clause: copies another table's columns, and whatever INCLUDING asks for.</summary>
     private void AddLike(LikeTable like)
     {
         Table? source = _context.CreatePlan().FindTable(like.Name);
@@ -186,7 +188,7 @@ internal sealed class TableBuilder
         }
     }
 
-    /// <summary>The new identity starts again, with the options of the old one.</summary>
+    /// <summary>Creates the sequence of a copied identity column. It has the source's options and begins at the start value.</summary>
     private long CopySequence(Column source, int id)
     {
         Sequence model = _context.Change.GetSequence(source.SequenceId!.Value);
@@ -219,7 +221,7 @@ internal sealed class TableBuilder
         }
     }
 
-    /// <summary>Of a view or a composite type.</summary>
+    /// <summary>Returns the columns of a view or composite type that LIKE names.</summary>
     private IEnumerable<Column> FindFields(ObjectName name) =>
         _context.Finder.Get(ObjectKind.Table, name).Relation is { Kind: 'v' or 'c' } relation
             ? relation.Columns.Select(static each => new Column { Id = each.Id, Name = each.Name, Type = each.Type, Modifier = each.Modifier })
@@ -285,7 +287,7 @@ internal sealed class TableBuilder
     private long AddSequence(int id, string name, SqlType type, IReadOnlyList<SequenceOption> options) =>
         new SequenceRunner(_context).CreateFor(SoFar, new Column { Id = id, Name = name, Type = type }, options);
 
-    /// <summary>So that every row has a key: ascending numbers that nobody sees.</summary>
+    /// <summary>Adds a hidden primary key of ascending row ids to a table that declares none, because every row needs a key.</summary>
     private void AddHiddenKey()
     {
         (Column column, TableIndex index) = CreateHiddenKey(_nextPartId++);
@@ -305,7 +307,7 @@ internal sealed class TableBuilder
 
     // ---- constraints
 
-    /// <summary><paramref name="columnName"/>: null: it stands behind the columns.</summary>
+    /// <summary>Adds a key or CHECK constraint. <paramref name="columnName"/> is null for a table constraint.</summary>
     private void AddConstraint(Constraint constraint, string? columnName)
     {
         Interrupts.Check();
@@ -330,7 +332,9 @@ internal sealed class TableBuilder
         _checks.Add(new CheckRule(_nextPartId++, name, condition));
     }
 
-    /// <summary>As PostgreSQL names a check: by its column, if it reads one alone, wherever it is written.</summary>
+    /// <summary>
+    /// Returns the parts of PostgreSQL's default name for a CHECK constraint. They include the column if the condition reads exactly one.
+    /// </summary>
     public static string[] NameOfCheck(Table table, string condition) =>
         table.Columns.Where(column => ExpressionColumns.Mentions(condition, column.Name)).ToArray() is [var only]
             ? [table.Name, only.Name, "check"] : [table.Name, "check"];

@@ -5,21 +5,27 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>Gives a table a new definition.</summary>
+/// <summary>Replaces a table's definition, with as much work on the existing rows as the change needs.</summary>
 internal sealed class TableChange(DefinitionContext context)
 {
-    /// <summary>Names, defaults and what goes: no row has to be looked at, and who still writes by the old definition does no
-    /// harm.</summary>
+    /// <summary>
+    /// Applies a catalog-only change, such as a rename, a new default or a drop. No row is read, and writers that still use the old
+    /// definition do no harm.
+    /// </summary>
     public Table Replace(Table old, Table table)
     {
         context.Change.Replace(old, table);
         return context.Change.GetCurrent(table.Id);
     }
 
-    /// <summary>A rule for new rows: those that are there stay unchecked, and every writer has to know it.</summary>
+    /// <summary>
+    /// Applies a change that all writers must obey, such as a NOT VALID constraint, by starting a new epoch. Existing rows are not checked.
+    /// </summary>
     public Table Announce(Table old, Table table) => Replace(old, table with { Epoch = context.Store.NextRowId() });
 
-    /// <summary>Fills the new indexes and checks the new rules. <paramref name="rewrite"/>: null: rows stay as they are stored.</summary>
+    /// <summary>
+    /// Builds the new indexes and validates the new constraints. The rows are rewritten only if <paramref name="rewrite"/> is given.
+    /// </summary>
     public async ValueTask<Table> RebuildAsync(Table old, Table table, RowRewrite? rewrite = null)
     {
         foreach (TableIndex index in table.Indexes)
@@ -31,8 +37,10 @@ internal sealed class TableChange(DefinitionContext context)
         return context.OnlyValidates ? Replace(old, table) : Announce(old, table);
     }
 
-    /// <summary>Records which Unicode and time zone data fill the indexes. While an older node may still write entries with the data of
-    /// its host, nothing is recorded, and <see cref="OutdatedIndexes"/> rebuilds them after the upgrade.</summary>
+    /// <summary>
+    /// Records the version of the Unicode and time zone data with which the indexes are built. While an older node may still write entries
+    /// with the data of its host, nothing is recorded, and <see cref="OutdatedIndexes"/> rebuilds them after the upgrade.
+    /// </summary>
     private async ValueTask<Table> WithDataVersionsAsync(Table table, Func<TableIndex, bool> isFilled)
     {
         ClusterFeatures features = context.Schema.Service.Client.Context.Features;

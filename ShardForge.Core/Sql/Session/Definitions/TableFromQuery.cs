@@ -7,21 +7,20 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>CREATE TABLE … AS, and SELECT … INTO, which is the same: a table with the columns of a query, then an INSERT of its
-/// rows.</summary>
+/// <summary>Runs CREATE TABLE … AS and SELECT … INTO, as a CREATE TABLE with the query's columns followed by an INSERT.</summary>
 internal static class TableFromQuery
 {
-    /// <summary>SELECT … INTO as CREATE TABLE … AS; other statements stay as they are.</summary>
+    /// <summary>Rewrites SELECT … INTO as CREATE TABLE … AS, and returns other statements unchanged.</summary>
     public static Statement Rewrite(Statement statement) => statement is Query { Body: SelectBody { Into: { } into } body } query
         ? new CreateTableAs(query.Position, into.Name, into.Persistence, IfNotExists: false,
             query with { Body = body with { Into = null } })
         : statement;
 
-    /// <returns>The rows to be inserted; null: the table was there, or is to stay empty.</returns>
+    /// <returns>The INSERT that fills the table, or null if the table already existed or WITH NO DATA was given.</returns>
     public static Insert? Create(DefinitionContext context, CreateTableAs create, PlanContext plan)
     {
         if (create.Source is not Query source)
-            throw SqlException.NotSupported("CREATE TABLE AS of a statement that is no query", create.Position);
+            throw SqlException.NotSupported("CREATE TABLE AS of a statement that is not a query", create.Position);
         string schema = context.SchemaOf(create.Name);
         if (context.Catalog.IsTaken(schema, create.Name.Name))
         {

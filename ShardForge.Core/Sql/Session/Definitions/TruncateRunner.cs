@@ -4,9 +4,12 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>TRUNCATE: the table goes on with another storage, without rows. Those of the old one are taken out of the store behind the
-/// commit.</summary>
-/// <remarks>Writers that planned with the old storage are kept out by its epoch, so none of them is told of a row that is gone.</remarks>
+/// <summary>
+/// Runs TRUNCATE by switching the table to new, empty storage. The old rows are deleted in the background after the commit.
+/// </summary>
+/// <remarks>
+/// A writer that planned with the old storage fails that storage's epoch check, so it cannot commit a row that would be lost.
+/// </remarks>
 internal sealed class TruncateRunner(DefinitionContext context)
 {
     public void Run(Truncate truncate)
@@ -19,7 +22,7 @@ internal sealed class TruncateRunner(DefinitionContext context)
                 tables.Add(table);
         }
 
-        // The list grows while it is walked: what refers to a table that was added refers to one that is emptied.
+        // The list grows during the loop, because CASCADE also truncates the tables that reference the added ones.
         for (int i = 0; i < tables.Count; i++)
         {
             foreach (Reference reference in context.Catalog.ReferencesTo(tables[i].Id))

@@ -11,7 +11,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
 
-/// <summary>CREATE and ALTER VIEW, and what happens to views when something that they read gets another name.</summary>
+/// <summary>Runs CREATE VIEW and ALTER VIEW, and finds the views that depend on a column or a primary key.</summary>
 internal sealed class ViewBuilder(DefinitionContext context)
 {
     public void Create(CreateView create)
@@ -36,10 +36,10 @@ internal sealed class ViewBuilder(DefinitionContext context)
         context.Change.Finish();
     }
 
-    /// <summary>The definition without its id. A view that reads something temporary is temporary itself.</summary>
+    /// <summary>Builds a view definition without an id. A view that reads a temporary object is itself temporary.</summary>
     public View Build(ObjectName name, IReadOnlyList<string> names, string text)
     {
-        // The rights on what it reads are checked whenever it is read.
+        // Privileges on the underlying relations are checked each time the view is read, not now.
         PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator));
         UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(text)[0].Statement, outer: null);
@@ -64,7 +64,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
         };
     }
 
-    /// <summary>The columns of each relation and row type that the query has, and which of them it needs.</summary>
+    /// <summary>Lists the columns of each relation and row type in the query, and marks those that the view uses.</summary>
     private ViewSource[] FindReads(PlanContext plan, UsedNames names)
     {
         ILookup<long, (int Id, ScopeColumn Column)> columns = plan.Relations.Select(static used => new UsedRowType(used.Id, used.Columns))
@@ -109,7 +109,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
         }
     }
 
-    /// <summary><paramref name="missing"/> stands for a value that is left out; null: the option goes.</summary>
+    /// <summary>Applies view options. An option without a value gets <paramref name="missing"/>, or is removed if that is null.</summary>
     private static View WithOptions(View view, IReadOnlyList<OptionItem> options, string? missing)
     {
         List<string> kept = [.. view.Options];
@@ -132,7 +132,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
             : throw new SqlException(SqlState.FeatureNotSupported, "WITH CHECK OPTION is supported only on automatically updatable views");
     }
 
-    /// <summary>RENAME COLUMN, SET and RESET.</summary>
+    /// <summary>Runs ALTER VIEW … RENAME COLUMN, SET or RESET.</summary>
     public void Alter(RelationEntry relation, AlterAction action)
     {
         View view = relation.View!;
@@ -147,11 +147,11 @@ internal sealed class ViewBuilder(DefinitionContext context)
             : WithOptions(view, ((SetOptions)action).Options, missing: null));
     }
 
-    /// <summary>Views that group by the primary key of the table and show other columns of it.</summary>
+    /// <summary>Returns the views that depend on the table's primary key, because they group by it and select other columns.</summary>
     public IEnumerable<View> FindKeyUsers(long table) => context.Catalog.Views
         .Where(view => view.Sources.Contains(table) && new StoredTexts(context).FindGroupedByKey(view).Contains(table));
 
-    /// <summary>Views that read the column.</summary>
+    /// <summary>Returns the views that read the column.</summary>
     public IEnumerable<View> FindUsers(long id, string column) => ColumnsOf(id).Where(each => each.Name == column)
         .SelectMany(found =>
             context.Catalog.Views.Where(view => view.Reads.Any(read => read.Relation == id && read.Column == found.Id && read.IsUsed)));

@@ -4,7 +4,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Leases;
 
-/// <summary>A lease as it is stored. <paramref name="Node"/> is null if an older build wrote it.</summary>
+/// <summary>A stored node lease. <paramref name="Node"/> is null if an older version wrote the row.</summary>
 internal sealed record LeaseRow(Guid Id, long Count, string? Node);
 
 /// <summary>How leases are stored.</summary>

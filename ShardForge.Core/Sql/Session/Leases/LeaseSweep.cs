@@ -3,20 +3,23 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Leases;
 
-/// <summary>Ends the leases of nodes that have fallen silent, whether or not anybody waits, and removes what was held under them (R71).
+/// <summary>
+/// Expires the leases of nodes that have stopped renewing them, and frees the advisory locks and temporary schemas under them (R71).
 /// </summary>
-/// <remarks>The node that leads the catalog's shard does this for the cluster. While a node runs an older build, that one may lead, so
-/// all others sweep. Silence is counted in rounds in which the leases could be read: an outage makes no lease older.</remarks>
+/// <remarks>
+/// The node that leads the catalog's shard sweeps for the whole cluster. While a node of an older version might be that leader, all newer
+/// nodes sweep. Only rounds in which the leases could be read are counted, so an outage does not age a lease.
+/// </remarks>
 internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
 {
     private readonly StoreClient _client = engine.Client;
     private readonly CancellationToken _stopping = engine.Client.Context.Stopping;
 
-    // For how many rounds each lease has had its count, or null if this node has not just swept.
+    // The number of rounds for which each lease's counter has been unchanged, or null if this node did not sweep in the last round.
     private Dictionary<LeaseRow, int>? _seen;
     private Task _dropping = Task.CompletedTask;
 
-    /// <summary>Ends with the node.</summary>
+    /// <summary>Sweeps once per round until the node stops.</summary>
     public async Task RunAsync()
     {
         while (!_stopping.IsCancellationRequested)
@@ -55,7 +58,7 @@ internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
         if (hasEnded)
             await engine.AdvisoryLocks.RemoveEndedAsync(_stopping).ConfigureAwait(false);
 
-        // A drop may wait for locks, and leases must end meanwhile.
+        // Dropping a schema may wait for locks, so it runs in the background while leases keep expiring.
         if (_dropping.IsCompleted)
             _dropping = engine.TemporarySchemas.DropAbandonedAsync();
     }

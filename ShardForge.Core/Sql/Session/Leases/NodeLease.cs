@@ -3,15 +3,18 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Leases;
 
-/// <summary>Shows the cluster that a node is alive, for as long as its sessions have advisory locks or temporary objects (R71).</summary>
+/// <summary>
+/// A heartbeat that shows the cluster that a node is alive, while its sessions have advisory locks or temporary objects (R71).
+/// </summary>
 /// <remarks><code>
-/// every 2 s                          the node counts its row up
+/// every 2 s                          the node increments the counter in its row
 /// 10 s after the last renewal        the lease is in doubt: no statement of its sessions starts
 /// then, three failures in a row      the node gives the lease up, and its sessions are terminated
 /// 15 s without a new count           the cluster ends the lease (LeaseSweep)
 /// </code>
-/// Both sides count on their own monotonic clocks (R03), the node from before its request, so the node stops first. Doubt alone ends
-/// nothing: a process that stood at a breakpoint renews its lease and goes on, unless the cluster has ended it meanwhile.</remarks>
+/// Each side measures on its own monotonic clock (R03). The node measures from before its request, so it stops first. Doubt alone ends
+/// nothing: a process that was paused at a breakpoint renews its lease and continues, unless the cluster has ended it meanwhile.
+/// </remarks>
 [SuppressMessage(
     "Design", "CA1001", Justification = "The source has no timer and no wait handle; late callers may still look at its token.")]
 internal sealed class NodeLease(StoreClient client, Guid id, TimeSpan round)
@@ -26,17 +29,17 @@ internal sealed class NodeLease(StoreClient client, Guid id, TimeSpan round)
 
     public Guid Id { get; } = id;
 
-    /// <summary>Cancelled once the lease has ended or was given up. That is final.</summary>
+    /// <summary>A token that is cancelled once the lease has expired or was given up. An ended lease is never revived.</summary>
     public CancellationToken Ended => _ended.Token;
 
-    /// <summary>Whether the cluster cannot have ended the lease yet.</summary>
+    /// <summary>Whether the lease was renewed so recently that the cluster cannot have ended it.</summary>
     public bool IsCertain =>
         !Ended.IsCancellationRequested && TimeProvider.System.GetElapsedTime(Volatile.Read(ref _renewedAt)) < CertainRounds * round;
 
     public void End() => _ = _ended.CancelAsync();
 
     /// <summary>Waits while the lease is in doubt.</summary>
-    /// <returns>False if it has ended.</returns>
+    /// <returns>False if the lease has ended.</returns>
     public async ValueTask<bool> ConfirmAsync(CancellationToken cancellationToken)
     {
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(Ended, cancellationToken);

@@ -2,9 +2,10 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Leases;
 
-/// <summary>Gives the sessions of a node its current lease, and ends the node's earlier ones. Safe for concurrent use.</summary>
-/// <remarks>The first session that needs a lease starts it. It is retired when nobody has used it for a while, so an idle node writes
-/// nothing.</remarks>
+/// <summary>Gives the sessions of a node its current lease, and ends the node's earlier ones. Thread-safe.</summary>
+/// <remarks>
+/// The first session that needs a lease starts it. It is retired when nobody has used it for a while, so an idle node writes nothing.
+/// </remarks>
 internal sealed class NodeLeases(StoreClient client, string nodeId)
 {
     private const int IdleRenewalsMax = 3;
@@ -13,7 +14,7 @@ internal sealed class NodeLeases(StoreClient client, string nodeId)
     private readonly BackgroundWork _renewing = new();
     private Use? _current;
 
-    // The process before this one may have left a lease, so the count starts at one.
+    // A previous process may have left a lease behind, so the count starts at one.
     private int _abandonedCount = 1, _sweptCount;
 
     private sealed class Use(NodeLease lease)
@@ -27,15 +28,15 @@ internal sealed class NodeLeases(StoreClient client, string nodeId)
         public int IdleRenewals { get; set; }
     }
 
-    /// <summary>The unit of all times of leases. Tests shorten it.</summary>
+    /// <summary>The unit in which all lease intervals are measured. Tests shorten it.</summary>
     public TimeSpan Round { get; set; } = TimeSpan.FromSeconds(1);
 
     public Guid? CurrentId => Volatile.Read(ref _current)?.Lease.Id;
 
-    /// <summary>Whether the error says that the store does not answer, or that the node stops.</summary>
+    /// <summary>Whether the error means that the store is unavailable or that the node is stopping.</summary>
     public static bool IsOutage(Exception error) => error is ShardForgeException or OperationCanceledException or ObjectDisposedException;
 
-    /// <summary>Returns a lease that is stored, and that is renewed at least until <see cref="Release"/>.</summary>
+    /// <summary>Returns a lease that is already stored, and that is renewed at least until <see cref="Release"/> is called.</summary>
     public async ValueTask<NodeLease> UseAsync(CancellationToken cancellationToken)
     {
         Use use;
@@ -97,11 +98,11 @@ internal sealed class NodeLeases(StoreClient client, string nodeId)
         }
         catch (Exception error) when (IsOutage(error))
         {
-            // The lease is silent from now on, so the cluster ends it.
+            // The lease is no longer renewed, so the cluster will end it.
         }
     }
 
-    /// <summary>Completes when the renewals have ended with the node.</summary>
+    /// <summary>Completes when the renewal loops have ended, after the node has stopped.</summary>
     public Task DrainAsync() => _renewing.DrainAsync(CancellationToken.None);
 
     private async Task KeepAsync(Use use)
@@ -109,7 +110,7 @@ internal sealed class NodeLeases(StoreClient client, string nodeId)
         Exception? failure = null;
         try
         {
-            // Otherwise the first session after a restart would find the locks of its predecessors taken.
+            // Otherwise the first session after a restart would be blocked by the locks from before the restart.
             await EndAbandonedAsync(client.Context.Stopping).ConfigureAwait(false);
             await LeaseRows.CreateAsync(client, use.Lease.Id, nodeId, client.Context.Stopping).ConfigureAwait(false);
             use.Started.SetResult();

@@ -13,20 +13,20 @@ internal sealed class SessionLease(SqlSession session)
     private Task _cleanUps = Task.CompletedTask;
     private int _useCount;
 
-    /// <summary>Whether the session was told that it has ended. It runs no statement from then on.</summary>
+    /// <summary>Whether the session was terminated because its lease ended. It runs no more statements.</summary>
     public bool IsTerminated { get; private set; }
 
     /// <summary>Whether a statement may start without <see cref="ConfirmAsync"/>.</summary>
     public bool IsCertain => !IsTerminated && (_lease is null || _lease.IsCertain);
 
-    /// <summary>Returns the lease for one more lock or schema. <see cref="Release"/> has to follow.</summary>
+    /// <summary>Returns the lease for one more lock or schema. The caller must call <see cref="Release"/> later.</summary>
     public async ValueTask<NodeLease> UseAsync(CancellationToken cancellationToken)
     {
         if (_lease is null)
         {
             _lease = await session.Engine.Leases.UseAsync(cancellationToken).ConfigureAwait(false);
 
-            // A client that was elected by a lock sends no statement while it works, but it watches its connection.
+            // A client that uses a lock for leader election may send no statements while it leads, but it notices a disconnect.
             if (session.Client is { } client)
                 _disconnect = _lease.Ended.UnsafeRegister(_ => Disconnect(client), state: null);
         }
@@ -55,9 +55,11 @@ internal sealed class SessionLease(SqlSession session)
             throw Terminate();
     }
 
-    /// <summary>Comes right before a commit. One that writes under advisory locks then succeeds only if the lease lives at its
-    /// timestamp, whatever the clocks do (R73).</summary>
-    /// <remarks>The lease is seen alive after the snapshot, and its guard is validated from the snapshot to the commit.</remarks>
+    /// <summary>
+    /// Called just before a commit. It ensures that a transaction which writes under advisory locks commits only if the lease is alive at
+    /// the commit timestamp, regardless of clocks (R73).
+    /// </summary>
+    /// <remarks>The lease is read after the snapshot was taken, and its guard key is validated from the snapshot to the commit.</remarks>
     /// <exception cref="SqlException">57P01: the lease has ended.</exception>
     public ValueTask PrepareCommitAsync(ClientTransaction transaction, CancellationToken cancellationToken) =>
         _lease is null && !IsTerminated ? default : ValidateAsync(transaction, cancellationToken);

@@ -6,10 +6,10 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>Carries strong table locks to all nodes, and collects the wait-for graph from them. One for a node; safe for concurrent use.
+/// <summary>
+/// Broadcasts strong table locks to all nodes, and collects the wait-for graph from them. There is one per node. Thread-safe.
 /// </summary>
-/// <remarks>A node that cannot be reached counts as having no locks. If it has writers after all, they fail at their commits (R47).
-/// </remarks>
+/// <remarks>An unreachable node counts as having no locks. If it does have writers, their commits fail the epoch check (R47).</remarks>
 internal sealed class ClusterLocks : IPeerRequestHandler
 {
     private readonly TransactionContext _context;
@@ -28,7 +28,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
 
     public NodeTableLocks Local { get; } = new();
 
-    /// <returns>Whether no node has anything in the way of the message's wish.</returns>
+    /// <returns>Whether the requested lock has no conflict on any node.</returns>
     public async Task<bool> TellAsync(StrongLockMessage message)
     {
         ValueTask<bool> here = Local.AnswerAsync(message);
@@ -38,7 +38,9 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         return await here.ConfigureAwait(false) && isFreeAtOlder && !Array.Exists(answers, static answer => answer is [0]);
     }
 
-    /// <summary>The locks and waits of all sessions of the cluster. A wait that lasts through the call is in it, with its edges.</summary>
+    /// <summary>
+    /// Collects the locks and waits of all sessions of the cluster. Every wait that lasts throughout the call is included.
+    /// </summary>
     public async Task<WaitForGraph> CollectAsync(CancellationToken cancellationToken)
     {
         Task<byte[]?[]> others = AskOthersAsync(new LockRequest(Message: null));

@@ -3,8 +3,10 @@ using System.Text.Json.Serialization;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>A session waits for another one, both by their process ids.</summary>
-/// <remarks><paramref name="IsOfQueueOrder"/> says that the blocker only waits ahead in the queue, so the waiter could pass it.</remarks>
+/// <summary>An edge of the wait-for graph: one session waits for another. Both are identified by process id.</summary>
+/// <remarks>
+/// <paramref name="IsOfQueueOrder"/> marks a soft edge: the blocker is only ahead in the queue, so the waiter could pass it.
+/// </remarks>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct WaitEdge(int Waiter, int Blocker, bool IsOfQueueOrder = false);
 
@@ -18,13 +20,15 @@ internal sealed record TransactionName(ulong High, ulong Low)
     public static TransactionName Of(OperationId id) => new(id.High, id.Low);
 }
 
-/// <summary>See <see cref="SessionWait"/>. <paramref name="Since"/> tells two waits of one session apart.</summary>
+/// <summary>The reported form of a <see cref="SessionWait"/>. <paramref name="Since"/> distinguishes two waits of one session.</summary>
 internal sealed record WaitReport(WaitKind Kind, TableLock Table, long Since, long CheckAt, bool HasPassedCheck);
 
-/// <summary>A session that is in a transaction or waits. <paramref name="Blockers"/> hold, or are ahead in the queue of, the row or key
-/// that it waits for.</summary>
+/// <summary>
+/// A session that is in a transaction or is waiting. <paramref name="Blockers"/> are the transactions that hold the row or key that it
+/// waits for, or are queued ahead of it.
+/// </summary>
 internal sealed record SessionReport(
     int ProcessId, TransactionName? Transaction, TableLock[] Held, WaitReport? Wait, TransactionName[] Blockers);
 
-/// <summary>What one node knows of locks: its own sessions, and the edges of its table lock queue.</summary>
+/// <summary>One node's part of the wait-for graph: its own sessions, and the edges of its table lock queue.</summary>
 internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdge[] Edges);

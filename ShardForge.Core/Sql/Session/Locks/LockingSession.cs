@@ -2,7 +2,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>What other threads may know of a session's locks and waits. It does not keep the session itself alive.</summary>
+/// <summary>The part of a session's lock and wait state that other threads may read. It holds no reference to the session.</summary>
 internal sealed class LockingSession(OperationId id, int processId)
 {
     public OperationId Id => id;
@@ -11,14 +11,15 @@ internal sealed class LockingSession(OperationId id, int processId)
 
     public DateTimeOffset CreatedAt { get; init; }
 
-    /// <summary>Guards <see cref="Held"/>. Only the session's own thread takes it while nobody wants a strong lock.</summary>
+    /// <summary>Guards <see cref="Held"/>. The lock is uncontended unless some session wants a strong table lock.</summary>
     public Lock Gate { get; } = new();
 
-    /// <summary>The table locks in the order in which they were taken, each with <see cref="NodeTableLocks.Clock"/> of that moment.
+    /// <summary>
+    /// The held table locks in the order of acquisition, each with the value of <see cref="NodeTableLocks.Clock"/> at that time.
     /// </summary>
     public List<(TableLock Lock, long TakenAt)> Held { get; } = new(8);
 
-    /// <summary>The open transaction, by whose id the leaders know its row locks.</summary>
+    /// <summary>The open transaction, whose id identifies its row locks on the shard leaders.</summary>
     public ClientTransaction? Transaction
     {
         get => Volatile.Read(ref field);
@@ -31,7 +32,9 @@ internal sealed class LockingSession(OperationId id, int processId)
         set => Volatile.Write(ref field, value);
     }
 
-    /// <summary>The modes that it holds on the target of a lock, as bits. The caller is the session, or has the gate.</summary>
+    /// <summary>
+    /// Returns a bit mask of the modes held on the lock's target. The caller must be the session itself or hold the gate.
+    /// </summary>
     public int ModesOn(TableLock target)
     {
         int bits = 0;

@@ -3,21 +3,23 @@ using System.Diagnostics;
 namespace ShardForge.Sql.Session.Locks;
 
 /// <summary>
-/// The table locks as one node sees them: the weak locks of its own sessions, and the strong locks of all sessions (R63).
+/// One node's table lock manager: the weak locks of its own sessions, and the strong locks of all sessions (R63). Thread-safe.
 /// </summary>
-/// <remarks>A weak lock is an entry in its session's own list. It is taken in two steps:
+/// <remarks>
+/// A weak lock is an entry in its session's own list. It is taken in two steps:
 /// <list type="number">
-/// <item>Under the session's gate, look whether anybody holds or wants a strong lock in the table's stripe.</item>
-/// <item>If nobody does, add the entry. Otherwise go through the node's queue.</item>
+/// <item>Under the session's gate, check whether any session holds or wants a strong lock in the table's stripe.</item>
+/// <item>If none does, add the entry. Otherwise go through the node's queue.</item>
 /// </list>
-/// A strong request raises the stripe's count before it reads the sessions' lists under their gates, so one of the two sees the other.
-/// PostgreSQL's fast-path locks work in the same way. Safe for concurrent use.</remarks>
+/// A strong request raises the stripe's count before it reads the sessions' lists under their gates, so at least one side sees the other.
+/// PostgreSQL's fast-path locks work in the same way.
+/// </remarks>
 internal sealed class NodeTableLocks
 {
-    /// <summary>How long strong locks outlast the silence of their session's node.</summary>
+    /// <summary>The time after which a strong lock expires if its session's node does not renew it.</summary>
     public static readonly TimeSpan Life = TimeSpan.FromSeconds(5);
 
-    /// <summary>How long a waiter waits before it looks again, and so notices locks that have expired.</summary>
+    /// <summary>The interval at which a waiter checks again, and so notices expired locks.</summary>
     public static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(500);
 
     private const int StripeCount = 1_024;
@@ -40,7 +42,9 @@ internal sealed class NodeTableLocks
         public Request? Request { get; set; }
     }
 
-    /// <summary>A position in the queue: of a weak request of this node, which has <see cref="Local"/>, or of a strong one.</summary>
+    /// <summary>
+    /// An entry in the wait queue: a weak request of this node's session <see cref="Local"/>, or a strong request from any node.
+    /// </summary>
     internal sealed class Request(OperationId session, int processId, TableLock wanted, int heldModes, long arrivedAt)
     {
         public OperationId Session => session;
@@ -59,19 +63,22 @@ internal sealed class NodeTableLocks
 
         public bool OnlyWatches { get; init; }
 
-        /// <summary>It waits for holders only, because its place in the queue had closed a cycle of waits.</summary>
+        /// <summary>Whether the request was moved to the head of the queue to break a deadlock, and now waits only for holders.</summary>
         public bool IsPromoted { get; set; }
 
-        /// <summary>A weak request is held now. A strong one is reserved at this node.</summary>
+        /// <summary>Whether a weak request now holds its lock, or a strong request has its reservation on this node.</summary>
         public bool IsGranted { get; set; }
 
         public bool IsAheadOf(Request other) => Local is null && other.Local is null ? Ticket < other.Ticket : arrivedAt < other.ArrivedAt;
     }
 
-    /// <summary>Rises with each request in the queue and with each release of a strong lock.</summary>
+    /// <summary>A logical clock that advances with each queued request and each release of a strong lock.</summary>
     public long Clock => Volatile.Read(ref _clock);
 
-    /// <summary>Whether a strong lock on the target may have been released after that <see cref="Clock"/>. Targets share stripes.</summary>
+    /// <summary>
+    /// Whether a strong lock on the target may have been released after the given <see cref="Clock"/> value. False positives are possible,
+    /// because targets share stripes.
+    /// </summary>
     public bool WasReleasedAfter(TableLock target, long clock) => Volatile.Read(ref _releasedAt[StripeOf(target)]) > clock;
 
     private static int StripeOf(TableLock target) => (int)((target.Id + (337 * (int)target.Kind)) & (StripeCount - 1));
@@ -99,7 +106,7 @@ internal sealed class NodeTableLocks
 
     // ---- weak locks
 
-    /// <summary>Takes a weak lock unless anybody holds or wants a strong one nearby. It allocates nothing.</summary>
+    /// <summary>Takes a weak lock without queueing or allocating, unless a strong lock is held or wanted in the same stripe.</summary>
     public bool TryTakeAtOnce(LockingSession session, TableLock wanted)
     {
         lock (session.Gate)
@@ -111,7 +118,7 @@ internal sealed class NodeTableLocks
         }
     }
 
-    /// <summary>Joins the queue for a weak lock. Unless it is granted, the caller has to <see cref="Leave"/> in the end.</summary>
+    /// <summary>Queues a request for a weak lock. Unless it is granted, the caller must eventually call <see cref="Leave"/>.</summary>
     public Request Enqueue(LockingSession session, TableLock wanted)
     {
         lock (_gate)
@@ -159,7 +166,7 @@ internal sealed class NodeTableLocks
         }
     }
 
-    /// <summary>Comes after a session has taken a weak lock out of its list.</summary>
+    /// <summary>Wakes the waiters after a session has removed a weak lock from its list.</summary>
     public void NoteReleased(TableLock released)
     {
         if (Volatile.Read(ref _strongCounts[StripeOf(released)]) == 0)
@@ -170,8 +177,8 @@ internal sealed class NodeTableLocks
 
     // ---- strong locks
 
-    /// <summary>Takes note of a session's strong locks.</summary>
-    /// <returns>Whether nothing at this node is in the way of its wish.</returns>
+    /// <summary>Records a session's strong locks, and handles its pending request.</summary>
+    /// <returns>Whether the requested lock has no conflict on this node.</returns>
     public async ValueTask<bool> AnswerAsync(StrongLockMessage message)
     {
         long begun = Stopwatch.GetTimestamp();
@@ -216,7 +223,7 @@ internal sealed class NodeTableLocks
 
     private void ReplaceLocked(StrongHolder holder, StrongLockMessage message)
     {
-        // The counts rise before they fall, so that no weak lock slips in between.
+        // The new counts are added before the old ones are subtracted, so that no weak lock slips in between.
         Count(message, 1);
         IEnumerable<TableLock> before = holder.Request is { IsGranted: true } reserved
             ? holder.Message.Held.Append(reserved.Wanted) : holder.Message.Held;
@@ -272,7 +279,7 @@ internal sealed class NodeTableLocks
         foreach (Request request in _queue.FindAll(static request => request.Local is not null))
             TryGrantLocked(request);
 
-        // Its continuations run on the pool, not under this lock.
+        // The continuations run on the thread pool, not under this lock.
         _changed?.SetResult();
         _changed = null;
     }
@@ -287,7 +294,7 @@ internal sealed class NodeTableLocks
         request.IsGranted = true;
     }
 
-    /// <summary>Who waits for whom, as far as this node knows.</summary>
+    /// <summary>Returns the wait-for edges of this node's queue.</summary>
     public List<WaitEdge> FindEdges()
     {
         lock (_gate)
@@ -316,7 +323,7 @@ internal sealed class NodeTableLocks
             }
         }
 
-        // A session that holds a lock goes ahead of the first waiter that waits for that lock, and so of all who came after that one.
+        // A session that holds a lock goes ahead of the first waiter that this lock blocks, and of all later waiters.
         foreach (Request ahead in request.IsPromoted ? [] : _queue
             .Where(other => other is { IsGranted: false, OnlyWatches: false } && other.Wanted.HasTargetOf(request.Wanted)
                 && other.Session != request.Session && other.IsAheadOf(request))
@@ -331,7 +338,7 @@ internal sealed class NodeTableLocks
     {
         lock (session.Gate)
         {
-            // A transaction whose time is over cannot commit any more, and its client may never come back.
+            // A transaction that has timed out is ignored: it can no longer commit, and its client may never return.
             return session.Held.Exists(held => held.Lock.Mode.IsWeak() && held.Lock.ConflictsWith(request.Wanted)
                 && (!request.OnlyWatches || held.TakenAt < request.ArrivedAt)) && session.Transaction?.IsOverdue != true;
         }

@@ -17,11 +17,11 @@ internal sealed class OlderNodeGates(NodeTableLocks local, PeerBroadcast peers) 
 
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(10);
 
-    // The gate that each session of this node has closed at the older nodes. A gate's tables cannot change, so it is replaced.
+    // The gate that each local session has closed on the older nodes. A gate's tables cannot change, so a change replaces the gate.
     private readonly ConcurrentDictionary<OperationId, (long Version, long[] Tables)> _closed = new();
     private long _version;
 
-    /// <returns>Whether no older node has a writer of a table that the session holds or wants against writers.</returns>
+    /// <returns>Whether the older nodes have no writers left on the tables from which the session excludes writers.</returns>
     public async Task<bool> TellAsync(StrongLockMessage message)
     {
         long[] tables = [.. message.Held.Concat(message.Wish is { Step: not StrongLockStep.Watch } wish ? [wish.Lock] : [])
@@ -48,9 +48,9 @@ internal sealed class OlderNodeGates(NodeTableLocks local, PeerBroadcast peers) 
     {
         long[] numbers = Decode(request.Payload.Span);
         if (numbers is not [Watch or Close or Open, _, _, _, _, _, ..])
-            throw new InvalidDataException("A request about the writers of tables has a form that this build does not know.");
+            throw new InvalidDataException("A table gate request from another node has a format that this version does not support.");
 
-        // Each table is a session of its own here, since a session waits for one lock at a time.
+        // Each table gets its own pseudo-session, because a session can wait for only one lock at a time.
         bool hasWriters = false;
         foreach (long table in numbers[6..])
         {

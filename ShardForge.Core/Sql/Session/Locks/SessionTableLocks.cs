@@ -3,9 +3,11 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>Takes and releases the table locks of one session (R63). Not for concurrent use.</summary>
-/// <remarks>A strong lock is claimed from all nodes in one round. If one of them refuses, the session gives its reservations up, waits in
-/// all queues, and claims again. Two that claim at once may both be refused; then the earlier ticket wins the next round.</remarks>
+/// <summary>Takes and releases the table locks of one session (R63). Not thread-safe.</summary>
+/// <remarks>
+/// A strong lock is claimed from all nodes in one round. If any node refuses, the session gives up its reservations, waits in all queues,
+/// and claims again. Two sessions that claim at once may both be refused, and then the earlier ticket wins the next round.
+/// </remarks>
 internal sealed class SessionTableLocks : IDisposable
 {
     private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250), s_timeAside = TimeSpan.FromMilliseconds(100);
@@ -26,26 +28,30 @@ internal sealed class SessionTableLocks : IDisposable
 
     public LockingSession Shared { get; }
 
-    /// <summary>Completes when the other nodes have heard of every release so far, or could not be reached.</summary>
+    /// <summary>Completes when every release so far has reached all reachable nodes.</summary>
     public Task Released { get; private set; } = Task.CompletedTask;
 
-    /// <summary>What a savepoint has to remember for <see cref="ReleaseSince"/>.</summary>
+    /// <summary>The position that a savepoint remembers for <see cref="ReleaseSince"/>.</summary>
     public int Mark => Shared.Held.Count;
 
     public bool Holds(TableLock wanted) => (Shared.ModesOn(wanted) & wanted.Mode.Bit()) != 0;
 
-    /// <summary>Takes a weak lock where that needs no queue.</summary>
+    /// <summary>Returns true if the lock is already held, or is weak and could be taken without queueing.</summary>
     public bool TryTake(TableLock wanted) => Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, wanted));
 
-    /// <returns>False if the lock is not to be had at once, and <paramref name="waits"/> is false.</returns>
+    /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
     /// <exception cref="Language.SqlException">55P03 after <c>lock_timeout</c>, or 40P01.</exception>
     public ValueTask<bool> TakeAsync(TableLock wanted, bool waits, CancellationToken cancellationToken) =>
         TryTake(wanted) ? new(result: true)
         : wanted.Mode.IsWeak() ? TakeWeakAsync(wanted, waits, cancellationToken) : TakeStrongAsync(wanted, waits, cancellationToken);
 
-    /// <summary>Takes a strong lock without making writers queue behind a long transaction, as CREATE INDEX CONCURRENTLY has to.</summary>
-    /// <remarks>It waits for the present writers while new ones come and go, and then holds new ones back for a moment. If that is too
-    /// short, it lets them in again, and the next moment is twice as long.</remarks>
+    /// <summary>
+    /// Takes a strong lock without making writers queue behind a long transaction, as CREATE INDEX CONCURRENTLY requires.
+    /// </summary>
+    /// <remarks>
+    /// The session first waits for the current writers without blocking new ones, and then blocks new writers for 250 ms while it tries to
+    /// get the lock. If that is too short, it lets them in again and retries with twice the time.
+    /// </remarks>
     public async ValueTask TakeBetweenWritersAsync(TableLock wanted, CancellationToken cancellationToken)
     {
         for (TimeSpan hold = s_firstHold; !Holds(wanted); hold *= 2)
@@ -143,7 +149,7 @@ internal sealed class SessionTableLocks : IDisposable
                 lock (Shared.Gate)
                     Shared.Held.Add((wanted, 0));
 
-                // The nodes have the reservation, which is as good. They learn of the rest with the next message.
+                // The nodes already treat the reservation like a held lock, so they can learn of the grant with the next message.
                 _told = NewMessage(wish: null);
             }
             else
@@ -174,7 +180,7 @@ internal sealed class SessionTableLocks : IDisposable
         _context.Background.Track(Released = Released.IsCompleted ? telling : Task.WhenAll(Released, telling));
     }
 
-    // A waiter renews its locks by its own requests, but not while a node that does not answer holds them up.
+    // A waiter's own requests renew its locks, but an unresponsive node can delay those requests, so this loop runs for waiters too.
     private async Task RenewAsync()
     {
         do
@@ -211,7 +217,7 @@ internal sealed class SessionTableLocks : IDisposable
             Announce();
     }
 
-    /// <summary>Exchanges a strong lock for SHARE UPDATE EXCLUSIVE, which lets writers in and keeps DDL out.</summary>
+    /// <summary>Downgrades a strong lock to SHARE UPDATE EXCLUSIVE, which admits writers and still blocks DDL.</summary>
     public void LetWritersIn(TableLock held)
     {
         int at = Shared.Held.FindIndex(each => each.Lock == held);

@@ -6,7 +6,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>What a session waits for. The numbers are on the wire.</summary>
+/// <summary>The kind of lock that a session waits for. The numbers are sent between nodes.</summary>
 internal enum WaitKind
 {
     Row = 0,
@@ -17,12 +17,12 @@ internal enum WaitKind
 /// <summary>One wait of a session for a lock.</summary>
 internal sealed class SessionWait(WaitKind kind)
 {
-    /// <summary>The table lock that is wanted, or the table of the row.</summary>
+    /// <summary>The requested table lock, or the table of the requested row.</summary>
     public TableLock Table { get; init; }
 
     public byte[]? RowKey { get; init; }
 
-    /// <summary>The session holds another mode on the same table.</summary>
+    /// <summary>Whether the session already holds another lock mode on the same table.</summary>
     public bool IsUpgrade { get; init; }
 
     /// <summary>Moves the request to the head of its queue.</summary>
@@ -31,13 +31,13 @@ internal sealed class SessionWait(WaitKind kind)
     /// <summary>Makes a request for a strong lock leave its queues for a moment, so that the sessions behind it can pass.</summary>
     public Action? StepAside { get; init; }
 
-    /// <summary>The time in this wait after which the request may step aside again.</summary>
+    /// <summary>The time since the start of this wait after which the request may step aside again.</summary>
     public TimeSpan StepsAsideAfter { get; set; }
 
     /// <summary>Whether the last deadlock check found that the wait leads to a node below feature level 4.</summary>
     public bool LeadsToOlderNode { get; set; }
 
-    /// <summary>In microseconds since 2000-01-01 UTC, as is <see cref="CheckAt"/>.</summary>
+    /// <summary>The start of the wait in microseconds since 2000-01-01 UTC, the same unit as <see cref="CheckAt"/>.</summary>
     public long Since { get; set; }
 
     /// <summary>The start of the wait on the monotonic clock.</summary>
@@ -54,9 +54,7 @@ internal sealed class SessionWait(WaitKind kind)
     public WaitReport Report() => new(kind, Table, Since, CheckAt, HasPassedCheck);
 }
 
-/// <summary>
-/// Runs every wait of a session for a lock: it shows the wait, applies <c>lock_timeout</c>, and looks for deadlocks (R64).
-/// </summary>
+/// <summary>Runs a session's lock waits: publishes each wait, applies <c>lock_timeout</c>, and detects deadlocks (R64).</summary>
 internal sealed class SessionWaits(SqlSession session)
 {
     private static readonly TimeSpan s_recheckMin = TimeSpan.FromMilliseconds(20), s_recheckMax = TimeSpan.FromSeconds(1);
@@ -64,7 +62,7 @@ internal sealed class SessionWaits(SqlSession session)
     private long _lastSince;
 
     /// <summary>Runs <paramref name="wait"/>, which ends when the lock is held or its token is cancelled.</summary>
-    /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01 for the one member of a cycle that has to fail.</exception>
+    /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01 if this session is the deadlock victim.</exception>
     public async ValueTask RunAsync(SessionWait what, Func<CancellationToken, Task> wait, CancellationToken cancellationToken)
     {
         SettingsView settings = session.Settings.View;
@@ -103,14 +101,14 @@ internal sealed class SessionWaits(SqlSession session)
         }
     }
 
-    /// <returns>The description of a cycle that this session has to end, or null when the wait is over.</returns>
+    /// <returns>The description of a deadlock whose victim is this session, or null when the wait is over.</returns>
     private async Task<string?> WatchAsync(SessionWait what, Task waiting, TimeSpan timeout, CancellationToken cancellationToken)
     {
-        // Two holders of a table that wait for each other can never go on, so PostgreSQL does not wait for the timeout there.
+        // Two holders of a table lock that both wait to upgrade it always deadlock, so PostgreSQL reports that without waiting.
         if (what.IsUpgrade && await CheckAsync(what, waiting, isEarly: true, cancellationToken).ConfigureAwait(false) is { } pair)
             return pair;
 
-        // Later checks find cycles that closed without a new wait, as when a row goes to the next in its queue.
+        // Later checks find cycles that formed without a new wait, for example when a row lock passes to the next waiter.
         for (TimeSpan pause = timeout; ; pause = TimeSpan.FromTicks(Math.Clamp(2 * pause.Ticks, s_recheckMin.Ticks, s_recheckMax.Ticks)))
         {
             await waiting.WaitAsync(pause, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -128,7 +126,7 @@ internal sealed class SessionWaits(SqlSession session)
             return null;
         if ((isEarly ? graph.FindUpgradeCycle(self) : graph.FindCycleToEnd(self)) is { } cycle)
         {
-            // The nodes did not answer at one moment. The cycle is real if its members are still in the same waits afterwards.
+            // The nodes answered at different times. The cycle is real only if a second graph shows its members in the same waits.
             WaitForGraph? again = await CollectAsync(waiting, cancellationToken).ConfigureAwait(false);
             return again?.Confirms(cycle, graph) == true ? graph.Describe(cycle) : null;
         }
@@ -142,10 +140,12 @@ internal sealed class SessionWaits(SqlSession session)
         return CheckOlderNodes(what, graph);
     }
 
-    /// <summary>Ends the cycles that pass through a node below feature level 4, which does not report its waits (R64).</summary>
-    /// <remarks>Example: CREATE INDEX waits for a writer of its table. That writer waits for a row of a second transaction, which is queued
-    /// behind CREATE INDEX on an older node. The request steps aside at growing intervals, and the second transaction passes. A cycle
-    /// through a lock that is held does not end in this way, so the wait counts as a deadlock after <c>schema_change_wait</c>.</remarks>
+    /// <summary>Breaks the deadlocks that pass through a node below feature level 4, which does not report its waits (R64).</summary>
+    /// <remarks>
+    /// Example: CREATE INDEX waits for a writer of its table. That writer waits for a row of a second transaction, which is queued behind
+    /// CREATE INDEX on an older node. The request steps aside at growing intervals, and the second transaction passes. A cycle through a
+    /// lock that is held does not end in this way, so the wait counts as a deadlock after <c>schema_change_wait</c>.
+    /// </remarks>
     /// <returns>The description of the presumed deadlock, or null if the wait goes on.</returns>
     private string? CheckOlderNodes(SessionWait what, WaitForGraph graph)
     {

@@ -2,7 +2,7 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>PostgreSQL's eight table lock modes, with its numbers. They are on the wire.</summary>
+/// <summary>PostgreSQL's eight table lock modes, with PostgreSQL's numbers. The numbers are sent between nodes.</summary>
 internal enum TableLockMode : byte
 {
     None = 0,
@@ -18,7 +18,7 @@ internal enum TableLockMode : byte
 
 internal static class TableLockModes
 {
-    // For each mode, the modes that conflict with it, as bits by their numbers. This is the table in PostgreSQL's manual.
+    // For each mode, a bit mask of the conflicting modes, indexed by mode number. This is the conflict table of PostgreSQL's manual.
     private static ReadOnlySpan<int> Conflicts =>
     [
         0, 0b1_0000_0000, 0b1_1000_0000, 0b1_1110_0000, 0b1_1111_0000, 0b1_1101_1000, 0b1_1111_1000, 0b1_1111_1100, 0b1_1111_1110,
@@ -35,12 +35,12 @@ internal static class TableLockModes
 
     public static bool ConflictsWithAny(this TableLockMode mode, int bits) => (Conflicts[(int)mode] & bits) != 0;
 
-    /// <summary>The mode that LOCK TABLE names, such as <c>share row exclusive</c>.</summary>
+    /// <summary>Parses a mode as written in LOCK TABLE, such as <c>share row exclusive</c>.</summary>
     public static TableLockMode Parse(string words) =>
         Enum.Parse<TableLockMode>(words.Replace(" ", "", StringComparison.Ordinal), ignoreCase: true);
 }
 
-/// <summary>What a table lock is on. The numbers are on the wire.</summary>
+/// <summary>The kind of object that a table lock protects. The numbers are sent between nodes.</summary>
 internal enum LockTargetKind : byte
 {
     /// <summary>A table, view or sequence, by its id.</summary>
@@ -49,10 +49,12 @@ internal enum LockTargetKind : byte
     /// <summary>The catalog rows of a table, for DDL whose lock on the table does not keep other DDL out.</summary>
     Definition = 1,
 
-    /// <summary>A name in a schema that is about to be taken, by its hash.</summary>
+    /// <summary>A name that is about to be created in a schema, identified by its hash.</summary>
     Name = 2,
 
-    /// <summary>The whole catalog. DDL shares it, unless it drops or changes an object that anything else may use.</summary>
+    /// <summary>
+    /// The whole catalog. DDL locks it in shared mode, or exclusively to drop or alter an object that is used without locks.
+    /// </summary>
     Catalog = 3,
 }
 

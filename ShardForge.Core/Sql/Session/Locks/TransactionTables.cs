@@ -5,9 +5,11 @@ using ShardForge.Sql.Session.Temporary;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>The table locks of one transaction, and what its commit validates in case one of them was lost (R47).</summary>
-/// <remarks>A statement is planned first and locks its tables afterwards. If a strong lock on one of them was released in between, the
-/// table may have another definition, and the statement begins again.</remarks>
+/// <summary>The table locks of one transaction, and the table epochs that its commit validates in case a lock was lost (R47).</summary>
+/// <remarks>
+/// A statement is planned first and locks its tables afterwards. If a strong lock on one of them was released in between, the table's
+/// definition may have changed, so the statement restarts.
+/// </remarks>
 internal sealed class TransactionTables(TransactionStore store, SqlSession session, long beginClock)
 {
     private Dictionary<long, (Table Table, Timestamp Since)>? _exclusive;
@@ -18,7 +20,9 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
 
     private SessionTableLocks Locks => session.TableLocks;
 
-    /// <summary>The storages that it may write, each with the moment from which its epoch must not change.</summary>
+    /// <summary>
+    /// The table storages that the transaction may write, each with the timestamp since which its epoch must be unchanged.
+    /// </summary>
     public List<(TableStorage Storage, Timestamp Moment)> Fences { get; } = new(2);
 
     public bool KeepsWritersOut => _exclusive is not null;
@@ -26,20 +30,20 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
     /// <summary>The number of locks that were held before the current statement.</summary>
     public int StatementMark => _statementMark;
 
-    /// <summary>Comes once before a statement that a client has sent, however often it begins again.</summary>
+    /// <summary>Called once for each statement that the client sends, and not again when the statement restarts.</summary>
     public void BeginStatement() => (_statementMark, _wasOutdated) = (Locks.Mark, false);
 
-    /// <summary>Comes before the timestamp at which definitions are read is taken.</summary>
+    /// <summary>Records the lock clock. Must be called before the timestamp for reading the catalog is taken.</summary>
     public void NoteCatalogRead(long? clock = null) => _catalogClock = clock ?? session.Engine.Locks.Local.Clock;
 
-    /// <summary>The modes that it holds on a relation, as bits.</summary>
+    /// <summary>Returns a bit mask of the lock modes held on a relation.</summary>
     public int ModesOn(long relation) => Locks.Shared.ModesOn(new TableLock(relation, TableLockMode.None));
 
     public bool KeepsWritersOutOf(long table) => TableLockMode.RowExclusive.ConflictsWithAny(ModesOn(table));
 
     // ---- statements that change or lock rows
 
-    /// <summary>Takes the locks of a plan where that needs no wait and no new plan.</summary>
+    /// <summary>Takes a plan's table locks if that is possible without waiting or replanning.</summary>
     public bool TryTake(StatementPlan plan)
     {
         foreach (TableLock wanted in plan.TableLocks)
@@ -55,7 +59,7 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
         return true;
     }
 
-    /// <exception cref="StatementOutdatedException">The catalog has to be read again.</exception>
+    /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
     public async ValueTask TakeAsync(StatementPlan plan, CancellationToken cancellationToken)
     {
         session.Transaction.RequireWritable("a statement that locks or changes rows", plan.Catalog, plan.Targets);
@@ -64,7 +68,9 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
         AddFences(plan);
     }
 
-    /// <summary>Releases the locks that earlier plans of the statement took, when a name has come to mean another table.</summary>
+    /// <summary>
+    /// Releases the locks that only earlier plans of a restarted statement needed, because a name now resolves to another table.
+    /// </summary>
     public void ReleaseAllBut(StatementPlan plan)
     {
         if (Locks.Mark == _statementMark || !_wasOutdated)
@@ -73,8 +79,9 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
         Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
     }
 
-    /// <returns>False if the lock is not to be had at once, and <paramref name="waits"/> is false.</returns>
-    /// <exception cref="StatementOutdatedException">The lock is held, and the catalog has to be read again.</exception>
+    /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
+    /// <exception cref="StatementOutdatedException">The lock is held, but the catalog has changed, so the statement must
+    /// restart.</exception>
     public async ValueTask<bool> TakeAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
         if (Locks.Holds(wanted))
@@ -87,7 +94,10 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
         throw new StatementOutdatedException();
     }
 
-    /// <summary>A view or a privilege is added under a weak lock, whose release leaves no trace but the catalog's version.</summary>
+    /// <summary>
+    /// Whether a view or privilege may have been added to the relation. These take only a weak lock, whose release is not tracked, so the
+    /// catalog version is compared instead.
+    /// </summary>
     private async ValueTask<bool> MayHaveNewDependentsAsync(TableLock taken, CancellationToken cancellationToken)
     {
         if (taken is not { Kind: LockTargetKind.Relation, Mode: TableLockMode.AccessExclusive })
@@ -110,7 +120,7 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
                 continue;
             }
 
-            // The commit is cheapest if all its moments are the transaction's start, which will do unless the table was locked since.
+            // Validating from the transaction's start is cheapest, and is enough unless a strong lock on the table was released since.
             bool wasLocked = session.Engine.Locks.Local.WasReleasedAfter(taken, _beginClock);
             Fences.Add((table.Storage, wasLocked ? store.CatalogAt : Timestamp.Earlier(store.Transaction.Start, store.CatalogAt)));
         }
@@ -130,7 +140,7 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
     /// <summary>Whether the statement that is about to write the table has taken its lock.</summary>
     public bool MayWrite(Table table) => IndexOfFence(table) >= 0 || IsOwn(table);
 
-    /// <returns>Releases the locks that are taken from now on.</returns>
+    /// <returns>The rollback action, which releases the locks that were taken after this call.</returns>
     public Action SetSavepoint()
     {
         (int mark, int fenceCount) = (Locks.Mark, Fences.Count);
@@ -144,7 +154,9 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
 
     // ---- locks that keep writers out
 
-    /// <summary>Comes after a lock on a table was taken. If it is the first that keeps writers out, the statement sees all that they wrote.
+    /// <summary>
+    /// Called after a table lock was taken. The first lock that blocks writers advances the snapshot, so that the statement sees all their
+    /// commits.
     /// </summary>
     public async ValueTask NoteLockedAsync(Table table, CancellationToken cancellationToken)
     {
@@ -155,18 +167,18 @@ internal sealed class TransactionTables(TransactionStore store, SqlSession sessi
         store.Advance(now);
     }
 
-    /// <summary>Comes after locks were released.</summary>
+    /// <summary>Forgets the tables whose writers are no longer blocked. Called after locks were released.</summary>
     public void ForgetReleased()
     {
         foreach (long table in _exclusive?.Keys.Where(table => !KeepsWritersOutOf(table)).ToArray() ?? [])
             _exclusive!.Remove(table);
     }
 
-    /// <summary>The committed tables whose writers it keeps out, each with the moment since which it does.</summary>
+    /// <summary>Returns the committed tables whose writers this transaction blocks, each with the timestamp since which it does.</summary>
     public List<(Table Table, Timestamp Since)> FindExclusive() => [.. _exclusive?.Values.AsEnumerable() ?? []];
 
-    /// <summary>The transaction writes the table's epoch itself, which then needs no fence.</summary>
-    /// <returns>The moment of the fence, or null if it has not written the table.</returns>
+    /// <summary>Removes the fence of a table whose epoch the transaction writes itself.</summary>
+    /// <returns>The timestamp of the fence, or null if the transaction has not written the table.</returns>
     public Timestamp? TakeFence(Table table)
     {
         if (IndexOfFence(table) is not (>= 0 and int at))

@@ -3,7 +3,7 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Session.Locks;
 
-/// <summary>Who waits for whom, over all nodes and all kinds of lock (R64). It does no I/O.</summary>
+/// <summary>The cluster's wait-for graph over row, table and advisory locks, for deadlock detection (R64). It does no I/O.</summary>
 internal sealed class WaitForGraph
 {
     private readonly Dictionary<int, SessionReport> _sessions = [];
@@ -20,7 +20,7 @@ internal sealed class WaitForGraph
                 byTransaction[transaction] = session.ProcessId;
         }
 
-        // A blocker that no session owns has ended, or its node has: its locks are about to go.
+        // A blocking transaction without a session is ignored: it or its node has ended, so its locks are about to be released.
         IEnumerable<WaitEdge> rows = _sessions.Values.SelectMany(session => session.Blockers
             .Where(byTransaction.ContainsKey).Select(blocker => new WaitEdge(session.ProcessId, byTransaction[blocker])));
         _edges = reports.SelectMany(static report => report.Edges).Concat(rows).Concat(EdgesOf(advisory)).Distinct()
@@ -43,14 +43,17 @@ internal sealed class WaitForGraph
         where ahead.ProcessId != waiter.Item.ProcessId && !(ahead.IsShared && waiter.Item.IsShared)
         select new WaitEdge(waiter.Item.ProcessId, ahead.ProcessId, IsOfQueueOrder: !ahead.IsGranted);
 
-    /// <summary>A cycle of which this session is the one member that has to fail, beginning with the session.</summary>
-    /// <remarks>In PostgreSQL each waiter checks once, after its <c>deadlock_timeout</c>, and the first to find the cycle fails. So the
-    /// members are ranked: those that have not passed a check come first, by the time of their checks. Every member ranks them alike.
+    /// <summary>Finds a deadlock cycle whose victim is this session. The cycle starts with the session.</summary>
+    /// <remarks>
+    /// In PostgreSQL each waiter checks once, after its <c>deadlock_timeout</c>, and the first to find the cycle fails. To pick the same
+    /// victim, members that have not passed a check rank first, in the order of their check times. All members compute the same ranking.
     /// </remarks>
     public List<int>? FindCycleToEnd(int self) =>
         FindPath(self, self, edge => !edge.IsOfQueueOrder && (edge.Blocker == self || RankOf(edge.Blocker).CompareTo(RankOf(self)) > 0));
 
-    /// <summary>Two holders of one table that each wait for a mode that the other one blocks. The later of the two fails.</summary>
+    /// <summary>
+    /// Finds a lock upgrade deadlock, in which two holders of one table wait for each other. The later waiter is the victim.
+    /// </summary>
     public List<int>? FindUpgradeCycle(int self) => Find(self)?.Wait is not { } own ? null : _edges[self]
         .Where(edge => !edge.IsOfQueueOrder && _edges[edge.Blocker].Contains(new WaitEdge(edge.Blocker, self))
             && Find(edge.Blocker)?.Wait is { Kind: WaitKind.Table } other && other.Table.HasTargetOf(own.Table)
@@ -59,7 +62,7 @@ internal sealed class WaitForGraph
 
     public bool IsInCycle(int self) => FindPath(self, self, static edge => !edge.IsOfQueueOrder) is not null;
 
-    /// <summary>Whether the session is in a cycle that ends if it passes those who are ahead of it in its queue.</summary>
+    /// <summary>Whether the session is in a soft deadlock, which is resolved by moving it ahead in its queue.</summary>
     public bool IsCycleOfQueueOrder(int self) => !IsInCycle(self)
         && _edges[self].Any(edge => edge.IsOfQueueOrder && FindPath(edge.Blocker, self, static _ => true) is not null);
 
@@ -86,7 +89,7 @@ internal sealed class WaitForGraph
         _ => $"ShareLock on transaction {Find(blocker)?.Transaction?.Xid}",
     };
 
-    // A session that waits for a user's key does not look at this graph, so it ranks last.
+    // A session that waits for a key-value lock does not check this graph, so it ranks last.
     private (bool, long, int) RankOf(int processId) =>
         Find(processId)?.Wait is { } wait ? (wait.HasPassedCheck, wait.CheckAt, processId) : (true, long.MaxValue, processId);
 

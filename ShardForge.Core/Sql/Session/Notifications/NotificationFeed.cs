@@ -4,11 +4,12 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Notifications;
 
-/// <summary>Brings committed notifications to the sessions of this node, in the order of their commits. Safe for concurrent use.</summary>
+/// <summary>Delivers committed notifications to this node's listening sessions, in commit order. Thread-safe.</summary>
 /// <remarks><code>
 /// SessionChannels ─► NotificationRows ─► (commit, change feed) ─► NotificationFeed ─► NotificationInbox ─► SessionChannels
 /// </code>
-/// One watch serves the node while any session listens. It goes on from its position after a change of leader.</remarks>
+/// One change feed serves the whole node while any session listens. It resumes from its position after a leader change.
+/// </remarks>
 internal sealed class NotificationFeed(StoreClient client)
 {
     private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(100);
@@ -16,15 +17,15 @@ internal sealed class NotificationFeed(StoreClient client)
 
     private readonly Lock _gate = new();
 
-    // A listener gets what is committed after its timestamp.
+    // The listeners of each channel. A listener receives the notifications that were committed after its timestamp.
     private readonly Dictionary<string, Dictionary<NotificationInbox, Timestamp>> _channels = new(StringComparer.Ordinal);
     private TaskCompletionSource? _progress;
     private Timestamp _position;
 
-    // Null: no watch runs. Completed once the watch has its first position.
+    // Null while no change feed is open. Completes once the feed has its first position.
     private TaskCompletionSource? _opened;
 
-    /// <summary>Everything that is committed on the channel after this call reaches the inbox.</summary>
+    /// <summary>Subscribes the inbox, which then receives every notification that is committed on the channel after this call.</summary>
     public async ValueTask SubscribeAsync(string channel, NotificationInbox inbox, CancellationToken cancellationToken)
     {
         Timestamp since = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
@@ -53,8 +54,10 @@ internal sealed class NotificationFeed(StoreClient client)
         }
     }
 
-    /// <summary>Waits, for a bounded time, until the listeners of this node have the notifications of a commit. Programs written for
-    /// PostgreSQL expect them with the answer to the listener's next statement.</summary>
+    /// <summary>
+    /// Waits up to two seconds until this node's listeners have a commit's notifications. Programs written for PostgreSQL expect them with
+    /// the result of the listener's next statement.
+    /// </summary>
     public async ValueTask WaitForDeliveryAsync(Timestamp commit, List<ShardForgeNotification> sent)
     {
         using CancellationTokenSource limit = new(s_deliveryLimit);
@@ -146,10 +149,10 @@ internal sealed class NotificationFeed(StoreClient client)
             _opened = null;
         }
 
-        // Before the first position, all listeners are still in their LISTEN, which fails.
+        // Before the feed has a position, all listeners are still running LISTEN, which then fails.
         if (opened.TrySetException(cause))
             return;
-        string reason = client.Context.Stopping.IsCancellationRequested ? "the node stops" : cause.Message;
+        string reason = client.Context.Stopping.IsCancellationRequested ? "the node is stopping" : cause.Message;
         foreach (NotificationInbox inbox in inboxes)
             inbox.Fail(new SqlException(RuntimeState.CannotConnectNow, $"notifications have ended: {reason}", innerException: cause));
     }

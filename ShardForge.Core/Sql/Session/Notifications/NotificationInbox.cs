@@ -2,8 +2,8 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Session.Notifications;
 
-/// <summary>The notifications that wait for one session. The node's feed adds, the session takes.</summary>
-/// <remarks>A session that falls too far behind gets what was kept and then an error; it never goes on with an unnoticed gap.</remarks>
+/// <summary>The queue of undelivered notifications for one session. The node's feed adds them, and the session takes them.</summary>
+/// <remarks>A session that falls too far behind gets the buffered notifications and then an error, so a gap is never silent.</remarks>
 internal sealed class NotificationInbox
 {
     private const int BytesMax = 16 * 1024 * 1024;
@@ -37,7 +37,7 @@ internal sealed class NotificationInbox
         Interlocked.Exchange(ref _arrival, null)?.SetResult();
     }
 
-    /// <summary>Ends when <see cref="TryTake"/> may have something to say.</summary>
+    /// <summary>Completes when <see cref="TryTake"/> may have a notification or an error.</summary>
     public Task WaitAsync()
     {
         lock (_gate)
@@ -47,7 +47,7 @@ internal sealed class NotificationInbox
         }
     }
 
-    /// <exception cref="SqlException">Notifications are missing at this place.</exception>
+    /// <exception cref="SqlException">Notifications were lost at this point in the queue.</exception>
     public ShardForgeNotification? TryTake()
     {
         lock (_gate)

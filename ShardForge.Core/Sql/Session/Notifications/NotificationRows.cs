@@ -3,14 +3,15 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Notifications;
 
-/// <summary>Notifications as rows that their transaction writes, and that expire by themselves.</summary>
+/// <summary>Stores notifications as expiring (TTL) rows, which the sending transaction writes.</summary>
 /// <remarks><code>
 /// 61 notifications   (transaction, number)   process id, channel, payload
 /// </code>
-/// Keys are never used twice, so senders do not conflict. All rows are in one slot, so a listening node watches one shard.</remarks>
+/// Keys are never used twice, so senders do not conflict. All rows are in one slot, so a listening node watches one shard.
+/// </remarks>
 internal static class NotificationRows
 {
-    // As long as the change feed can go back by default.
+    // The rows live as long as the change feed's default history window.
     private const long LifeMilliseconds = 10 * 60 * 1_000;
 
     private static readonly Table s_table = SystemTables.Define(
@@ -19,7 +20,7 @@ internal static class NotificationRows
 
     public static PlacedRange Range { get; } = SystemTables.RangeOf(s_table.Id, s_table.Id);
 
-    /// <summary>Equal notifications of one transaction are sent once, in the place of the first.</summary>
+    /// <summary>Writes a transaction's notifications. Duplicates are sent once, at the position of the first.</summary>
     public static void Write(TransactionStore store, IEnumerable<ShardForgeNotification> notifications)
     {
         SqlValue transaction = SqlValue.From(store.NextRowId());

@@ -4,7 +4,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Session.Notifications;
 
-/// <summary>LISTEN, UNLISTEN and NOTIFY of one session. All three count from the commit of their transaction.</summary>
+/// <summary>LISTEN, UNLISTEN and NOTIFY for one session. All three take effect when their transaction commits.</summary>
 internal sealed class SessionChannels(SqlSession session)
 {
     private const int NameBytesMax = 63;
@@ -15,12 +15,12 @@ internal sealed class SessionChannels(SqlSession session)
     private readonly HashSet<string> _subscribed = new(StringComparer.Ordinal);
     private Work _work = new([], [], 0);
 
-    /// <summary>What a commit would make true. Immutable, so that a rollback or savepoint puts an earlier one back.</summary>
+    /// <summary>The pending state that a commit would apply. It is immutable, so a rollback simply restores an earlier instance.</summary>
     private sealed record Work(ImmutableList<string> Channels, ImmutableList<ShardForgeNotification> Unsent, long UnsentBytes);
 
     public NotificationInbox Inbox { get; private set; } = new();
 
-    /// <summary>As of the last commit.</summary>
+    /// <summary>The channels on which the session listens, as of the last commit.</summary>
     public ImmutableList<string> Listening { get; private set; } = [];
 
     public bool HasWork => !_work.Unsent.IsEmpty || _work.Channels != Listening;
@@ -36,7 +36,7 @@ internal sealed class SessionChannels(SqlSession session)
         _work = _work with { Channels = _work.Channels.Add(channel) };
     }
 
-    /// <summary><paramref name="channel"/>: null: all.</summary>
+    /// <summary>Stops listening on a channel, or on all channels if <paramref name="channel"/> is null.</summary>
     public void Unlisten(string? channel) => _work = _work with { Channels = channel is null ? [] : _work.Channels.Remove(channel) };
 
     public void Notify(string channel, string payload)
@@ -52,10 +52,10 @@ internal sealed class SessionChannels(SqlSession session)
         _work = new Work(_work.Channels, _work.Unsent.Add(new ShardForgeNotification(session.ProcessId, channel, payload)), bytes);
     }
 
-    /// <summary>For <see cref="RollbackTo"/>.</summary>
+    /// <summary>The current pending state, which a savepoint keeps for <see cref="RollbackTo"/>.</summary>
     public object Mark => _work;
 
-    /// <summary><paramref name="mark"/>: null: the start of the transaction.</summary>
+    /// <summary>Restores the pending state of a savepoint, or of the transaction's start if <paramref name="mark"/> is null.</summary>
     public void RollbackTo(object? mark)
     {
         if (mark is null && !HasWork)
@@ -64,7 +64,9 @@ internal sealed class SessionChannels(SqlSession session)
         DropSubscriptions();
     }
 
-    /// <summary>Subscriptions begin before the commit, so that a session hears what it sends in the transaction of its LISTEN.</summary>
+    /// <summary>
+    /// Subscribes and writes the notifications before the commit, so that a transaction with LISTEN and NOTIFY hears itself.
+    /// </summary>
     public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
     {
         foreach (string channel in _work.Channels)
@@ -84,8 +86,8 @@ internal sealed class SessionChannels(SqlSession session)
         return store.Transaction.Committed is { } commit ? Feed.WaitForDeliveryAsync(commit, sent) : default;
     }
 
-    /// <returns>Null: none is waiting.</returns>
-    /// <exception cref="SqlException">Notifications were lost; the session listens on no channel any more.</exception>
+    /// <returns>The next notification, or null if none is queued.</returns>
+    /// <exception cref="SqlException">Notifications were lost, and the session is no longer listening on any channel.</exception>
     public ShardForgeNotification? TryTake()
     {
         try

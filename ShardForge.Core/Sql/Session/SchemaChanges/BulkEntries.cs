@@ -4,19 +4,21 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Writes to key ranges that no committed definition names.</summary>
+/// <summary>Bulk-writes, outside any transaction, to key ranges that no committed table or index refers to.</summary>
 internal static class BulkEntries
 {
-    // Unpacked for another node, so many are no large object yet.
+    // This many keys still stay off the large object heap when they are unpacked for another node.
     private const int PackedKeysMax = 1_600;
 
     /// <summary>Writes the sorted entries, or deletes their keys.</summary>
-    /// <remarks>Cancellation lets the parts under way finish. After any other error a part may still arrive, so the range is of no use.
+    /// <remarks>
+    /// On cancellation, the batches in flight finish first. After any other error a batch may still be applied later, so the range must be
+    /// abandoned.
     /// </remarks>
     public static Task WriteAsync(TransactionContext context, EntryBuffer entries, bool deletes, CancellationToken cancellationToken) =>
         WriteAsync(context, AsyncEnumerable.Repeat(entries, 1), deletes, cancellationToken);
 
-    /// <summary>The same of many buffers with different keys, without a wait between two of them.</summary>
+    /// <summary>Writes or deletes several buffers with distinct keys, without waiting between buffers.</summary>
     public static async Task WriteAsync(
         TransactionContext context, IAsyncEnumerable<EntryBuffer> buffers, bool deletes, CancellationToken cancellationToken)
     {
@@ -48,7 +50,7 @@ internal static class BulkEntries
         }
         catch (OutcomeUnknownException error)
         {
-            throw new ShardUnavailableException("A shard was lost while a table or an index was filled. Nothing was committed.", error);
+            throw new ShardUnavailableException("A shard became unavailable while a table or index was being built. Nothing was committed.", error);
         }
     }
 
@@ -63,7 +65,7 @@ internal static class BulkEntries
         }
     }
 
-    // Not packed: others may have known these keys.
+    // Deletes are not sent as packed writes, because other transactions may know these keys.
     private static async Task DeleteAsync(BulkWrites writes, EntryBuffer entries, CancellationToken cancellationToken)
     {
         for (int i = 0; i < entries.Count; i++)

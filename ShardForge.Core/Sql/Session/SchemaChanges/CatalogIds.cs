@@ -2,9 +2,12 @@ using ShardForge.Sql.Execution;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Gives out the ids of new objects. They are drawn in blocks outside of the transactions that use them, so that two transactions
-/// can create objects at once (R43). One for a node; safe for concurrent use.</summary>
-/// <remarks>An id is above those of all objects that its statement can see, since that is how a change tells which objects are new.
+/// <summary>
+/// Allocates the ids of new catalog objects. Ids are reserved in blocks outside the DDL transactions, so that two transactions can create
+/// objects concurrently (R43). There is one per node. Thread-safe.
+/// </summary>
+/// <remarks>
+/// A new id is greater than the ids of all objects that its statement can see, because that is how DDL recognizes new objects.
 /// </remarks>
 internal sealed class CatalogIds(StorageIds counters)
 {
@@ -13,7 +16,9 @@ internal sealed class CatalogIds(StorageIds counters)
     private readonly Lock _gate = new();
     private long _next, _end;
 
-    /// <summary>Makes ids from <paramref name="lowest"/> on available: a few, or twice what the statement has run out of.</summary>
+    /// <summary>
+    /// Reserves ids of at least <paramref name="lowest"/>: a few, or twice as many as the statement used before it ran out.
+    /// </summary>
     public async ValueTask PrepareAsync(long lowest, int exhaustedAt, CancellationToken cancellationToken)
     {
         int wanted = Math.Max(ReserveIds, 2 * exhaustedAt);
@@ -29,9 +34,8 @@ internal sealed class CatalogIds(StorageIds counters)
             (_next, _end) = first >= _end ? (first, first + count) : (_next, _end);
     }
 
-    /// <exception cref="StatementOutdatedException">
-    /// None is left, so the statement begins again after <see cref="PrepareAsync"/>.
-    /// </exception>
+    /// <exception cref="StatementOutdatedException">No reserved id is left, so the statement must restart after
+    /// <see cref="PrepareAsync"/>.</exception>
     public long Take(long lowest)
     {
         lock (_gate)

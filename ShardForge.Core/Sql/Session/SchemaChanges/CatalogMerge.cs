@@ -2,26 +2,28 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Lets a transaction that changes definitions go on while others commit theirs (R43).</summary>
-/// <remarks>The transaction's catalog is the committed one with its own rows laid over it. Whenever the committed one has changed, the
-/// combination gets a version of its own. Locks keep the two from contradicting each other. In case one was lost, the combination is
-/// checked here, and the commit validates each row of the catalog that it writes.</remarks>
+/// <summary>Merges other transactions' committed DDL into the catalog of a transaction with uncommitted DDL (R43).</summary>
+/// <remarks>
+/// The transaction's catalog is the committed catalog overlaid with its own writes. Whenever the committed catalog changes, the merged one
+/// gets a new version. Locks keep the two sides from conflicting. In case a lock was lost, the merged catalog is also checked here, and the
+/// commit validates each catalog row that it writes.
+/// </remarks>
 internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalogs)
 {
     private bool _hasMerged, _isVersionStale;
 
-    /// <summary>A savepoint may have brought back a version that belongs to an earlier committed catalog.</summary>
+    /// <summary>Notes a rollback to a savepoint, which may have restored a version that belongs to an earlier committed catalog.</summary>
     public void NoteRollback() => _isVersionStale = _hasMerged;
 
-    /// <summary>Makes the transaction the only one that commits definitions or epochs, from now to its end.</summary>
+    /// <summary>Locks the catalog's version row, so that no other transaction commits DDL or a new epoch until this one ends.</summary>
     public static async ValueTask LockVersionAsync(TransactionStore store, CancellationToken cancellationToken)
     {
         await store.Rows.LockSystemKeyAsync(CatalogRows.VersionKey, cancellationToken).ConfigureAwait(false);
         await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Comes after <see cref="TransactionStore.CatalogAt"/> has moved on from <paramref name="before"/>.</summary>
-    /// <exception cref="TransactionConflictException">The other changes contradict those of the transaction.</exception>
+    /// <summary>Merges the changes between <paramref name="before"/> and the new <see cref="TransactionStore.CatalogAt"/>.</summary>
+    /// <exception cref="TransactionConflictException">The committed changes conflict with those of this transaction.</exception>
     public async ValueTask RebaseAsync(Timestamp before, CancellationToken cancellationToken)
     {
         CatalogImage old = await catalogs.ReadAsync(store.At(before, seesOwnWrites: false), cancellationToken).ConfigureAwait(false);
@@ -41,12 +43,14 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
         }
         catch (Exception error) when (error is ArgumentException or KeyNotFoundException or CorruptionException)
         {
-            // Two objects have one name, or one names another that is gone.
+            // Two objects have the same name, or an object refers to one that was dropped.
             throw Conflict(error);
         }
     }
 
-    /// <summary>Whether a view or a foreign key has come to rely on a table or a column that this transaction takes away.</summary>
+    /// <summary>
+    /// Whether a new view or foreign key depends on a table from which this transaction drops or changes a column, or which it drops.
+    /// </summary>
     private static bool HasNewDependents(Table table, CatalogImage old, CatalogImage present, CatalogImage merged) =>
         present.FindTable(table.Id) is { } committed
         && (merged.FindTable(table.Id) is not { } own || committed.Columns.Any(column => !own.Columns.Any(kept => IsSame(kept, column))))
@@ -73,5 +77,5 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
     }
 
     private static TransactionConflictException Conflict(Exception? cause) =>
-        new("Another transaction has changed definitions that this one changes or relies on. Nothing was written.", cause);
+        new("Another transaction has changed schema objects that this one changes or depends on. Nothing was written.", cause);
 }

@@ -4,12 +4,12 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Tells which rows of a table were written since a snapshot, from the change feed.</summary>
+/// <summary>Reads from the change feed which rows of a table were written after a snapshot.</summary>
 internal sealed class ChangedRows(StoreClient client, Table table, Timestamp from) : IAsyncDisposable
 {
     private const int KeysAtOnce = 16_384;
 
-    // A mark after every round, so that it never waits for news.
+    // The feed reports progress after every round, so that a read never has to wait for a new change.
     private readonly IAsyncEnumerator<ChangeSet> _feed = client
         .WatchAsync(RowSnapshot.RowsOf(table), new FeedPosition(from), new WatchOptions { ProgressInterval = TimeSpan.Zero },
             CancellationToken.None)
@@ -17,11 +17,11 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
 
     private ChangeSet? _ahead;
 
-    /// <summary>Everything up to here was told.</summary>
+    /// <summary>The timestamp up to which all changes have been returned.</summary>
     public Timestamp Position { get; private set; } = from;
 
-    /// <summary>Moves <see cref="Position"/> towards a moment that has passed, by whole commits.</summary>
-    /// <returns>The keys of the rows that were written on the way.</returns>
+    /// <summary>Advances <see cref="Position"/> towards a past timestamp, by whole commits.</summary>
+    /// <returns>The keys of the rows that those commits wrote.</returns>
     public async ValueTask<byte[][]> NextAsync(Timestamp upTo, CancellationToken cancellationToken)
     {
         HashSet<byte[]> keys = new(ByteOrder.Instance);

@@ -5,13 +5,14 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Deletes, in the background, the key ranges that no definition names any more.</summary>
+/// <summary>Deletes the key ranges of dropped tables and indexes in the background.</summary>
 /// <remarks><code>
 /// note    22 | 1 | due, in milliseconds | length 1 | prefix of the range
 /// </code>
-/// The transaction that gives a range up leaves a note that is due at once. The sweep replaces it by one that is due when no transaction
-/// from before can be alive; that second sweep takes late writes, and the epochs of a table. The numbers in a prefix are never used again,
-/// so several nodes may sweep one range.</remarks>
+/// The transaction that drops a range writes a note that is due immediately. The first sweep deletes the range, and writes a second note
+/// that is due when no older transaction can still be open. The second sweep deletes late writes and the table's epoch keys. Prefixes are
+/// never reused, so it is safe for several nodes to sweep one range.
+/// </remarks>
 internal sealed class DroppedRows(SchemaChangeService service)
 {
     private const int TableId = 22;
@@ -22,10 +23,10 @@ internal sealed class DroppedRows(SchemaChangeService service)
     private readonly StoreClient _client = service.Client;
     private volatile TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>The key of the first note. Its value is the prefix.</summary>
+    /// <summary>Returns the key of the note that is due immediately. The note's value is the prefix.</summary>
     public static byte[] NoteOf(byte[] prefix) => NoteOf(prefix, dueMilliseconds: 0);
 
-    /// <summary>There is a new note.</summary>
+    /// <summary>Wakes the background loop, because a note was written.</summary>
     public void Wake() => _woken.TrySetResult();
 
     public async Task RunAsync()
@@ -44,12 +45,12 @@ internal sealed class DroppedRows(SchemaChangeService service)
             }
             catch (Exception error) when (SchemaChangeService.IsOfOutage(error))
             {
-                // The notes stay for the next round, on whichever node.
+                // The notes remain for the next round, on this node or another.
             }
         }
     }
 
-    /// <summary>Sweeps what is due at a time of the cluster's clock.</summary>
+    /// <summary>Deletes the ranges whose notes are due at the given cluster time.</summary>
     public async Task SweepAsync(long nowMilliseconds, CancellationToken cancellationToken)
     {
         PlacedRange due = SystemTables.RangeOf(TableId, TableId) with
